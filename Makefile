@@ -87,6 +87,7 @@ lint: $(VENV)/.installed deps
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	$(BIN)/lint-imports --no-cache
 
 # Pages refer to what exists. The tests build the man pages themselves.
 pages: $(VENV)/.installed

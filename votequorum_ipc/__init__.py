@@ -73,7 +73,7 @@ if TYPE_CHECKING:
 
 __version__ = "0.1.0"
 
-__path__.append(f"{__path__[0]}/earlier")  # modules that programs import at earlier names
+__path__.append(f"{__path__[0]}/_compat")  # modules that programs import at earlier names
 
 __all__ = [
     "Cfg",

@@ -21,7 +21,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from votequorum_ipc.cluster import Cluster, Outputs
-from votequorum_ipc.cluster.under_way import Membership
+from votequorum_ipc.cluster.membership import Membership
 
 _LINE = re.compile(
     r"\[QUORUM\] Sync members\[\d+\]: (?P<members>[\d ]+)"

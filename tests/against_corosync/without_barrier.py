@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from votequorum_ipc.cluster import Cluster, ClusterConfig, Outputs
-from votequorum_ipc.cluster.under_way import Membership
+from votequorum_ipc.cluster.membership import Membership
 from votequorum_ipc.types import RingId
 
 _TELLING = (

@@ -5,7 +5,7 @@ import re
 import pytest
 from click.testing import CliRunner
 
-from tests.house import ROOT
+from tests import ROOT
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.wire import cmap, votequorum
 

@@ -18,7 +18,7 @@ from votequorum_ipc import BadHandle, CsError, Library, Votequorum
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc import Connection, backend, blocking_backend, connect, wait_for_any
 from votequorum_ipc.ipc.backend import INFINITY, current_time, move_on_after, shielded, sleep
-from votequorum_ipc.ipc.beside import run_beside
+from votequorum_ipc.ipc.tasks import run_beside
 
 FOREVER = 10**6
 

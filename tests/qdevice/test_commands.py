@@ -126,7 +126,7 @@ async def test_a_command_that_cannot_be_killed_is_not_started_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A kill that does nothing stands in for a process in a dead file system."""
-    monkeypatch.setattr("votequorum_ipc.commands.descendants.send_signal", lambda *_: None)
+    monkeypatch.setattr("votequorum_ipc._process.descendants.send_signal", lambda *_: None)
     fifo = tmp_path / "fifo"
     await trio.run_process(["mkfifo", str(fifo)])
     text = f"echo started >> {tmp_path}/runs; cat {fifo} > {tmp_path}/end"

@@ -39,8 +39,8 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
+from votequorum_ipc._util.exception_groups import collapse_exception_group
 from votequorum_ipc.cluster import DeviceConfig
-from votequorum_ipc.exception_groups import collapse_exception_group
 from votequorum_ipc.node import services
 from votequorum_ipc.qdevice import Ballot, QuorumDevice, Timeouts, View, Vote, run_qdevice
 from votequorum_ipc.qdevice.run import CHANGED, LATE, SAID_YES

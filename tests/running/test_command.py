@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from votequorum_ipc.commands.guardian import Task
-from votequorum_ipc.kernel import boottime
+from votequorum_ipc._process.supervisor import Task
+from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.running import command
 from votequorum_ipc.running.command import CommandEnded, GuardedCommand
 from votequorum_ipc.running.runner import Overtaken

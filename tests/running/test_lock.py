@@ -17,8 +17,8 @@ from tests.real.daemon import Daemon
 from tests.real.waiting import eventually_async
 from tests.ways import every_way
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum
+from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.errors import Access, InvalidParam
-from votequorum_ipc.kernel import boottime
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.running import lock
 from votequorum_ipc.running.group import LockGroup, decode, encode

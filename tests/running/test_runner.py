@@ -8,8 +8,8 @@ import pytest
 
 from tests.real.waiting import DEADLINE
 from tests.ways import TASKS, every_way
+from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.ipc.backend import sleep
-from votequorum_ipc.kernel import boottime
 from votequorum_ipc.running.permit import Standing
 from votequorum_ipc.running.runner import Overtaken, StillRuns, run_permitted
 

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.house import ROOT
+from tests import ROOT
 from tests.wire.padding import padding
 from votequorum_ipc.errors import InvalidParam, MessageError
 from votequorum_ipc.strategies.messages import MESSAGES, Frame, valid

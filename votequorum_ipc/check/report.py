@@ -24,7 +24,7 @@ from .search import Bounds, Progress, Search, Stopped
 from .story import Story, depends_on_who_speaks_first, replay, story_of
 from .successors import SMALL, Reach, Successors
 from .whole import Whole
-from .words import and_others, counted, ids_in_words, rules_in_words, switched_off
+from .words import and_others, ids_in_words, pluralize, rules_in_words, switched_off
 
 
 class Reachability(enum.StrEnum):
@@ -272,7 +272,7 @@ def _searched(one: Property, search: Search) -> Verdict:
     left_out = search.successors.not_looked_at(search.settled_faults)
     faults = search.settled_faults
     if search.stopped is Stopped.ENOUGH:
-        left_out = (*left_out, f"what takes more than {counted(faults or 0, 'fault')}")
+        left_out = (*left_out, f"what takes more than {pluralize(faults or 0, 'fault')}")
     if search.ends:
         left_out = (*left_out, "what follows a split brain")
     if search.stopped is Stopped.COMPLETE and not left_out:
@@ -283,7 +283,7 @@ def _searched(one: Property, search: Search) -> Verdict:
         outcome, text = Reachability.UNSETTLED, f"{search.stopped} after {search.seen} states"
     else:
         outcome = Reachability.UNSETTLED if search.bounds.faults is None else Reachability.NOT_WITHIN
-        text = f"not within {counted(faults, 'fault')} ({search.seen} states)"
+        text = f"not within {pluralize(faults, 'fault')} ({search.seen} states)"
     return _verdict(one, outcome, text, left_out=left_out)
 
 

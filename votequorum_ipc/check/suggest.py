@@ -24,7 +24,7 @@ from .failures import Failures, check_sites
 from .report import Reachability, Report, check
 from .search import Bounds, Progress, Stopped
 from .whole import Whole
-from .words import counted
+from .words import pluralize
 
 _MORE_NODES: Final = 3
 """The most nodes that a suggestion may add."""
@@ -160,7 +160,7 @@ def _with_more_nodes(wanted: Wanted) -> Iterator[Suggestion]:
         added = tuple(range(max(wanted.nodeids) + 1, max(wanted.nodeids) + 1 + more))
         config = ClusterConfig(tuple(map(NodeConfig, (*wanted.nodeids, *added))))
         needs = f"needs node{'s' * (more != 1)} {' '.join(map(str, added))} in the nodelist as well{where}"
-        name = f"votes alone, {counted(more, 'more node')}"
+        name = f"votes alone, {pluralize(more, 'more node')}"
         yield Suggestion(name, config, 11 * more, needs, nodeids_to_add=added)
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from .._util.printing import pluralize as pluralize
 from ..cluster import ClusterConfig, Rules, TieBreaker, effective_rules
-from ..printing import counted as counted
 from ..types import FEATURES
 from .devices import DeviceKind, DeviceModel
 from .whole import Whole
@@ -30,15 +30,15 @@ def rules_in_words(config: ClusterConfig) -> list[str]:
 def _votes(config: ClusterConfig, rules: Rules) -> Iterator[str]:
     votes = [node.votes for node in config.nodes]
     if len(set(votes)) == 1:
-        yield f"{counted(len(votes), 'node')}, {counted(votes[0], 'vote')} each."
+        yield f"{pluralize(len(votes), 'node')}, {pluralize(votes[0], 'vote')} each."
     else:
         each = ", ".join(f"node {node.nodeid}: {node.votes}" for node in config.nodes)
-        yield f"{counted(len(votes), 'node')} with uneven votes ({each})."
+        yield f"{pluralize(len(votes), 'node')} with uneven votes ({each})."
     if rules.has_device:
-        device = counted(rules.device_votes or 0, "vote")
+        device = pluralize(rules.device_votes or 0, "vote")
         yield f"A quorum device with {device}, counted on the nodes that it votes for."
     quorum, expected = Whole(config).quorum
-    yield f"Expected votes {expected}: quorum is {counted(quorum, 'vote')}."
+    yield f"Expected votes {expected}: quorum is {pluralize(quorum, 'vote')}."
 
 
 def _options(config: ClusterConfig, rules: Rules) -> Iterator[str]:
@@ -116,7 +116,7 @@ def and_others(alike: int) -> str:
     """Return the suffix for a set that stands for several: `and_others(3)` is " (same for 2 others)"."""
     if alike > _MANY:
         return " (same for very many others)"
-    return "" if alike < 2 else f" (same for {counted(alike - 1, 'other')})"
+    return "" if alike < 2 else f" (same for {pluralize(alike - 1, 'other')})"
 
 
 def device_in_words(kind: DeviceKind | None, config: ClusterConfig) -> list[str]:

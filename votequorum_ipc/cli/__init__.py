@@ -14,7 +14,7 @@ import sys
 from importlib.util import find_spec
 from typing import NoReturn
 
-from ..commands.inherited import take_signals_back
+from .._process.inherited import take_signals_back
 
 
 def main() -> None:

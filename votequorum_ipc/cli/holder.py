@@ -8,8 +8,8 @@ from typing import Final
 
 import click
 
+from .._util.kernel import boottime
 from ..errors import InvalidParam, NotExist
-from ..kernel import boottime
 from ..running.group import LockGroup
 from ..running.rules import HEARTBEAT, Contender, Terms
 from .common import done, options, printable, run_without_loop, timeout_option

@@ -12,10 +12,10 @@ from typing import Final
 import click
 import trio
 
-from ..commands.guardian import FOR_THE_COMMAND, Task
-from ..commands.inherited import environment_for_commands
+from .._process.inherited import environment_for_commands
+from .._process.supervisor import FOR_THE_COMMAND, Task
+from .._util.exception_groups import collapse_exception_group
 from ..errors import CsError, InvalidParam
-from ..exception_groups import collapse_exception_group
 from ..ipc.backend import move_on_after
 from ..ipc.blocking_backend import run_blocking
 from ..qdevice.systemd import Notifier

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
+from .._util.printing import pluralize
 from ..errors import InvalidParam
-from ..printing import counted
 from ..votequorum import Votequorum
 from .common import MOST_VOTES, done, on_votequorum, options, run_without_loop, timeout_option
 
@@ -36,7 +36,7 @@ def _reason(expected_votes: int, present: int) -> str:
 
     Source: `message_handler_req_lib_votequorum_setexpected`.
     """
-    votes = counted(present, "vote")
+    votes = pluralize(present, "vote")
     if expected_votes < present:
         return f"{expected_votes} is below the {votes} present: expect {present} or more"
     return (

@@ -47,6 +47,7 @@ from .config import ConfigurationError as ConfigurationError
 from .config import DeviceConfig as DeviceConfig
 from .config import NodeConfig as NodeConfig
 from .config import configuration as configuration
+from .membership import Latency as Latency
 from .messages import Conn as Conn
 from .messages import ConnectionClosed as ConnectionClosed
 from .messages import GetInfo as GetInfo
@@ -72,7 +73,6 @@ from .node import NodeModel as NodeModel
 from .rules import Rules as Rules
 from .rules import effective_rules as effective_rules
 from .state import Disk as Disk
-from .under_way import Latency as Latency
 
 RuntimeValue = TypedValue
 """Its earlier name."""

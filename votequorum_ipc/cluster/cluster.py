@@ -19,11 +19,11 @@ from ..errors import Library
 from ..types import RingId
 from .config import ClusterConfig
 from .effects import NANOSECONDS, Clock, Timer
+from .membership import Delivery, Latency, Membership, Packet
 from .messages import Conn, ConnectionClosed, Output, Request, ServiceKind
 from .node import NodeModel
 from .rules import check_ranges, effective_rules
 from .state import Disk
-from .under_way import Delivery, Latency, Membership, Packet
 
 RING_SEQ_STEP = 4
 """The sequence of a new ring exceeds the highest one that its nodes have seen by this much."""

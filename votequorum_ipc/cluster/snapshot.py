@@ -20,10 +20,10 @@ from .cluster import Cluster
 from .config import ClusterConfig
 from .database import ClusterNode, NodeDatabase
 from .effects import Timer
+from .membership import Membership
 from .node import NodeModel
 from .rules import Rules
 from .state import VotequorumState
-from .under_way import Membership
 
 NO_TIMER: Final = -1
 """The rank of a timer that is not running."""

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 
 import trio
 
-from ..exception_groups import collapse_exception_group
+from .._util.exception_groups import collapse_exception_group
 from ..types import TransportName
 from .admission import AccessRule, Admission
 from .datagram import ServerDatagram

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from .._util.printing import printable
 from ..node.overview import Overview
-from ..printing import printable
 from .metrics import METRICS, Labels, samples
 
 Family = CounterMetricFamily | GaugeMetricFamily

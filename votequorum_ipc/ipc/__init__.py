@@ -18,8 +18,8 @@ from ..addresses import Address, sibling
 from .connection import Connection
 from .exchange import MAX_UNREAD_EVENT_BYTES
 from .exchange import MAX_UNREAD_EVENT_BYTES as EVENT_LIMIT  # noqa: F401 - its earlier name
+from .multiplex import let_servers_end, wait_for_any
 from .opening import DEFAULT_MAX_MSG_SIZE, connect
-from .several import let_servers_end, wait_for_any
 
 __all__ = [
     "DEFAULT_MAX_MSG_SIZE",

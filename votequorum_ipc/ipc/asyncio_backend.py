@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .backend import INFINITY, TaskGroup
-from .beside import first_with_news
+from .tasks import first_with_news
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno

@@ -13,7 +13,7 @@ from typing import Any, Final
 import trio
 
 from .backend import Edges, TaskGroup
-from .beside import first_with_news
+from .tasks import first_with_news
 
 
 class _Edges(Edges):

@@ -21,10 +21,10 @@ from textual.binding import Binding, BindingType
 from textual.geometry import Size
 from textual.widget import Widget
 
-from ..kernel import boottime
+from .._util.kernel import boottime
+from .._util.printing import printable
 from ..node.links import Statistics
 from ..node.overview import Observer
-from ..printing import printable
 from ..types import ClusterStatus, Link, QuorumState, QuorumView
 from . import panes
 from .outlook import outlook

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from .._util.printing import printable
 from ..node.explain import name_of
-from ..printing import printable
 from ..types import CONFIGURED_FLAGS, QDEVICE_NODEID, ClusterStatus, Margin
 
 

@@ -15,10 +15,10 @@ from typing import Final
 from rich.cells import set_cell_size
 from rich.text import Text
 
+from .._util.printing import pluralize, printable
 from ..node.explain import device_state, name_of, names_label, why
 from ..node.links import slowest
 from ..node.notices import STYLES, Notice
-from ..printing import counted, printable
 from ..types import (
     QDEVICE_NODEID,
     ClusterStatus,
@@ -229,7 +229,7 @@ LEGEND: Final = Text(" " * 10 + "█ quorate   x not quorate   ? unknown   · no
 
 def timeline_pane(timeline: Timeline, offset: int, now: float, width: int, height: int) -> Lines:
     """Return the title, then the lines from `offset` on, the newest first."""
-    facts = [counted(len(timeline.lines), "change"), "newest first"]
+    facts = [pluralize(len(timeline.lines), "change"), "newest first"]
     if offset:
         facts.append(f"{offset} newer above")
     if timeline.dropped:

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ..printing import json_text, utc_text
+from .._util.printing import json_text, utc_text
 from .timeline import Timeline
 
 _REMOTE_FONTS = re.compile(r"@font-face\s*{.*?}\s*", re.DOTALL)

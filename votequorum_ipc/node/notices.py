@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from .._util.printing import printable, utc_text
 from ..errors import CsError
-from ..printing import printable, utc_text
 from ..types import (
     DEVICE_FLAGS,
     Change,

@@ -17,10 +17,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from .._util.kernel import boottime, suspended
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist, Timeout, TryAgain
 from ..ipc.backend import current_time, move_on_after, sleep
-from ..kernel import boottime, suspended
+from ..ipc.preload import survive_upgrades
 from ..types import (
     Change,
     ClusterStatus,
@@ -32,7 +33,6 @@ from ..types import (
     QuorumView,
     RingId,
 )
-from ..upgrades import survive_upgrades
 from .explain import why_undecided
 from .failover import FailoverTimes
 from .follow import Follower

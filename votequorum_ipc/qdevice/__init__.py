@@ -18,7 +18,7 @@ import importlib
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from ..commands.session import Outcome as Outcome
+    from .._process.session import Outcome as Outcome
     from .commands import Command as Command
     from .commands import Commands as Commands
     from .device import QuorumDevice as QuorumDevice

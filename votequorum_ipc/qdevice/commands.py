@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from ..commands.session import Outcome, SessionCommand
-from ..ipc.beside import run_together
+from .._process.session import Outcome, SessionCommand
+from ..ipc.tasks import run_together
 from .device import View
 
 _SHARE: Final = 0.5

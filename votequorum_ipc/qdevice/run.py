@@ -23,13 +23,13 @@ from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from .._util.printing import printable
 from ..errors import Access, CsError, Library, MessageError, QueueFull, Timeout, TryAgain
 from ..ipc import Address
 from ..ipc.backend import current_time, move_on_after
-from ..ipc.beside import run_beside
+from ..ipc.preload import survive_upgrades
+from ..ipc.tasks import run_beside
 from ..node.services import REFUSALS, Patience
-from ..printing import printable
-from ..upgrades import survive_upgrades
 from .device import QuorumDevice, View
 from .record import Ballot, recording
 from .schedule import ANSWER_LIFE

@@ -13,10 +13,10 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from .._util.printing import printable
 from ..errors import CsError, Library, NotExist, QueueFull
 from ..ipc.backend import move_on_after
 from ..ipc.handshake import nothing_listens
-from ..printing import printable
 from ..retry import retry
 from ..votequorum import Votequorum
 

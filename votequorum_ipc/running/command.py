@@ -7,10 +7,10 @@ from typing import Final, NoReturn
 
 import trio
 
-from ..commands.descendants import check_proc
-from ..commands.guarded import GuardedRun
-from ..commands.guardian import Ended, Task
-from ..kernel import adopt_orphans
+from .._process.descendants import check_proc
+from .._process.supervised import GuardedRun
+from .._process.supervisor import Ended, Task
+from .._util.kernel import adopt_orphans
 from ..retry import Backoff
 from .runner import Overtaken, StillRuns
 

@@ -16,9 +16,9 @@ from collections.abc import Awaitable, Callable
 from numbers import Real
 from typing import Final, TypeVar
 
+from .._util.kernel import KillTimer
+from .._util.printing import printable
 from ..errors import InvalidParam
-from ..kernel import KillTimer
-from ..printing import printable
 from .lock import LockPermit
 from .permit import Permit, QuorumPermit
 from .runner import run_permitted

@@ -12,12 +12,12 @@ import math
 import os
 from typing import Final
 
+from .._util.kernel import boottime
 from ..errors import Access, CsError, InvalidParam, Security, TryAgain
 from ..ipc.backend import checkpoint, move_on_after
-from ..kernel import boottime
+from ..ipc.preload import survive_upgrades
 from ..node.failover import FailoverTimes
 from ..node.services import Patience, Reconnecting
-from ..upgrades import survive_upgrades
 from .group import LockGroup
 from .permit import Standing
 from .rules import HEARTBEAT, Contender, Says, Terms

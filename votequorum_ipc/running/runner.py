@@ -13,9 +13,9 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar, cast
 
+from .._util.kernel import boottime
 from ..ipc.backend import move_on_after, shielded
-from ..ipc.beside import run_beside
-from ..kernel import boottime
+from ..ipc.tasks import run_beside
 from .permit import Permit, Standing
 
 T = TypeVar("T")

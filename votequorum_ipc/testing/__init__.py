@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from ..cluster import ClusterConfig, DeviceConfig, Latency, NodeConfig, configuration
 from .cluster import SimulatedCluster, in_place_of_corosync, simulated_cluster
-from .elsewhere import SimulatedClusterProxy, simulated_cluster_in_process, simulated_cluster_in_thread
+from .proxy import SimulatedClusterProxy, simulated_cluster_in_process, simulated_cluster_in_thread
 
 __all__ = [
     "ClusterConfig",

@@ -26,8 +26,8 @@ from tests.real.config import Config
 from tests.real.host import ROOT
 from tests.real.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import QuorumView, cluster_status
+from votequorum_ipc._process.session import Outcome, SessionCommand
 from votequorum_ipc.cli.monitor import hook, monitor, watching
-from votequorum_ipc.commands.session import Outcome, SessionCommand
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.node.notices import Notice, notice
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster

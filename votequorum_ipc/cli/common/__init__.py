@@ -19,12 +19,12 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 import click
 
+from ..._util.exception_groups import collapse_exception_group
+from ..._util.printing import json_text as json_text
+from ..._util.printing import printable as printable
+from ..._util.printing import utc_now as utc_now
+from ..._util.printing import utc_text as utc_text
 from ...errors import CsError, InvalidParam, Timeout
-from ...exception_groups import collapse_exception_group
-from ...printing import json_text as json_text
-from ...printing import printable as printable
-from ...printing import utc_now as utc_now
-from ...printing import utc_text as utc_text
 
 if TYPE_CHECKING:
     from ...votequorum import Votequorum
@@ -195,7 +195,7 @@ async def until_interrupted(main: Callable[[], Awaitable[None]], *, hang_up: boo
     """
     import trio
 
-    from ...upgrades import survive_upgrades
+    from ...ipc.preload import survive_upgrades
 
     survive_upgrades()
     with contextlib.suppress(OSError):  # it has no terminal

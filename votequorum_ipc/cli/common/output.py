@@ -12,7 +12,7 @@ import select
 import sys
 from typing import TextIO
 
-from ...printing import printable
+from ..._util.printing import printable
 
 
 class LossyOutput:

@@ -10,7 +10,7 @@ from functools import partial
 import click
 import trio
 
-from ...commands.session import SessionCommand
+from ..._process.session import SessionCommand
 from ...node.notices import STYLES, Notice
 from ..common import json_text, options, run, seconds_option, until_interrupted
 from ..common.output import LossyOutput

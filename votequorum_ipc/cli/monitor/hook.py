@@ -15,7 +15,7 @@ from typing import Any, Final, NoReturn
 
 import trio
 
-from ...commands.session import Outcome, SessionCommand
+from ..._process.session import Outcome, SessionCommand
 from ...node.explain import why
 from ...node.notices import Gravity, Notice, notice
 from ...types import QuorumView

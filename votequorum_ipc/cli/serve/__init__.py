@@ -19,6 +19,7 @@ from typing import Final, get_args
 import click
 import trio
 
+from ..._util.printing import pluralize
 from ...cluster import (
     Cluster,
     ClusterConfig,
@@ -33,7 +34,6 @@ from ...cluster.corosync_conf import CorosyncConf, parse_corosync_conf
 from ...daemon.admission import AccessRule
 from ...daemon.simulation import Simulation, open_simulation
 from ...errors import CsError
-from ...printing import counted
 from ...types import TransportName
 from ..common import printable, run, until_interrupted
 from .line_input import LineInput, open_line_input
@@ -148,7 +148,7 @@ async def serve(
     ) as cluster:
         cluster.up(*conf.cluster.nodeids)
         kind = "; multicasts are immediate" if latency is None else ""
-        nodes = counted(len(conf.cluster.nodes), "node")
+        nodes = pluralize(len(conf.cluster.nodes), "node")
         click.echo(f"serving {nodes} over {transport}{kind}; type help to see what you can do")
         for nodeid in conf.cluster.nodeids:
             where = "corosync's own names" if address(nodeid) is None else f"--address '{address(nodeid)}'"

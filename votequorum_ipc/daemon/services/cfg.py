@@ -11,8 +11,8 @@ import logging
 import socket
 from typing import Any, ClassVar, Final
 
+from ..._util.printing import printable
 from ...errors import CsErrorCode
-from ...printing import printable
 from ...types import ValueType
 from ...wire import cfg as wire
 from ...wire.setup import REFUSAL

@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
+from ..._util.printing import printable
 from ...cluster import ConfigurationError
 from ...errors import CsErrorCode
-from ...printing import printable
 from ...types import ALL_TRACK_TYPES, TrackType, ValueType
 from ...wire import Layout
 from ...wire import cmap as wire

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from ..kernel import adopt_orphans, boottime, die_with_parent
+from .._util.kernel import adopt_orphans, boottime, die_with_parent
 from .inherited import reset_signals
 
 _LOOK: Final = 1.0

@@ -28,7 +28,7 @@ P = ParamSpec("P")
 
 _PROGRAM: Final = """
 import socket, sys
-from votequorum_ipc.testing.elsewhere import serve_proxy
+from votequorum_ipc.testing.proxy import serve_proxy
 serve_proxy(socket.socket(fileno=int(sys.argv[1])))
 """
 

@@ -21,7 +21,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final, NoReturn
 
-from ..kernel import boottime
+from .._util.kernel import boottime
 from .descendants import Descendants
 
 NOT_EXECUTABLE: Final = 126

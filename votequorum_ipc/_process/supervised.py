@@ -11,10 +11,10 @@ import socket
 import warnings
 from typing import Final
 
+from .._util.kernel import boottime
 from ..ipc.backend import INFINITY, current, move_on_after, shielded, sleep
-from ..kernel import boottime
 from .descendants import Descendants, check_proc, descendants
-from .guardian import WORD_SIZE, Ended, Task, be_guardian, end_all, leave_signals_to_others
+from .supervisor import WORD_SIZE, Ended, Task, be_guardian, end_all, leave_signals_to_others
 
 _LATE: Final = 0.5
 """How many seconds the guardian may be late with ending the command, until it counts as hanging."""

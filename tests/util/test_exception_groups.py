@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from votequorum_ipc.exception_groups import collapse_exception_group
+from votequorum_ipc._util.exception_groups import collapse_exception_group
 
 INNER = KeyError("inner")
 ONE = ExceptionGroup("one", [INNER])

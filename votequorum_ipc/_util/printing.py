@@ -42,6 +42,6 @@ def printable(text: str) -> str:
     )
 
 
-def counted(number: int, thing: str) -> str:
+def pluralize(number: int, thing: str) -> str:
     """Return a number with its noun: "1 node", "2 nodes"."""
     return f"{number} {thing}" if number == 1 else f"{number} {thing}s"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, TypeVar
 
-from ..exception_groups import collapse_exception_group
+from .._util.exception_groups import collapse_exception_group
 from .backend import INFINITY, current
 
 T = TypeVar("T")

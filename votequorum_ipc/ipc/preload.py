@@ -9,9 +9,9 @@ from __future__ import annotations
 import contextlib
 from importlib import import_module
 
-from . import ipc, types
-from .ipc.backend import current
-from .ipc.opening import TRANSPORTS
+from .. import types
+from .backend import current
+from .opening import TRANSPORTS
 
 
 def survive_upgrades() -> None:
@@ -20,5 +20,5 @@ def survive_upgrades() -> None:
         getattr(types, name)
     with contextlib.suppress(RuntimeError):  # no event loop runs yet
         current()
-    for module in ("random", *(f"{ipc.__name__}.{transport}" for transport in TRANSPORTS.values())):
+    for module in ("random", *(f"{__package__}.{transport}" for transport in TRANSPORTS.values())):
         import_module(module)

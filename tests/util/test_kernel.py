@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from votequorum_ipc import kernel
+from votequorum_ipc._util import kernel
 
 
 def test_timers_are_found_where_the_c_library_has_none() -> None:

@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from .._util.kernel import boottime
 from ..ipc.backend import move_on_after
-from ..kernel import boottime
-from .guarded import GuardedRun
-from .guardian import Task, how_it_ended
 from .inherited import environment_for_commands
+from .supervised import GuardedRun
+from .supervisor import Task, how_it_ended
 
 GRACE: Final = 0.5
 """Seconds from SIGTERM to SIGKILL."""

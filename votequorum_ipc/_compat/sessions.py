@@ -1,0 +1,3 @@
+"""`votequorum_ipc._process.session`."""
+
+from votequorum_ipc._process.session import *

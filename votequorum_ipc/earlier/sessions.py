@@ -1,3 +1,0 @@
-"""`votequorum_ipc.commands.session`."""
-
-from votequorum_ipc.commands.session import *
