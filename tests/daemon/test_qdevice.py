@@ -19,16 +19,16 @@ async def test_it_votes_until_it_is_told_otherwise(latency: Latency | None) -> N
             return info.total_votes, info.quorate
 
         cluster.qdevice(1)
-        assert await pluralize() == (5, True)
+        assert await counted() == (5, True)
         cluster.kill(2, 3)
         cluster.advance(60)  # longer than any of its timeouts
-        assert await pluralize() == (3, True)
+        assert await counted() == (3, True)
         cluster.qdevice(1, False)
-        assert await pluralize() == (1, False)
+        assert await counted() == (1, False)
         cluster.qdevice(1, True)
-        assert await pluralize() == (3, True)
+        assert await counted() == (3, True)
         cluster.qdevice(1, None)
-        assert await pluralize() == (1, False)
+        assert await counted() == (1, False)
         assert InfoFlags.QDEVICE_REGISTERED not in (await votequorum.getinfo()).flags
 
 
