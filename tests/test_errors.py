@@ -47,7 +47,8 @@ def test_the_codes_are_those_of_the_c_header(corotypes: str) -> None:
 
 @pytest.mark.parametrize("code", FAILURES, ids=lambda code: code.name)
 def test_each_code_has_one_class_with_the_same_name(code: CsErrorCode) -> None:
-    classes = [cls for cls in CsError.__subclasses__() if cls.code is code]
+    classes = [cls for cls in CsError.__subclasses__() if cls.__module__ == CsError.__module__]
+    classes = [cls for cls in classes if cls.code is code]
     assert classes == [ERROR_CLASSES[code]]
     assert classes[0].__name__.lower() == code.name.replace("_", "").lower()
     assert getattr(votequorum_ipc, classes[0].__name__) is classes[0]
@@ -67,6 +68,22 @@ def test_a_number_that_reports_no_failure_is_a_message_error(number: int) -> Non
     assert isinstance(error, MessageError)
     assert error.field == "error"
     assert str(number) in str(error)
+
+
+def test_an_application_can_derive_its_own_errors() -> None:
+    class FencingFailed(CsError):
+        pass
+
+    class Busy(CsError):
+        code = CsErrorCode.TRY_AGAIN
+
+    class Timeout(MessageError):
+        pass
+
+    assert str(FencingFailed("node2")) == "node2"
+    assert Busy.code is CsErrorCode.TRY_AGAIN
+    assert Timeout.code is CsErrorCode.MESSAGE_ERROR
+    assert type(error_from_code(CsErrorCode.TRY_AGAIN)) is votequorum_ipc.TryAgain
 
 
 def test_a_message_error_separates_the_field_from_the_message() -> None:

@@ -116,7 +116,7 @@ async def test_a_deadline_given_in_seconds_is_explained(monkeypatch: pytest.Monk
     async def busy() -> None:
         raise TryAgain("busy")
 
-    with pytest.raises(TryAgain, match=r"busy; not tried again: deadline=-5 .* write timeout="):
+    with pytest.raises(TryAgain, match=r"busy; not retried because deadline=-5 .* use timeout="):
         await retry(busy, deadline=-5)
     monkeypatch.setattr(Backoff, "pause", lambda _: 2000.0)
     with pytest.raises(TryAgain, match=r"^busy$"):

@@ -1,112 +1,180 @@
-"""corosync's quorum protocol in pure Python: an async client, a definition of every message, and fuzzing.
+"""corosync's IPC protocol in pure Python: clients, message definitions and fuzzing support.
 
-`Votequorum`, `Quorum`, `Cmap`, `Cfg` and `Cpg` are the clients, for trio and asyncio, and `blocking` has them
-for programs without an event loop. `wire` defines the messages in construct, `strategies` draws them for
-hypothesis, and `testing` has a cluster to try all that on. `ipc` is the client half of libqb by itself.
+`Votequorum`, `Quorum`, `Cmap`, `Cfg` and `Cpg` are the clients for trio and asyncio; `blocking` provides them
+for programs without an event loop. `wire` defines the messages with construct, `strategies` generates them
+for hypothesis, and `testing` provides a simulated cluster. `ipc` is a general libqb client.
 """
 
-from __future__ import annotations
+from typing import TYPE_CHECKING
 
-import importlib
-from typing import TYPE_CHECKING, Any, Final
-
-from . import errors, types
-from .errors import *
+from . import blocking as blocking
+from . import errors as errors
+from . import ipc as ipc
+from . import types as types
+from . import wire as wire
+from ._util.lazy import lazy_attributes
+from .cfg import Cfg
+from .cmap import Cmap
+from .cpg import Cpg
+from .errors import (
+    Access,
+    BadFlags,
+    BadHandle,
+    BadOperation,
+    BeingDecided,
+    Busy,
+    ContextNotFound,
+    CsError,
+    CsErrorCode,
+    Exist,
+    FailedOperation,
+    Init,
+    Interrupt,
+    InvalidParam,
+    Library,
+    MessageError,
+    NameNotFound,
+    NameTooLong,
+    NoMemory,
+    NoResources,
+    NoSections,
+    NoSpace,
+    NotExist,
+    NotSupported,
+    QueueFull,
+    QueueNotAvailable,
+    Security,
+    Timeout,
+    TooBig,
+    TooManyGroups,
+    TryAgain,
+    Version,
+)
+from .node.follow import cluster_status
+from .node.watch import QuorumWatcher, watch_quorum
+from .quorum import Quorum
 from .retry import retry
+from .running.coroutine import run_while_quorate
+from .types import (
+    Change,
+    ClusterStatus,
+    Connected,
+    CpgAddress,
+    CpgConfchg,
+    CpgMessage,
+    CpgReason,
+    CpgTotemConfchg,
+    Device,
+    DeviceChanged,
+    DispatchFlags,
+    ExpectedVotesChanged,
+    ExpectedVotesNotification,
+    InfoFlags,
+    KeyChange,
+    LinkStatus,
+    Lost,
+    Margin,
+    Member,
+    MembershipChanged,
+    NameChanged,
+    Node,
+    NodeInfo,
+    NodelistNotification,
+    NodeState,
+    NodeStatus,
+    NodeVotesChanged,
+    QdeviceExtraInfoNotification,
+    QuorumChanged,
+    QuorumNodelistNotification,
+    QuorumNotification,
+    QuorumState,
+    QuorumType,
+    QuorumV0Notification,
+    QuorumV1Notification,
+    QuorumView,
+    RingId,
+    RingStatus,
+    ShutdownFlags,
+    ShutdownNotification,
+    TrackFlags,
+    TrackType,
+    TypedValue,
+    ValueType,
+    VotesChanged,
+)
+from .votequorum import Votequorum
 
+# `qdevice` and `testing` need trio, which blocking programs should not have to load.
 if TYPE_CHECKING:
-    from .cfg import Cfg
-    from .cmap import Cmap
-    from .cpg import Cpg
-    from .node.follow import cluster_status
-    from .node.watch import QuorumWatcher, watch_quorum
-    from .quorum import Quorum
-    from .running.coroutine import run_while_quorate
-    from .types import (
-        Change,
-        ClusterStatus,
-        Connected,
-        CpgAddress,
-        CpgConfchg,
-        CpgMessage,
-        CpgReason,
-        CpgTotemConfchg,
-        Device,
-        DeviceChanged,
-        DispatchFlags,
-        ExpectedVotesChanged,
-        ExpectedVotesNotification,
-        InfoFlags,
-        KeyChange,
-        LinkStatus,
-        Lost,
-        Margin,
-        Member,
-        MembershipChanged,
-        NameChanged,
-        Node,
-        NodeInfo,
-        NodelistNotification,
-        NodeState,
-        NodeStatus,
-        NodeVotesChanged,
-        QdeviceExtraInfoNotification,
-        QuorumChanged,
-        QuorumNodelistNotification,
-        QuorumNotification,
-        QuorumState,
-        QuorumType,
-        QuorumV0Notification,
-        QuorumV1Notification,
-        QuorumView,
-        RingId,
-        RingStatus,
-        ShutdownFlags,
-        ShutdownNotification,
-        TrackFlags,
-        TrackType,
-        TypedValue,
-        ValueType,
-        VotesChanged,
-    )
-    from .votequorum import Votequorum
+    from . import _compat as _compat
+    from . import qdevice as qdevice
+    from . import testing as testing
+else:
+    __getattr__, __dir__ = lazy_attributes(__name__, {"qdevice": ".", "testing": "."})
 
 __version__ = "0.1.0"
 
-__path__.append(f"{__path__[0]}/_compat")  # modules that programs import at earlier names
+# Keep modules that have moved importable under their old names.
+__path__.append(f"{__path__[0]}/_compat")
 
 __all__ = [
+    "Access",
+    "BadFlags",
+    "BadHandle",
+    "BadOperation",
+    "BeingDecided",
+    "Busy",
     "Cfg",
     "Change",
     "ClusterStatus",
     "Cmap",
     "Connected",
+    "ContextNotFound",
     "Cpg",
     "CpgAddress",
     "CpgConfchg",
     "CpgMessage",
     "CpgReason",
     "CpgTotemConfchg",
+    "CsError",
+    "CsErrorCode",
     "Device",
     "DeviceChanged",
     "DispatchFlags",
+    "Exist",
     "ExpectedVotesChanged",
     "ExpectedVotesNotification",
+    "FailedOperation",
     "InfoFlags",
+    "Init",
+    "Interrupt",
+    "InvalidParam",
     "KeyChange",
+    "Library",
     "LinkStatus",
     "Lost",
     "Margin",
     "Member",
     "MembershipChanged",
+    "MessageError",
     "NameChanged",
+    "NameNotFound",
+    "NameTooLong",
+    "NoMemory",
+    "NoResources",
+    "NoSections",
+    "NoSpace",
     "Node",
     "NodeInfo",
     "NodeState",
     "NodeStatus",
     "NodeVotesChanged",
     "NodelistNotification",
+    "NotExist",
+    "NotSupported",
     "QdeviceExtraInfoNotification",
+    "QueueFull",
+    "QueueNotAvailable",
     "Quorum",
     "QuorumChanged",
     "QuorumNodelistNotification",
@@ -119,12 +187,18 @@ __all__ = [
     "QuorumWatcher",
     "RingId",
     "RingStatus",
+    "Security",
     "ShutdownFlags",
     "ShutdownNotification",
+    "Timeout",
+    "TooBig",
+    "TooManyGroups",
     "TrackFlags",
     "TrackType",
+    "TryAgain",
     "TypedValue",
     "ValueType",
+    "Version",
     "Votequorum",
     "VotesChanged",
     "cluster_status",
@@ -132,35 +206,3 @@ __all__ = [
     "run_while_quorate",
     "watch_quorum",
 ]
-__all__ += errors.__all__
-
-_LATER: Final = {
-    "Cfg": "cfg",
-    "Cmap": "cmap",
-    "Cpg": "cpg",
-    "Quorum": "quorum",
-    "Votequorum": "votequorum",
-    "QuorumWatcher": "node.watch",
-    "cluster_status": "node.follow",
-    "run_while_quorate": "running.coroutine",
-    "watch_quorum": "node.watch",
-}
-"""Names, and the modules that have them: imported when first used, since no program uses all of them. The
-values are in `types`, which does the same."""
-
-_MODULES: Final = ("blocking", "ipc", "qdevice", "testing", "wire")
-"""Public modules, imported when first used."""
-
-
-def __getattr__(name: str) -> Any:
-    if name in _LATER:
-        return getattr(importlib.import_module(f".{_LATER[name]}", __name__), name)
-    if name in __all__:
-        return getattr(types, name)
-    if name in _MODULES:
-        return importlib.import_module(f".{name}", __name__)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__, *_MODULES})

@@ -1,8 +1,8 @@
-"""Every failure is a `CsError`, with one subclass for each `cs_error_t` of corosync's corotypes.h.
+"""Exceptions: `CsError`, and one subclass for each `cs_error_t` value in corosync's corotypes.h.
 
-A caller writes `except TryAgain` where C compares with CS_ERR_TRY_AGAIN. Names and numbers are those of
-corotypes.h without the prefix. `error_from_code` turns a daemon's answer into the exception.
-`error_from_errno` does what libqb's clients do with a negative errno.
+Where a C program compares a result with CS_ERR_TRY_AGAIN, a Python program writes `except TryAgain`.
+`error_from_code` converts the status of a response to an exception, and `error_from_errno` converts an errno
+as corosync's C libraries do.
 """
 
 from __future__ import annotations
@@ -84,164 +84,224 @@ class CsErrorCode(enum.IntEnum):
 
 
 class CsError(Exception):
-    """A call failed. `code` says how, in corosync's own numbering; the text says what to do about it."""
+    """Base class of all errors that a call can raise. `code` is the corresponding `cs_error_t`."""
 
     code: ClassVar[CsErrorCode]
 
-    def __init_subclass__(cls) -> None:
-        """`TryAgain` has the code TRY_AGAIN. A class without a code of its name has its parent's."""
-        name = "".join(f"_{letter}" if letter.isupper() else letter.upper() for letter in cls.__name__)
-        cls.code = CsErrorCode.__members__.get(name[1:]) or cls.code
-
     def __init__(self, message: str = "") -> None:
-        super().__init__(message or (type(self).__doc__ or "").split("\n", 1)[0])
+        if not message:
+            docstring = type(self).__doc__ or ""
+            message = docstring.partition("\n")[0]
+        super().__init__(message)
 
 
 class Library(CsError):
-    """The connection to the daemon failed or ended (CS_ERR_LIBRARY)."""
+    """The connection to the daemon failed or was closed (CS_ERR_LIBRARY)."""
+
+    code = CsErrorCode.LIBRARY
 
 
 class Version(CsError):
-    """The other end speaks another version (CS_ERR_VERSION)."""
+    """The peer uses an incompatible version (CS_ERR_VERSION)."""
+
+    code = CsErrorCode.VERSION
 
 
 class Init(CsError):
     """The service is not initialized (CS_ERR_INIT)."""
 
+    code = CsErrorCode.INIT
+
 
 class Timeout(CsError):
-    """The operation took too long (CS_ERR_TIMEOUT)."""
+    """The operation timed out (CS_ERR_TIMEOUT)."""
+
+    code = CsErrorCode.TIMEOUT
 
 
 class TryAgain(CsError):
-    """The daemon is starting, synchronising or overloaded: try again (CS_ERR_TRY_AGAIN)."""
+    """The daemon is starting, synchronizing or overloaded; try again (CS_ERR_TRY_AGAIN)."""
+
+    code = CsErrorCode.TRY_AGAIN
 
 
 class BeingDecided(TryAgain):
-    """Nodes were lost or have joined, and votequorum has not decided about quorum since."""
+    """The membership has changed, and votequorum has not recalculated quorum yet."""
 
 
 class InvalidParam(CsError):
     """A parameter is not valid (CS_ERR_INVALID_PARAM)."""
 
+    code = CsErrorCode.INVALID_PARAM
+
 
 class NoMemory(CsError):
     """Out of memory (CS_ERR_NO_MEMORY)."""
+
+    code = CsErrorCode.NO_MEMORY
 
 
 class BadHandle(CsError):
     """The handle was finalized, or never initialized (CS_ERR_BAD_HANDLE)."""
 
+    code = CsErrorCode.BAD_HANDLE
+
 
 class Busy(CsError):
     """The resource is busy (CS_ERR_BUSY)."""
+
+    code = CsErrorCode.BUSY
 
 
 class Access(CsError):
     """Access is denied (CS_ERR_ACCESS)."""
 
+    code = CsErrorCode.ACCESS
+
 
 class NotExist(CsError):
-    """It does not exist (CS_ERR_NOT_EXIST)."""
+    """The object does not exist (CS_ERR_NOT_EXIST)."""
+
+    code = CsErrorCode.NOT_EXIST
 
 
 class NameTooLong(CsError):
     """The name is too long (CS_ERR_NAME_TOO_LONG)."""
 
+    code = CsErrorCode.NAME_TOO_LONG
+
 
 class Exist(CsError):
-    """It exists already (CS_ERR_EXIST)."""
+    """The object already exists (CS_ERR_EXIST)."""
+
+    code = CsErrorCode.EXIST
 
 
 class NoSpace(CsError):
     """No space is left (CS_ERR_NO_SPACE)."""
 
+    code = CsErrorCode.NO_SPACE
+
 
 class Interrupt(CsError):
     """The call was interrupted by a signal (CS_ERR_INTERRUPT)."""
+
+    code = CsErrorCode.INTERRUPT
 
 
 class NameNotFound(CsError):
     """The name was not found (CS_ERR_NAME_NOT_FOUND)."""
 
+    code = CsErrorCode.NAME_NOT_FOUND
+
 
 class NoResources(CsError):
-    """The daemon has no resources left for this (CS_ERR_NO_RESOURCES)."""
+    """The daemon is out of resources (CS_ERR_NO_RESOURCES)."""
+
+    code = CsErrorCode.NO_RESOURCES
 
 
 class NotSupported(CsError):
-    """The operation is not supported here (CS_ERR_NOT_SUPPORTED)."""
+    """The operation is not supported (CS_ERR_NOT_SUPPORTED)."""
+
+    code = CsErrorCode.NOT_SUPPORTED
 
 
 class BadOperation(CsError):
     """The operation is not allowed (CS_ERR_BAD_OPERATION)."""
 
+    code = CsErrorCode.BAD_OPERATION
+
 
 class FailedOperation(CsError):
     """The operation failed (CS_ERR_FAILED_OPERATION)."""
 
+    code = CsErrorCode.FAILED_OPERATION
+
 
 class MessageError(CsError):
-    """A message is malformed, or names a ring that is gone (CS_ERR_MESSAGE_ERROR).
+    """A message is malformed, or has an outdated ring id (CS_ERR_MESSAGE_ERROR).
 
-    `field` names what is wrong when the message came from the other end and could not be decoded, such
-    as "getinfo response.size"; it is None when the daemon itself answered with this code, as it does to
-    `qdevice_poll` with an old ring id.
+    If a message from the peer could not be decoded, `field` names the offending field, such as
+    "getinfo response.size". `field` is None if the daemon returned this error code, as it does for a
+    `qdevice_poll` with an outdated ring id.
     """
 
+    code = CsErrorCode.MESSAGE_ERROR
+
     def __init__(self, message: str = "", *, field: str | None = None) -> None:
-        super().__init__(f"{field}: {message}" if field else message)
+        if field:
+            message = f"{field}: {message}"
+        super().__init__(message)
         self.field = field
 
     @property
     def is_answer(self) -> bool:
-        """Whether the daemon answered with this code, so that its message could be decoded."""
+        """True if the daemon returned this error code, False if a message could not be decoded."""
         return self.field is None
 
 
 class QueueFull(CsError):
     """The queue is full (CS_ERR_QUEUE_FULL)."""
 
+    code = CsErrorCode.QUEUE_FULL
+
 
 class QueueNotAvailable(CsError):
     """The queue is not available (CS_ERR_QUEUE_NOT_AVAILABLE)."""
+
+    code = CsErrorCode.QUEUE_NOT_AVAILABLE
 
 
 class BadFlags(CsError):
     """The flags are not valid (CS_ERR_BAD_FLAGS)."""
 
+    code = CsErrorCode.BAD_FLAGS
+
 
 class TooBig(CsError):
     """The message is larger than the connection allows (CS_ERR_TOO_BIG)."""
 
+    code = CsErrorCode.TOO_BIG
+
 
 class NoSections(CsError):
-    """There is nothing more to iterate over (CS_ERR_NO_SECTIONS)."""
+    """The iterator is exhausted (CS_ERR_NO_SECTIONS)."""
+
+    code = CsErrorCode.NO_SECTIONS
 
 
 class ContextNotFound(CsError):
     """The context was not found (CS_ERR_CONTEXT_NOT_FOUND)."""
 
+    code = CsErrorCode.CONTEXT_NOT_FOUND
+
 
 class TooManyGroups(CsError):
     """There are too many groups (CS_ERR_TOO_MANY_GROUPS)."""
+
+    code = CsErrorCode.TOO_MANY_GROUPS
 
 
 class Security(CsError):
     """A security check failed (CS_ERR_SECURITY)."""
 
+    code = CsErrorCode.SECURITY
+
 
 ERROR_CLASSES: dict[CsErrorCode, type[CsError]] = {cls.code: cls for cls in CsError.__subclasses__()}
-"""The one class for each code other than OK."""
+"""The exception class for each code other than OK."""
 
 
 def error_from_code(code: int, message: str = "") -> CsError:
-    """The exception for a response's `cs_error_t`; `MessageError` for a number that corotypes.h does not
-    have."""
+    """Return the exception for the `cs_error_t` in a response.
+
+    A code that corotypes.h does not define as a failure yields a `MessageError`.
+    """
     try:
         cls = ERROR_CLASSES[CsErrorCode(code)]
     except (ValueError, KeyError):
-        return MessageError(f"{code} is not a cs_error_t that reports a failure", field="error")
+        return MessageError(f"unknown cs_error_t failure code {code}", field="error")
     return cls(message)
 
 
@@ -272,18 +332,19 @@ _BY_ERRNO: dict[int | None, CsErrorCode] = {
 
 
 def is_system_error(error: BaseException) -> bool:
-    """Whether a system call has failed. A signal handler may raise `TimeoutError`, an `OSError` without a
-    number, which must reach the program as it is."""
+    """Return whether an exception comes from a failed system call.
+
+    A signal handler may raise `TimeoutError`, which is an `OSError` without an errno. Such an exception must
+    propagate to the application unchanged.
+    """
     return isinstance(error, OSError) and error.errno is not None
 
 
 def error_from_errno(number: int | None, message: str = "") -> CsError:
-    """The exception for what a C client would report for a positive errno; `Library` for one without a code.
+    """Return the exception for a positive errno, as `qb_to_cs_error` in corosync's common_lib maps it.
 
-    Without a number no system call has failed (see `is_system_error`). Then this raises the exception that is
-    being handled, if there is one.
-
-    Source: `qb_to_cs_error` in corosync's common_lib/error_conversion.c.
+    An errno without a corresponding code yields `Library`. If `number` is None, no system call has failed
+    (see `is_system_error`), and the exception that is currently being handled, if any, is re-raised.
     """
     if number is None and sys.exc_info()[0] is not None:
         raise

@@ -8,18 +8,21 @@ ids and a node list with joined and left nodes. Sources: corosync's quorum.h, ma
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
-from . import types
 from .errors import InvalidParam, MessageError
 from .handle import Handle, decoders
 from .ipc import Address, connect
 from .ipc.connecting import connecting
-from .types import QuorumType, TrackFlags
+from .types import (
+    QuorumEvent,
+    QuorumNodelistNotification,
+    QuorumType,
+    QuorumV0Notification,
+    QuorumV1Notification,
+    TrackFlags,
+)
 from .wire.compiled import quorum as wire
-
-if TYPE_CHECKING:
-    from .types import QuorumEvent, QuorumNodelistNotification
 
 SERVICE: Final = "quorum"
 
@@ -29,7 +32,7 @@ _HINTS: Final = {
 }
 
 
-class Quorum(Handle["QuorumEvent"]):
+class Quorum(Handle[QuorumEvent]):
     """A handle on the quorum service of the daemon on this machine.
 
     Any number of tasks may call at once. Cancelling a call leaves the handle usable. Each call raises,
@@ -110,13 +113,13 @@ class Quorum(Handle["QuorumEvent"]):
 
 EVENT_DECODERS: Final[dict[int, Callable[[bytes], QuorumEvent]]] = decoders(
     {
-        wire.NOTIFICATION: lambda event: types.QuorumV0Notification(
+        wire.NOTIFICATION: lambda event: QuorumV0Notification(
             bool(event.quorate), event.ring_seq, event.view_list
         ),
-        wire.V1_QUORUM_NOTIFICATION: lambda event: types.QuorumV1Notification(
+        wire.V1_QUORUM_NOTIFICATION: lambda event: QuorumV1Notification(
             event.ring_id, bool(event.quorate), event.view_list
         ),
-        wire.V1_NODELIST_NOTIFICATION: lambda event: types.QuorumNodelistNotification(
+        wire.V1_NODELIST_NOTIFICATION: lambda event: QuorumNodelistNotification(
             event.ring_id, event.member_list, event.joined_list, event.left_list
         ),
     }

@@ -1,66 +1,81 @@
-"""Retries, for callers who ask for them. Nothing else in this library hides `TryAgain`.
+"""Retrying calls that raise `TryAgain`, with exponential backoff.
 
-Strategy: pauses double from one attempt to the next, up to a limit. Each is shortened at random by up to a
-half, so that nodes which were refused at the same moment do not all return at the same moment.
+The clients pass `TryAgain` on to the caller, except for `Cpg`, which retries `join`, `leave` and `mcast`
+itself. Delays have random jitter, so that nodes that were refused at the same time do not retry in lockstep.
 """
 
 from __future__ import annotations
 
 import math
+import random
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
 
 from .errors import TryAgain
+from .ipc.backend import current_time, sleep
 
 T = TypeVar("T")
 
-FIRST_PAUSE: Final = 0.01
-LONGEST_PAUSE: Final = 1.0
+INITIAL_DELAY: Final = 0.01
+MAX_DELAY: Final = 1.0
+
+# Former names.
+FIRST_PAUSE: Final = INITIAL_DELAY
+LONGEST_PAUSE: Final = MAX_DELAY
 
 
 class Backoff:
-    """Pauses in seconds: each twice the one before, up to `most`, shortened at random by up to a half."""
+    """Exponential backoff: each delay is twice the previous one, less a random jitter of up to 50%.
 
-    def __init__(self, first: float = FIRST_PAUSE, most: float = LONGEST_PAUSE) -> None:
-        self._next = first
-        self._most = most
+    Args:
+        first: The initial delay, in seconds.
+        most: The maximum delay, in seconds.
+    """
+
+    def __init__(self, first: float = INITIAL_DELAY, most: float = MAX_DELAY) -> None:
+        self._next_delay = first
+        self._max_delay = most
 
     def pause(self) -> float:
-        """Return the length of the next pause."""
-        full = min(self._next, self._most)
-        self._next = full * 2
-        from random import uniform  # imports a lot, which programs that never pause do not need
-
-        return full * uniform(0.5, 1)
+        """Return the next delay, in seconds."""
+        delay = min(self._next_delay, self._max_delay)
+        self._next_delay = delay * 2
+        return delay * random.uniform(0.5, 1)
 
 
 async def retry(
     call: Callable[..., Awaitable[T]], *args: Any, timeout: float = math.inf, deadline: float = math.inf
 ) -> T:
-    """Make a call, and repeat it as long as the daemon answers `TryAgain`.
+    """Call an async function, and retry with exponential backoff while it raises `TryAgain`.
 
-    `await retry(vq.getinfo, 1, timeout=30)` calls `vq.getinfo(1)`. `timeout` is in seconds from now, and
-    `deadline` is a time on the event loop's clock. At least one attempt is made. Raises `TryAgain` when the
-    next attempt would come too late, and whatever else the call raises. A call in progress is not cut short:
-    use a cancel scope or `asyncio.timeout` against a daemon that hangs.
+    For example, `await retry(vq.getinfo, 1, timeout=30)` calls `vq.getinfo(1)`. At least one attempt is made.
+    An attempt in progress is never interrupted, so use a cancel scope or `asyncio.timeout` to guard against a
+    daemon that hangs.
+
+    Args:
+        call: The function to call.
+        *args: Its positional arguments.
+        timeout: How long to keep retrying, in seconds.
+        deadline: When to stop retrying, as an absolute time on the event loop's clock.
+
+    Raises:
+        TryAgain: The next attempt would start after the timeout or the deadline. Other exceptions from
+            `call` propagate immediately.
     """
-    # Imports construct, which programs that only want values do not need.
-    from .ipc.backend import current_time, sleep
-
     backoff = Backoff()
-    too_late = current_time() > deadline
+    already_expired = current_time() > deadline
     end = min(deadline, current_time() + timeout)
     while True:
         try:
             return await call(*args)
         except TryAgain as error:
-            if too_late:
-                # most likely meant as seconds from now
-                raise TryAgain(f"{error}; not tried again: {_NOT_A_TIME.format(deadline)}") from error
-            pause = backoff.pause()
-            if current_time() + pause > end:
+            if already_expired:
+                # The caller probably passed a duration as the deadline.
+                raise TryAgain(
+                    f"{error}; not retried because deadline={deadline:g} had already passed; "
+                    "use timeout= for a duration in seconds"
+                ) from error
+            delay = backoff.pause()
+            if current_time() + delay > end:
                 raise
-        await sleep(pause)
-
-
-_NOT_A_TIME: Final = "deadline={:g} had passed at the start; for a number of seconds, write timeout="
+        await sleep(delay)

@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from . import types
 from .errors import CsError, InvalidParam
 from .handle import Handle, decoders, warn
 from .ipc import Address, connect
@@ -19,25 +18,21 @@ from .ipc.connecting import connecting
 from .types import (
     QDEVICE_EXTRA_INFO_MAXSIZE,
     QDEVICE_MAX_NAME_LEN,
+    ExpectedVotesNotification,
     InfoFlags,
     Node,
     NodeInfo,
+    NodelistNotification,
     NodeState,
+    QdeviceExtraInfoNotification,
+    QuorumNotification,
     RingId,
     TrackFlags,
+    VotequorumEvent,
 )
 from .wire.codec import CallCodec, new
 from .wire.compiled import votequorum as wire
 from .wire.field_types import encode_text
-
-if TYPE_CHECKING:
-    from .types import (
-        ExpectedVotesNotification,
-        NodelistNotification,
-        QdeviceExtraInfoNotification,
-        QuorumNotification,
-        VotequorumEvent,
-    )
 
 SERVICE: Final = "votequorum"
 
@@ -81,7 +76,7 @@ _STATES: Final = {int(state): state for state in NodeState}
 """Several times faster than calling the enumeration, which matters for lists of hundreds of nodes."""
 
 
-class Votequorum(Handle["VotequorumEvent"]):
+class Votequorum(Handle[VotequorumEvent]):
     """A handle on the votequorum service of the daemon on this machine.
 
     ```python
@@ -277,19 +272,19 @@ def _device_name(name: str) -> str:
 def _quorum_notification(event: Any) -> QuorumNotification:
     entries = ((nodeid, _STATES.get(state) or NodeState(state)) for nodeid, state in event.node_list)
     nodes = tuple(map(Node._make, entries))
-    return types.QuorumNotification(event.context, bool(event.quorate), nodes)
+    return QuorumNotification(event.context, bool(event.quorate), nodes)
 
 
 EVENT_DECODERS: Final[dict[int, Callable[[bytes], VotequorumEvent]]] = decoders(
     {
         wire.QUORUM_NOTIFICATION: _quorum_notification,
-        wire.NODELIST_NOTIFICATION: lambda event: types.NodelistNotification(
+        wire.NODELIST_NOTIFICATION: lambda event: NodelistNotification(
             event.context, event.ring_id, event.node_list
         ),
-        wire.EXPECTEDVOTES_NOTIFICATION: lambda event: types.ExpectedVotesNotification(
+        wire.EXPECTEDVOTES_NOTIFICATION: lambda event: ExpectedVotesNotification(
             event.context, event.expected_votes
         ),
-        wire.QDEVICE_EXTRA_INFO_NOTIFICATION: lambda event: types.QdeviceExtraInfoNotification(
+        wire.QDEVICE_EXTRA_INFO_NOTIFICATION: lambda event: QdeviceExtraInfoNotification(
             event.context, event.nodeid, event.extra_info
         ),
     }

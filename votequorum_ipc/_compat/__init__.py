@@ -1,5 +1,24 @@
-"""Modules at their earlier names, so that programs that import them keep working.
+"""Aliases for modules that have moved, so that programs that import the old names keep working.
 
-`votequorum_ipc` searches this folder after its own: `votequorum_ipc.watch` is found here. Each module has all
-names of the one that took its place.
+This directory is on the `__path__` of `votequorum_ipc`, so `import votequorum_ipc.watch` finds `watch.py`
+here. Each module re-exports the names of its replacement.
 """
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    # Never executed. These imports make PyInstaller bundle the modules; it does not follow `__path__`.
+    from . import (
+        attack,
+        changes,
+        explain,
+        follow,
+        links,
+        margin,
+        nodelist,
+        overview,
+        sessions,
+        sockets,
+        status,
+        watch,
+    )

@@ -1,3 +1,3 @@
-"""`votequorum_ipc.strategies.steps`."""
+"""The former name of `votequorum_ipc.strategies.steps`."""
 
 from votequorum_ipc.strategies.steps import *

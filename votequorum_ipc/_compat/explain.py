@@ -1,3 +1,3 @@
-"""`votequorum_ipc.node.explain`."""
+"""The former name of `votequorum_ipc.node.explain`."""
 
 from votequorum_ipc.node.explain import *

@@ -1,3 +1,3 @@
-"""`votequorum_ipc.node.follow`."""
+"""The former name of `votequorum_ipc.node.follow`."""
 
 from votequorum_ipc.node.follow import *

@@ -1,3 +1,3 @@
-"""`votequorum_ipc.node.links`."""
+"""The former name of `votequorum_ipc.node.links`."""
 
 from votequorum_ipc.node.links import *

@@ -1,3 +1,3 @@
-"""`votequorum_ipc.node.margin`."""
+"""The former name of `votequorum_ipc.node.margin`."""
 
 from votequorum_ipc.node.margin import *

@@ -1,3 +1,3 @@
-"""`votequorum_ipc.node.nodelist`."""
+"""The former name of `votequorum_ipc.node.nodelist`."""
 
 from votequorum_ipc.node.nodelist import *

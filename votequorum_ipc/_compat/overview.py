@@ -1,3 +1,3 @@
-"""`votequorum_ipc.node.overview`."""
+"""The former name of `votequorum_ipc.node.overview`."""
 
 from votequorum_ipc.node.overview import *

@@ -1,3 +1,3 @@
-"""`votequorum_ipc._process.session`."""
+"""The former name of `votequorum_ipc._process.session`."""
 
 from votequorum_ipc._process.session import *

@@ -1,3 +1,3 @@
-"""`votequorum_ipc.addresses`."""
+"""The former name of `votequorum_ipc.addresses`."""
 
 from votequorum_ipc.addresses import *

@@ -1,3 +1,3 @@
-"""`votequorum_ipc.node.watch`."""
+"""The former name of `votequorum_ipc.node.watch`."""
 
 from votequorum_ipc.node.watch import *

@@ -1,0 +1,66 @@
+"""What type checkers, `typing.get_type_hints` and bundlers see of the package."""
+
+import inspect
+import modulefinder
+import subprocess
+import sys
+import typing
+from pathlib import Path
+
+import pytest
+
+import votequorum_ipc
+from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum, types
+
+ROOT = Path(votequorum_ipc.__file__).parent
+
+
+@pytest.mark.parametrize("package", [votequorum_ipc, types])
+def test_exported_names_are_ordinary_attributes(package):
+    assert set(package.__all__) <= set(vars(package))
+
+
+@pytest.mark.parametrize("client", [Votequorum, Quorum, Cmap, Cfg, Cpg])
+def test_the_type_hints_of_all_methods_can_be_resolved(client):
+    for name, method in inspect.getmembers(client, callable):
+        if not name.startswith("_"):
+            assert "return" in typing.get_type_hints(method), name
+
+
+def test_the_type_hints_of_all_values_can_be_resolved():
+    for name, value in inspect.getmembers(types, inspect.isclass):
+        assert set(typing.get_type_hints(value)) >= set(inspect.get_annotations(value)), name
+
+
+def test_subpackages_are_attributes_and_trio_is_loaded_on_demand():
+    program = (
+        "import sys, votequorum_ipc as v\n"
+        "v.blocking.Votequorum, v.ipc.connect, v.wire.votequorum\n"
+        "assert 'trio' not in sys.modules\n"
+        "v.qdevice.run_qdevice, v.testing.simulated_cluster\n"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@pytest.mark.thorough
+def test_static_analysis_finds_the_modules_with_former_names():
+    finder = modulefinder.ModuleFinder(path=[str(ROOT.parent)])
+    finder.import_hook("votequorum_ipc")
+    found = {Path(module.__file__) for module in finder.modules.values() if module.__file__}
+    assert set(ROOT.glob("_compat/*.py")) <= found
+
+
+@pytest.mark.thorough
+def test_mypy_rejects_a_misspelled_import(tmp_path):
+    pytest.importorskip("mypy")
+    program = (
+        "from votequorum_ipc import Votequorm\n"
+        "from votequorum_ipc.types import RingID\n"
+        "from votequorum_ipc import Votequorum, blocking, testing\n"
+    )
+    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", tmp_path, "-c", program]
+    result = subprocess.run(command, cwd=ROOT.parent, capture_output=True, text=True, check=False)
+    errors = [line for line in result.stdout.splitlines() if line.startswith("<string>")]
+    assert len(errors) == 2
+    assert 'no attribute "Votequorm"' in errors[0]
+    assert 'no attribute "RingID"' in errors[1]
