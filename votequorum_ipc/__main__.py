@@ -1,4 +1,4 @@
-"""`python -m votequorum_ipc` is the command `votequorum-ipc`."""
+"""Entry point for `python -m votequorum_ipc`."""
 
 from .cli import main
 

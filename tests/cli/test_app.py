@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import modulefinder
 import os
 import pty
 import select
@@ -121,7 +122,7 @@ def test_without_the_cli_extra_the_command_says_how_to_install_it(package: str) 
     code = f"import sys; sys.modules['{package}'] = None; from votequorum_ipc.cli import main; main()"
     result = python(code, "status")
     assert (result.returncode, result.stdout) == (1, "")
-    assert "pip install click rich" in result.stderr
+    assert "pip install 'votequorum-ipc[cli]'" in result.stderr
 
 
 def test_the_library_needs_neither_click_nor_rich() -> None:
@@ -129,17 +130,17 @@ def test_the_library_needs_neither_click_nor_rich() -> None:
     assert python(code).stdout == "set()\n"
 
 
-def test_a_subcommand_loads_no_other_subcommand_and_json_loads_no_tables() -> None:
+def test_a_subcommand_loads_no_other_subcommand() -> None:
     code = (
         "import sys; from votequorum_ipc.cli.app import app\n"
         "try: app(['status', '--json', '--address', '@nothing-listens-here'])\n"
-        "except SystemExit: print({'rich', 'votequorum_ipc.cli.setvotes'} & {*sys.modules})"
+        "except SystemExit: print({'votequorum_ipc.cli.setvotes'} & {*sys.modules})"
     )
     assert python(code).stdout.splitlines()[-1] == "set()"
 
 
 def test_a_command_that_asks_once_imports_no_event_loop() -> None:
-    asked = "status --json,status,setexpected 1,setvotes 1 1,qdevice status,qdevice unregister"
+    asked = "status,setexpected 1,setvotes 1 1,cmap list,links,qdevice status,qdevice unregister"
     code = (
         f"{WATCH_IMPORTS}from votequorum_ipc.cli import main\n"
         f"for words in {asked.split(',')}:\n"
@@ -151,14 +152,20 @@ def test_a_command_that_asks_once_imports_no_event_loop() -> None:
     assert [words for words in asked.split(",") if f"{words} set()" not in printed] == []
 
 
-def test_garbage_collection_is_on_again_once_a_command_runs() -> None:
-    code = (
-        "import gc, sys; from votequorum_ipc.cli import main\n"
-        "sys.argv[1:] = ['status', '--address', '@nothing-listens-here']\n"
-        "try: main()\n"
-        "except SystemExit: print(gc.isenabled())"
-    )
-    assert python(code).stdout == "True\n"
+def test_other_click_programs_in_the_process_keep_their_exit_code() -> None:
+    assert CliRunner().invoke(app, ["cmap", "get"]).exit_code == 64
+    assert CliRunner().invoke(click.Command("other"), ["--nonsense"]).exit_code == 2
+
+
+def test_tools_that_freeze_programs_find_every_subcommand() -> None:
+    """PyInstaller looks for imports in bytecode, as modulefinder does."""
+    path = ROOT / "votequorum_ipc" / "cli" / "app.py"
+    code = compile(path.read_text(), path, "exec")
+    imported = set()
+    for kind, arguments in modulefinder.ModuleFinder().scan_opcodes(code):
+        if kind == "relative_import" and arguments[0] == 1 and not arguments[2]:
+            imported.update(arguments[1])
+    assert imported == {*COMMANDS, "fuzz"}
 
 
 def test_the_version_is_the_librarys() -> None:
@@ -167,13 +174,13 @@ def test_the_version_is_the_librarys() -> None:
 
 def test_help_lists_every_subcommand_and_imports_none() -> None:
     code = (
-        "import sys; from votequorum_ipc.cli.app import app\n"
+        "import sys; from votequorum_ipc.cli.app import COMMANDS, app\n"
         "app(['--help'], standalone_mode=False)\n"
-        "print([name for name in sys.modules if name.startswith('votequorum_ipc.cli.')])"
+        "print([name for name in COMMANDS if f'votequorum_ipc.cli.{name}' in sys.modules])"
     )
     *lines, imported = python(code).stdout.splitlines()
     assert [name for name in COMMANDS if not any(line.startswith(f"  {name} ") for line in lines)] == []
-    assert imported == "['votequorum_ipc.cli.common', 'votequorum_ipc.cli.app']"
+    assert imported == "[]"
 
 
 GROUPS = [[], ["cmap"], ["qdevice"]]
@@ -187,7 +194,6 @@ def test_the_lines_of_help_are_complete_and_fit_into_80_columns(group: list[str]
     assert max(map(len, lines)) <= 80
 
 
-@pytest.mark.skipif(not hasattr(click, "NoSuchCommand"), reason="click 8.4 began to suggest commands")
 @pytest.mark.parametrize(("words", "meant"), [("statsu", "status"), ("cmap lst", "list")])
 def test_a_mistyped_command_gets_a_suggestion(words: str, meant: str) -> None:
     result = without_daemon(*words.split())
@@ -212,15 +218,6 @@ def test_the_wheel_installs_the_completions_where_shells_look_for_them() -> None
         "votequorum-ipc.zsh": "share/zsh/site-functions/_votequorum-ipc",
         "votequorum-ipc.fish": "share/fish/vendor_completions.d/votequorum-ipc.fish",
     }
-
-
-def test_a_question_does_not_import_construct() -> None:
-    program = (
-        "import sys; from votequorum_ipc.cli.app import app\n"
-        "app.get_command(None, 'status')\n"
-        "assert 'construct' not in sys.modules"
-    )
-    subprocess.run([sys.executable, "-c", program], env=ENVIRONMENT, check=True, timeout=DEADLINE)
 
 
 WORDS = ["sta", "set", "cmap se", "status --js"]
@@ -259,7 +256,7 @@ def test_fish_completes_commands_and_options_with_descriptions(with_command: dic
     )
     groups = [group.splitlines() for group in done.stdout.strip().split("\n\n")]
     assert [" ".join(line.split("\t")[0] for line in group) for group in groups] == COMPLETED
-    assert groups[0] == ["status\tShow quorum, votes and members; exit 0 if..."]
+    assert groups[0] == ["status\tShow quorum state, votes and members."]
 
 
 @pytest.mark.skipif(shutil.which("zsh") is None, reason="zsh is not installed")

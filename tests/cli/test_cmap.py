@@ -130,7 +130,7 @@ def test_a_key_that_corosync_acts_on_is_not_changed_without_yes(shm_daemon: Daem
     key = "runtime.votequorum.cancel_wait_for_all"
     refused = ours(shm_daemon, "set", key, "u8", "1")
     assert (refused.returncode, refused.stdout) == (1, "")
-    assert f"corosync acts on {key}, so nothing was changed: --yes" in refused.stderr
+    assert f"changing {key} affects the running corosync; use --yes" in refused.stderr
     assert key not in theirs(shm_daemon)
     assert ours(shm_daemon, "set", "--yes", key, "u8", "1").stdout == f"{key} (u8) = 1\n"
     assert theirs(shm_daemon, "-g", key) == f"{key} (u8) = 1\n"
@@ -148,7 +148,7 @@ def test_at_a_terminal_it_asks_first(shm_daemon: Daemon, answer: str, code: int)
         os.write(ours_end, f"{answer}\n".encode())
         assert process.wait(DEADLINE) == code
         assert process.stdout
-        assert f"corosync acts on {key} at once. Set it to 1? [y/N]" in process.stdout.read()
+        assert f"{key} affects the running corosync immediately. Set it to 1? [y/N]" in process.stdout.read()
     os.close(terminal)
     os.close(ours_end)
     assert (key in theirs(shm_daemon)) is (code == 0)

@@ -14,7 +14,9 @@ from click.testing import CliRunner
 from tests.conftest import StartDaemon
 from tests.real.config import Config, Node
 from votequorum_ipc.cli.app import app
-from votequorum_ipc.cli.health import FIGURES, HealthState, _state, allows, judged
+from votequorum_ipc.cli.health import FIGURES, HealthState, judged
+from votequorum_ipc.cli.health.ranges import allows
+from votequorum_ipc.cli.health.verdict import _figure_state
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import (
     ClusterConfig,
@@ -77,7 +79,7 @@ async def test_a_node_that_is_off_on_purpose_is_no_warning() -> None:
         typing_error = await health(cluster, "--off", "node44", "--off", "5", "-w", "margin=")
     assert (one.returncode, both.returncode) == (1, 0)
     assert "missing: node4; " in typing_error.stdout
-    assert "--off: no node is called node44" in typing_error.stdout
+    assert "--off: unknown node 'node44'" in typing_error.stdout
     assert "; missing: node4; not connected: link 0 to node4 |" in one.stdout
 
 
@@ -132,10 +134,36 @@ async def test_a_device_that_does_not_vote_is_a_warning() -> None:
     assert "device_votes=0;1:;;0" in result.stdout
 
 
+@pytest.mark.parametrize(
+    ("nodes", "device_votes", "problem"),
+    [
+        (1, 1, "; quorum depends on the quorum device |"),
+        (2, 2, "; does not survive the loss of the quorum device |"),
+    ],
+)
+async def test_depending_on_the_device_is_a_warning(nodes: int, device_votes: int, problem: str) -> None:
+    async with simulated_cluster(nodes=nodes, device=DeviceConfig(votes=device_votes)) as cluster:
+        for node in cluster.config.nodeids:
+            cluster.qdevice(node)
+        result = await health(cluster)
+    assert result.returncode == 1
+    assert result.stdout.count(problem) == 1
+    assert " margin=0;1:;;0 " in result.stdout
+
+
+async def test_a_single_node_that_does_not_need_its_device_is_ok() -> None:
+    config = ClusterConfig(nodes=(NodeConfig(1, 2),), device=DeviceConfig(votes=1))
+    async with simulated_cluster(config=config) as cluster:
+        cluster.qdevice(1)
+        result = await health(cluster)
+    assert result.returncode == 0
+    assert "margin=" not in result.stdout
+
+
 def test_an_unknown_figure_with_a_range_makes_the_state_unknown() -> None:
-    assert _state(None, "20", "") is HealthState.UNKNOWN
-    assert _state(None, "", "20") is HealthState.UNKNOWN
-    assert _state(None, "", "") is HealthState.OK
+    assert _figure_state(None, "20", "") is HealthState.UNKNOWN
+    assert _figure_state(None, "", "20") is HealthState.UNKNOWN
+    assert _figure_state(None, "", "") is HealthState.OK
 
 
 def test_without_corosync_the_state_is_unknown() -> None:
@@ -172,11 +200,12 @@ def test_ranges_are_those_of_the_guidelines(text: str, good: list[float], bad: l
 @pytest.mark.parametrize(
     ("words", "why"),
     [
-        (["-w", "margin=x"], "'x' is not a range"),
-        (["-w", "margin=5:1"], "it ends before it begins"),
-        (["-w", "height=1"], "there is no figure 'height'"),
-        (["-w", "margin"], "'' is not a range"),
-        (["-c", "margin=1:2:3"], "'1:2:3' is not a range"),
+        (["-w", "margin=x"], "invalid range 'x'"),
+        (["-w", "margin=5:1"], "the start is greater than the end"),
+        (["-w", "height=1"], "unknown figure 'height'"),
+        (["-w", "margin"], "invalid range ''"),
+        (["-c", "margin="], "margin: invalid range ''"),
+        (["-c", "margin=1:2:3"], "invalid range '1:2:3'"),
         (["-t", "soon"], "'soon' is not a valid float range"),
         (["--nonsense"], "No such option"),
         (["--address", "@" + "x" * 200], "an abstract socket's name has 1 to 107 bytes"),

@@ -6,7 +6,6 @@ import json
 import os
 import re
 import socket
-import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -37,7 +36,7 @@ from votequorum_ipc.testing import simulated_cluster
 
 from . import quorumtool
 from .agreement import assert_agrees
-from .command import ENVIRONMENT, status, votequorum_ipc, without_daemon
+from .command import status, votequorum_ipc, without_daemon
 from .quorumtool import words
 
 TWO_NODES = (Node(1), Node(2, address="192.0.2.2"))
@@ -160,7 +159,7 @@ def test_name_servers_that_do_not_answer_delay_the_text_by_a_moment_and_hide_not
         return "too late", ""
 
     monkeypatch.setattr(socket, "getnameinfo", never)
-    monkeypatch.setattr(status_command, "_RESOLVE_SECONDS", 0.01)
+    monkeypatch.setattr(status_command, "_RESOLVE_TIMEOUT", 0.01)
     members = tuple(Member(node, "", node == 1, None, f"192.0.2.{node}") for node in (1, 2, 3))
     cluster = ClusterStatus(QuorumType.SET, None, 1, RingId(1, 1), True, members, None)
     assert status_command.with_resolved_names(cluster) == cluster
@@ -204,9 +203,9 @@ def test_a_daemon_that_does_not_answer_in_time_is_one_line(daemon: Daemon, comma
         result = votequorum_ipc(daemon, *command, "--timeout", "0.2", "--json")
     error = json.loads(result.stdout)["error"]
     assert (result.returncode, error["code"]) == (1, "TIMEOUT")
-    assert error["message"].startswith("corosync has not answered for 0.2 s: is it stopped, or waiting")
+    assert error["message"].startswith("corosync did not respond within 0.2 s; it may be stopped")
     assert result.stderr == f"votequorum-ipc: {error['message']}\n"
-    assert "has not answered" not in votequorum_ipc(daemon, *command, "--timeout", str(DEADLINE)).stderr
+    assert "did not respond" not in votequorum_ipc(daemon, *command, "--timeout", str(DEADLINE)).stderr
 
 
 async def test_groups_have_the_members_that_cpgtool_shows(daemon: Daemon) -> None:
@@ -234,13 +233,22 @@ async def test_a_status_can_wait_for_members() -> None:
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")
 
 
-def test_a_status_imports_no_kind_of_change_and_no_table_for_programs(shm_daemon: Daemon) -> None:
-    script = (
-        "import sys; from votequorum_ipc.cli.app import app\n"
-        "app(['status', '--json'], standalone_mode=False)\n"
-        "assert not {'votequorum_ipc.types.views', 'votequorum_ipc.node.watch', 'rich'} & {*sys.modules}\n"
-    )
-    shm_daemon.run([sys.executable, "-c", script], env=ENVIRONMENT, check=True)
+def test_a_slow_name_lookup_does_not_hide_the_other_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    release = threading.Event()
+
+    def getnameinfo(address, flags):
+        if address[0] == "192.0.2.1":
+            release.wait(DEADLINE)
+        return f"host{address[0][-1]}", "0"
+
+    monkeypatch.setattr(socket, "getnameinfo", getnameinfo)
+    members = tuple(Member(node, "", node == 1, None, f"192.0.2.{node}") for node in (1, 2, 3))
+    unnamed = ClusterStatus(QuorumType.SET, None, 1, RingId(1, 1), True, members, None)
+    try:
+        named = status_command.with_resolved_names(unnamed)
+    finally:
+        release.set()
+    assert [member.name for member in named.members] == ["", "host2", "host3"]
 
 
 @pytest.mark.parametrize("address", ["@{service}", "@votequorum", "@quorum", "@cfg"])

@@ -46,7 +46,7 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
     with daemon.frozen():
         result = votequorum_ipc(daemon, *words, "--timeout", "0.5")
     assert result.returncode == 1
-    assert "corosync has not answered for 0.5 s" in result.stderr
+    assert "corosync did not respond within 0.5 s" in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
             ["setexpected", "3"],
             "INVALID_PARAM",
             7,
-            "3 expected votes need a quorum of 2, and 1 vote is present, so quorum would be lost",
+            "the cluster would lose quorum: 3 expected votes require 2, and it has 1 vote; use at most 1",
         ),
         (
             ["setvotes", "99", "1"],
@@ -68,7 +68,7 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
             ["setvotes", "nod1", "1"],
             "NAME_NOT_FOUND",
             17,
-            "no node is called 'nod1': the node list has 1 (node1)",
+            "unknown node 'nod1'; configured nodes: 1 (node1)",
         ),
         (["setvotes", "1", "0"], "INVALID_PARAM", 7, "0 votes for node 1 would lose quorum: bring up more"),
     ],
@@ -93,10 +93,10 @@ def test_refused_expected_votes_say_whether_they_are_below_the_votes_present_or_
     cluster3: Cluster,
 ) -> None:
     below, above = (votequorum_ipc(cluster3[1], "setexpected", votes) for votes in ("2", "6"))
-    assert below.stderr == "votequorum-ipc: 2 is below the 3 votes present: expect 3 or more\n"
+    assert below.stderr == "votequorum-ipc: expected votes must be at least the 3 votes present, got 2\n"
     assert above.stderr == (
-        "votequorum-ipc: 6 expected votes need a quorum of 4, and 3 votes are present, so quorum would be "
-        "lost: expect at most 5, or bring up more nodes first\n"
+        "votequorum-ipc: the cluster would lose quorum: 6 expected votes require 4, and it has 3 votes; "
+        "use at most 5, or start more nodes first\n"
     )
     assert (below.returncode, above.returncode) == (1, 1)
     assert votequorum_ipc(cluster3[1], "setexpected", "3").returncode == 0

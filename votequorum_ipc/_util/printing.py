@@ -1,6 +1,6 @@
-"""Text that may go anywhere: names without control characters, JSON for strict readers, times in UTC.
+"""Formatting helpers for terminal and JSON output.
 
-Names come from the configuration and from other processes, so they may hold anything.
+Names come from the configuration and from other processes, so they must be treated as untrusted.
 """
 
 from __future__ import annotations
@@ -10,38 +10,63 @@ import re
 import time
 from typing import Any, Final
 
-_ESCAPE: Final = re.compile(r"\\\\|\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f]..)")
-"""In JSON text: a backslash, a character beyond 16 bits, and half of one, which is the group."""
+# Escaped backslashes and valid pairs are matched first, so the last alternative cannot match inside them.
+_JSON_ESCAPE: Final = re.compile(
+    r"""
+    \\\\                                # escaped backslash
+    | \\ud[89ab]..\\ud[c-f]..           # surrogate pair
+    | (?P<lone_surrogate>\\ud[89a-f]..)
+    """,
+    re.VERBOSE,
+)
 
 
-def json_text(value: Any, **how: Any) -> str:
-    """JSON that strict readers accept too.
+def json_text(value: Any, **options: Any) -> str:
+    """Serialize `value` to JSON that strict parsers accept.
 
-    A name that is not UTF-8 has bytes that Python keeps as halves of surrogate pairs. They appear as text,
-    as in `printable`. `how` is passed to `json.dumps`.
+    Python represents bytes that are not valid UTF-8 as lone surrogates, which many JSON parsers reject. They
+    are written as literal backslash escapes instead, as in `printable`.
+
+    Args:
+        value: The value to serialize.
+        **options: Passed to `json.dumps`.
     """
-    return _ESCAPE.sub(lambda found: "\\" * bool(found[1]) + found[0], json.dumps(value, **how))
+    return _JSON_ESCAPE.sub(_escape_lone_surrogate, json.dumps(value, **options))
+
+
+def _escape_lone_surrogate(match: re.Match[str]) -> str:
+    if match["lone_surrogate"]:
+        return "\\" + match[0]
+    return match[0]
 
 
 def utc_now() -> str:
-    """The current time for JSON output."""
+    """Return the current time in the format of `utc_text`."""
     return utc_text(time.time())
 
 
 def utc_text(at: float) -> str:
-    """A time for JSON output, from seconds since the Epoch."""
-    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(at)) + f".{int(at % 1 * 1000):03}Z"
+    """Format a Unix timestamp as ISO 8601 in UTC, with millisecond precision."""
+    date_and_time = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(at))
+    milliseconds = int(at % 1 * 1000)
+    return f"{date_and_time}.{milliseconds:03}Z"
 
 
 def printable(text: str) -> str:
-    """`text` without control characters: names come from the configuration and from other processes."""
+    """Return `text` with non-printable characters replaced by backslash escapes."""
     if text.isprintable():
         return text
-    return "".join(
-        c if c.isprintable() else c.encode("unicode_escape", "surrogatepass").decode() for c in text
-    )
+    return "".join(map(_printable_character, text))
+
+
+def _printable_character(character: str) -> str:
+    if character.isprintable():
+        return character
+    return character.encode("unicode_escape", "surrogatepass").decode()
 
 
 def pluralize(number: int, thing: str) -> str:
-    """Return a number with its noun: "1 node", "2 nodes"."""
-    return f"{number} {thing}" if number == 1 else f"{number} {thing}s"
+    """Return a number followed by a singular or plural noun: "1 node", "2 nodes"."""
+    if number == 1:
+        return f"{number} {thing}"
+    return f"{number} {thing}s"

@@ -1,57 +1,61 @@
-"""The command `votequorum-ipc`: one module for each subcommand, listed in the table in `app`.
+"""The `votequorum-ipc` command.
 
-Strategy: a subcommand is imported when it is run, and imports what it needs only when it needs it, so that
-the command starts fast. `common` has what subcommands share. `node.json_values` makes what programs read,
-`common.tables` what people read, and `node.notices` both for changes.
+Each subcommand is a module that defines a click `command`. `app` lists the subcommands and imports only the
+one that is invoked. Shared options and helpers are in `common`.
 """
 
 from __future__ import annotations
 
-import gc
 import io
 import os
 import sys
 from importlib.util import find_spec
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from .._process.inherited import take_signals_back
 
+_REQUIRED_PACKAGES: Final = ("click", "rich")
+
+_EXIT_FAILURE: Final = 1
+_EXIT_PLUGIN_UNKNOWN: Final = 3
+
 
 def main() -> None:
-    """Run the command, and end the process with its exit code."""
-    _open_streams()
+    """Run the command and exit with its status."""
+    _prepare_standard_streams()
     take_signals_back()
-    if any(find_spec(package) is None for package in ("click", "rich")):
-        _give_up("votequorum-ipc needs click and rich: pip install click rich")
-    # Imports make no garbage, and each collection would examine everything that they have made so far.
-    gc.disable()
-    from .app import app
+    for package in _REQUIRED_PACKAGES:
+        if find_spec(package) is None:
+            _abort(f"{package} is not installed; run: pip install 'votequorum-ipc[cli]'")
+    from .app import app  # requires the cli extra
 
     try:
         app(prog_name="votequorum-ipc")
     except OSError as error:
-        # Otherwise the interpreter would try to write the rest at its end, fail again, and print a traceback.
+        # Discard buffered output. The interpreter would try to flush it at exit, fail again, and print a
+        # traceback.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        _give_up(f"votequorum-ipc: {error}" + ": can its output be written?" * (error.filename is None))
+        if error.filename is None:
+            _abort(f"{error}; check that the output is writable")
+        _abort(str(error))
 
 
-def _open_streams() -> None:
-    """Replace closed streams by /dev/null, and write characters that the locale does not have as escapes.
-
-    Otherwise the next file to be opened would get the number of the closed stream.
-    """
+def _prepare_standard_streams() -> None:
+    """Reopen closed standard streams, and escape characters that the locale cannot encode."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
-            setattr(sys, name, open(os.devnull, mode))  # noqa: PTH123, SIM115 - until the end
+            # Occupy the file descriptor, or the next file to be opened would receive the stream's data.
+            setattr(sys, name, open(os.devnull, mode))  # noqa: PTH123, SIM115 - stays open until exit
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
 
 
-def _give_up(text: str) -> NoReturn:
-    """End with a message; `health` ends as a monitoring plugin does."""
-    print(text, file=sys.stderr)
+def _abort(reason: str) -> NoReturn:
+    """Print an error and exit. For `health`, follow the conventions of a monitoring plugin."""
+    message = f"votequorum-ipc: {reason}"
+    print(message, file=sys.stderr)
     if sys.argv[1:2] == ["health"]:
-        print(f"QUORUM UNKNOWN - {text}")
-        sys.exit(3)
-    sys.exit(1)
+        print(f"QUORUM UNKNOWN - {message}")
+        sys.exit(_EXIT_PLUGIN_UNKNOWN)
+    sys.exit(_EXIT_FAILURE)

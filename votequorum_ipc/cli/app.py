@@ -1,37 +1,67 @@
-"""The command line's outermost part: the table of subcommands."""
+"""The top-level click group and its table of subcommands."""
 
 from __future__ import annotations
 
-import os
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from .. import __version__
 from .common import Subcommands
 
-COMMANDS: Final = (
-    *("status", "monitor", "links", "health", "exporter"),
-    *("setexpected", "setvotes", "qdevice", "cmap"),
-    *("trace", "decode", "check", "run", "holder", "serve", "demo"),
-)
-"""The subcommands."""
+if TYPE_CHECKING:
+    # Never executed. PyInstaller and similar tools find the subcommands through this import.
+    from . import (  # noqa: F401
+        check,
+        cmap,
+        decode,
+        demo,
+        exporter,
+        fuzz,
+        health,
+        holder,
+        links,
+        monitor,
+        qdevice,
+        run,
+        serve,
+        setexpected,
+        setvotes,
+        status,
+        trace,
+    )
 
-
-# click's own code for wrong usage is 2, which here means a node without quorum.
-click.UsageError.exit_code = os.EX_USAGE
+COMMANDS: Final = {
+    "status": "Show quorum state, votes and members.",
+    "monitor": "Show the current state, then every change.",
+    "links": "Show the state of this node's knet links.",
+    "health": "Report cluster health as a monitoring plugin.",
+    "exporter": "Serve metrics for Prometheus.",
+    "setexpected": "Set the cluster's expected votes.",
+    "setvotes": "Set the votes of a node.",
+    "qdevice": "Run, inspect or unregister a quorum device.",
+    "cmap": "Read, modify and track corosync's keys.",
+    "trace": "Trace the messages between corosync and its clients.",
+    "decode": "Decode messages from hex dumps or strace output.",
+    "check": "Check which failures a corosync.conf survives.",
+    "run": "Run a command only while this node is quorate.",
+    "holder": "Show which node holds a lock.",
+    "serve": "Run a simulated cluster.",
+    "demo": "Take a short tour of the library on a simulated cluster.",
+}
+"""The subcommands and their summaries, in the order of `--help`."""
 
 
 @click.group(
     cls=Subcommands,
     package=__package__,
-    names=COMMANDS,
-    earlier=("fuzz",),
+    summaries=COMMANDS,
+    hidden_names=("fuzz",),
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(__version__)
 def app() -> None:
-    """corosync's quorum protocol at the command line: ask, follow and change; look at messages; run services.
+    """Query, monitor and change the quorum state of a corosync cluster.
 
-    Exit codes: 0 quorate or done, 2 not quorate, 1 corosync reported an error, 64 wrong usage.
+    Exit status: 0 quorate or success, 2 not quorate, 1 error, 64 usage error.
     """

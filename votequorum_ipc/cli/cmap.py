@@ -1,7 +1,6 @@
-"""`votequorum-ipc cmap`: corosync's configuration, runtime keys and statistics, as corosync-cmapctl.
+"""`votequorum-ipc cmap`: read, modify and track corosync's configuration, runtime keys and statistics.
 
-Strategy: the lines and the names of types are corosync-cmapctl's, so that programs that read its output can
-read ours.
+The output format and the type names follow corosync-cmapctl, so that scripts written for it can parse ours.
 """
 
 from __future__ import annotations
@@ -22,16 +21,16 @@ from ..errors import InvalidParam, NotExist
 from ..ipc import sibling
 from ..types import ALL_TRACK_TYPES, KeyChange, MapName, TrackType, TypedValue, Value, ValueType
 from ..wire.values import encode_value
+from . import common
 from .common import (
-    done,
-    give_up,
+    CommandGroup,
+    exit_with_error,
     options,
-    print_answer,
+    print_json_result,
+    print_result,
     printable,
-    run,
     run_without_loop,
     timeout_option,
-    until_interrupted,
 )
 
 T = TypeVar("T")
@@ -50,15 +49,28 @@ TYPE_NAMES: Final = {
     "str": ValueType.STRING,
     "bin": ValueType.BINARY,
 }
-"""The names that corosync-cmapctl gives the types."""
+"""The type names of corosync-cmapctl."""
 
-_NAMES: Final = {kind: name for name, kind in TYPE_NAMES.items()}
+_NAME_OF_TYPE: Final = {kind: name for name, kind in TYPE_NAMES.items()}
 
-ACTED_ON: Final = (
-    "cluster. config. internal_configuration. logging. nodelist. qb. quorum. resources. runtime. system. "
-    "totem. uidgid."
+LIVE_PREFIXES: Final = (
+    "cluster.",
+    "config.",
+    "internal_configuration.",
+    "logging.",
+    "nodelist.",
+    "qb.",
+    "quorum.",
+    "resources.",
+    "runtime.",
+    "system.",
+    "totem.",
+    "uidgid.",
 )
-"""Prefixes of the keys that corosync and its programs act on at once."""
+"""Prefixes of the keys whose changes take effect immediately in corosync or its tools."""
+
+_EVENT_NAMES: Final = {TrackType.ADD: "create", TrackType.DELETE: "delete", TrackType.MODIFY: "modify"}
+"""The event names of corosync-cmapctl."""
 
 map_option: Final = click.option(
     "-m",
@@ -67,21 +79,23 @@ map_option: Final = click.option(
     type=click.Choice(["cmap", "stats"]),
     default="cmap",
     show_default=True,
-    help="The configuration and runtime keys, or the statistics.",
+    help="The map to use: cmap for configuration and runtime keys, stats for statistics.",
 )
 binary_option: Final = click.option("-b", "--binary", is_flag=True, help="Show binary values.")
-yes_option: Final = click.option("-y", "--yes", is_flag=True, help="Do not ask.")
+yes_option: Final = click.option("-y", "--yes", is_flag=True, help="Do not prompt for confirmation.")
 
 
 @dataclass(frozen=True, slots=True)
-class _Map:
+class _Target:
+    """The map and daemon that a command operates on, and the output format."""
+
     name: MapName
     timeout: float
     as_json: bool
     address: str | None
 
-    def ask(self, call: Callable[[Cmap], Awaitable[T]]) -> T:
-        """Let `call` use the map, and return its result. A `CsError` ends the command."""
+    def run(self, call: Callable[[Cmap], Awaitable[T]]) -> T:
+        """Connect to the map and return the result of `call`. Exit with status 1 on `CsError`."""
 
         async def main() -> T:
             async with Cmap.initialize(map=self.name, address=sibling(self.address, "cmap")) as cmap:
@@ -91,26 +105,23 @@ class _Map:
 
 
 def key_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add `--map`, `--timeout`, `--json` and `--address`, and pass them on as the parameter `where`."""
+    """Add `--map`, `--timeout`, `--json` and `--address`, bundled into the parameter `target`."""
 
     @wraps(function)
     def with_map(
         map_name: MapName, timeout: float, as_json: bool, address: str | None, **others: Any
     ) -> None:
-        function(where=_Map(map_name, timeout, as_json, address), **others)
+        function(target=_Target(map_name, timeout, as_json, address), **others)
 
     return map_option(timeout_option(options(with_map)))
 
 
-_WORDS = {TrackType.ADD: "create", TrackType.DELETE: "delete", TrackType.MODIFY: "modify"}
-"""What corosync-cmapctl calls each kind of change."""
-
-
-@click.group("cmap")
+@click.group("cmap", cls=CommandGroup)
 def command() -> None:
-    """Read, change and follow corosync's keys.
+    """Read, modify and track corosync's keys.
 
-    man cmap_keys(7) describes the keys. A change lasts until corosync stops, and affects only this node.
+    See cmap_keys(7) for the meaning of the keys. Changes affect only this node, and are lost when corosync
+    stops.
     """
 
 
@@ -119,77 +130,84 @@ def command() -> None:
 @click.option("-q", "--quiet", is_flag=True, help="Print only the values.")
 @binary_option
 @key_options
-def get_keys(keys: tuple[str, ...], quiet: bool, binary: bool, where: _Map) -> None:
-    """Show keys; exit 1 if one does not exist."""
+def get_keys(keys: tuple[str, ...], quiet: bool, binary: bool, target: _Target) -> None:
+    """Show the values of keys.
+
+    Exits with status 1 if a key does not exist.
+    """
 
     async def get(cmap: Cmap) -> list[tuple[str, TypedValue]]:
         return [(key, await cmap.get_typed(key)) for key in keys]
 
-    _show(where.ask(get), binary=binary, as_json=where.as_json, quiet=quiet)
+    _print_keys(target.run(get), binary=binary, as_json=target.as_json, quiet=quiet)
 
 
-def _show(
+def _print_keys(
     found: Iterable[tuple[str, TypedValue]], *, binary: bool, as_json: bool, quiet: bool = False
 ) -> None:
     if as_json:
-        print_answer({"keys": [key_json(key, *typed) for key, typed in found]})
+        print_json_result({"keys": [key_json(key, *typed) for key, typed in found]})
         return
     for key, typed in found:
-        click.echo(value_text(typed.value) if quiet else key_line(key, *typed, binary=binary))
+        if quiet:
+            click.echo(value_text(typed.value))
+        else:
+            click.echo(key_line(key, *typed, binary=binary))
 
 
 @command.command("list")
 @click.argument("prefixes", metavar="[PREFIX...]", nargs=-1)
 @binary_option
 @key_options
-def list_keys(prefixes: tuple[str, ...], binary: bool, where: _Map) -> None:
-    """Show all keys, or those that begin with a PREFIX, in cmap's order."""
+def list_keys(prefixes: tuple[str, ...], binary: bool, target: _Target) -> None:
+    """List all keys, or those that start with a PREFIX."""
 
     async def read(cmap: Cmap) -> list[tuple[str, TypedValue]]:
         found = []
         for prefix in prefixes or ("",):
             for key in await cmap.keys(prefix):
-                with contextlib.suppress(NotExist):  # it was deleted meanwhile
+                with contextlib.suppress(NotExist):  # deleted since it was listed
                     found.append((key, await cmap.get_typed(key)))
         return found
 
-    _show(where.ask(read), binary=binary, as_json=where.as_json)
+    _print_keys(target.run(read), binary=binary, as_json=target.as_json)
 
 
-# A value may begin with "-".
-_CONTEXT = {"ignore_unknown_options": True}
-
-
-@command.command("set", context_settings=_CONTEXT)
+# Ignore unknown options so that VALUE can start with "-".
+@command.command("set", context_settings={"ignore_unknown_options": True})
 @click.argument("key", metavar="KEY")
 @click.argument("kind", metavar="TYPE", type=click.Choice(list(TYPE_NAMES)))
 @click.argument("text", metavar="VALUE")
 @yes_option
 @key_options
-def set_key(key: str, kind: str, text: str, yes: bool, where: _Map) -> None:
-    """Set KEY to a VALUE of a TYPE; create KEY if it does not exist.
+def set_key(key: str, kind: str, text: str, yes: bool, target: _Target) -> None:
+    """Set KEY to VALUE, creating the key if necessary.
 
     TYPE is i8, u8, i16, u16, i32, u32, i64, u64, flt, dbl, str or bin. For bin, VALUE is a file name, or -
-    for standard input. Asks before changing a key that corosync acts on.
+    for standard input. Prompts for confirmation if the key affects the running corosync.
     """
     type_ = TYPE_NAMES[kind]
-    value = _value(type_, text)
-    ask_first([key] if where.name == "cmap" else [], f"Set it to {printable(text)}", yes=yes)
-    where.ask(lambda cmap: cmap.set(key, value, type_))
-    done(key_line(key, type_, value, binary=True), key_json(key, type_, value), as_json=where.as_json)
+    value = _parse_value(type_, text)
+    if target.name == "cmap" and not yes:
+        _confirm_live_keys([key], f"Set it to {printable(text)}?")
+    target.run(lambda cmap: cmap.set(key, value, type_))
+    line = key_line(key, type_, value, binary=True)
+    print_result(line, key_json(key, type_, value), as_json=target.as_json)
 
 
-def _value(kind: ValueType, text: str) -> Value:
-    """Read a value. Raises `click.UsageError` for an invalid text."""
+def _parse_value(kind: ValueType, text: str) -> Value:
+    """Convert the VALUE argument to `kind`, or raise `click.UsageError`."""
     try:
         if kind is ValueType.BINARY:
-            return sys.stdin.buffer.read() if text == "-" else Path(text).read_bytes()
+            if text == "-":
+                return sys.stdin.buffer.read()
+            return Path(text).read_bytes()
         value: Value = text
         if kind in (ValueType.FLOAT, ValueType.DOUBLE):
             value = float(text)
         elif kind is not ValueType.STRING:
             value = int(text, 0)
-        encode_value(kind, value)
+        encode_value(kind, value)  # checks the range
     except (ValueError, OverflowError, OSError, InvalidParam) as error:
         raise click.UsageError(f"VALUE: {printable(str(error))}") from None
     return value
@@ -197,42 +215,52 @@ def _value(kind: ValueType, text: str) -> Value:
 
 @command.command("delete")
 @click.argument("keys", metavar="KEY...", nargs=-1, required=True)
-@click.option("--prefix", is_flag=True, help="Delete all keys that begin with KEY.")
+@click.option("--prefix", is_flag=True, help="Delete all keys that start with KEY.")
 @yes_option
 @key_options
-def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, where: _Map) -> None:
-    """Delete keys; exit 1 if one does not exist. Asks before deleting a key that corosync acts on."""
+def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, target: _Target) -> None:
+    """Delete keys.
 
-    async def with_prefix(cmap: Cmap) -> list[str]:
-        return [key for start in keys for key in await cmap.keys(start)]
+    Prompts for confirmation if a key affects the running corosync. Exits with status 1 if a key does not
+    exist.
+    """
+
+    async def expand_prefixes(cmap: Cmap) -> list[str]:
+        matches: list[str] = []
+        for key_prefix in keys:
+            matches += await cmap.keys(key_prefix)
+        return matches
 
     async def delete(cmap: Cmap) -> None:
         for key in found:
             try:
                 await cmap.delete(key)
             except NotExist:
-                if not prefix:  # with a prefix, it was deleted meanwhile
+                # With --prefix, the key was deleted after it was listed, which is not an error.
+                if not prefix:
                     raise
 
-    found = where.ask(with_prefix) if prefix else list(keys)
-    ask_first(found, "Delete" if len(found) > 1 else "Delete it", yes=yes)
-    where.ask(delete)
-    done("\n".join(f"Deleted: {printable(key)}" for key in found), {"deleted": found}, as_json=where.as_json)
+    found = target.run(expand_prefixes) if prefix else list(keys)
+    if not yes:
+        _confirm_live_keys(found, "Delete?")
+    target.run(delete)
+    text = "\n".join(f"Deleted: {printable(key)}" for key in found)
+    print_result(text, {"deleted": found}, as_json=target.as_json)
 
 
 @command.command("track")
 @click.argument("keys", metavar="KEY...", nargs=-1, required=True)
-@click.option("--prefix", is_flag=True, help="Follow all keys that begin with KEY.")
+@click.option("--prefix", is_flag=True, help="Track all keys that start with KEY.")
 @binary_option
 @map_option
 @options
 def track_keys(
     keys: tuple[str, ...], prefix: bool, binary: bool, map_name: MapName, as_json: bool, address: str | None
 ) -> None:
-    """Show each change of keys until Ctrl-C; exit 1 when corosync stops.
+    """Print changes to keys until interrupted.
 
-    For a prefix of the statistics corosync reports only which keys come and go. It reports changes of single
-    statistics once a second.
+    In the stats map, corosync reports changes to individual keys once per second; with --prefix, it only
+    reports keys that are created or deleted. Exits with status 1 if corosync stops.
     """
     kinds = ALL_TRACK_TYPES
     if not prefix:
@@ -245,66 +273,76 @@ def track_keys(
             for key in keys:
                 await cmap.track_add(key, kinds)
             if not as_json:
-                click.echo(f"Following {', '.join(keys)}; Ctrl-C ends it.", err=True)
+                click.echo(f"Tracking {printable(', '.join(keys))}; press Ctrl-C to stop.", err=True)
             async for change in cmap.events():
-                _print(change, binary=binary, as_json=as_json)
+                _print_change(change, binary=binary, as_json=as_json)
 
-    run(partial(until_interrupted, track), as_json=as_json)
+    # These are lazy attributes, so that the other cmap commands do not load trio.
+    common.run(partial(common.until_interrupted, track), as_json=as_json)
 
 
-def _print(change: KeyChange, *, binary: bool, as_json: bool) -> None:
+def _print_change(change: KeyChange, *, binary: bool, as_json: bool) -> None:
     value = change.old if change.change is TrackType.DELETE else change.new
     kind = change.type or ValueType.BINARY
-    word = _WORDS.get(change.change, "unknown change")
-    shown = b"" if value is None else value
+    event = _EVENT_NAMES.get(change.change, "unknown change")
+    if value is None:
+        value = b""
     if as_json:
-        shape = key_json(change.key, kind, shown)
-        print_answer({"event": word, **shape, "old": value_json(change.old)})
+        print_json_result(
+            {"event": event, **key_json(change.key, kind, value), "old": value_json(change.old)}
+        )
     else:
-        click.echo(f"{word}> {key_line(change.key, kind, shown, binary=binary)}")
+        click.echo(f"{event}> {key_line(change.key, kind, value, binary=binary)}")
 
 
-def ask_first(keys: Iterable[str], what: str, *, yes: bool) -> None:
-    """Ask before a change of keys that corosync acts on. Exit with code 1 unless the answer is yes."""
-    acted_on = [key for key in keys if any(key.startswith(p) or p.startswith(key) for p in ACTED_ON.split())]
-    if yes or not acted_on:
+def _confirm_live_keys(keys: Iterable[str], question: str) -> None:
+    """Prompt before modifying keys that affect the running corosync. Exit with status 1 unless confirmed."""
+    live_keys = [key for key in keys if _is_live(key)]
+    if not live_keys:
         return
-    named = printable(", ".join(acted_on))
+    names = printable(", ".join(live_keys))
     if not sys.stdin.isatty():
-        give_up(f"corosync acts on {named}, so nothing was changed: --yes changes it without asking")
-    click.confirm(f"corosync acts on {named} at once. {what}?", abort=True)
+        exit_with_error(f"changing {names} affects the running corosync; use --yes to confirm")
+    click.confirm(f"Changing {names} affects the running corosync immediately. {question}", abort=True)
+
+
+def _is_live(key: str) -> bool:
+    return any(key.startswith(prefix) or prefix.startswith(key) for prefix in LIVE_PREFIXES)
 
 
 def key_line(key: str, kind: ValueType, value: Value, *, binary: bool) -> str:
-    """Return a key as corosync-cmapctl prints it."""
-    head = f"{printable(key)} ({_NAMES[kind]})"
+    """Format a key and its value like corosync-cmapctl."""
+    head = f"{printable(key)} ({_NAME_OF_TYPE[kind]})"
     if kind is ValueType.BINARY and not binary:
         return head
     return f"{head} = {value_text(value)}"
 
 
 def value_text(value: Value) -> str:
-    """Return a value as corosync-cmapctl prints it."""
+    """Format a value like corosync-cmapctl."""
     if isinstance(value, bytes):
-        return "".join(_byte(byte) for byte in value) or "*empty*"
+        return "".join(_escape_byte(byte) for byte in value) or "*empty*"
     if isinstance(value, float):
         return f"{value:f}"
     return printable(str(value))
 
 
-def _byte(byte: int) -> str:
+def _escape_byte(byte: int) -> str:
     if byte == ord("\\"):
         return r"\\"
-    return chr(byte) if 0x20 <= byte < 0x7F else f"\\x{byte:02X}"
+    if 0x20 <= byte < 0x7F:
+        return chr(byte)
+    return f"\\x{byte:02X}"
 
 
 def key_json(key: str, kind: ValueType, value: Value) -> dict[str, Any]:
-    """Return a key as JSON. Binary values are in hexadecimal."""
-    return {"key": key, "type": _NAMES[kind], "value": value_json(value)}
+    return {"key": key, "type": _NAME_OF_TYPE[kind], "value": value_json(value)}
 
 
 def value_json(value: Value | None) -> Any:
-    """Return a value for JSON. JSON has no infinity and no nan, so those become text."""
+    """Convert a value for JSON, which lacks bytes, infinity and NaN. These become strings."""
     if isinstance(value, float) and not math.isfinite(value):
         return str(value)
-    return value.hex() if isinstance(value, bytes) else value
+    if isinstance(value, bytes):
+        return value.hex()
+    return value

@@ -1,4 +1,4 @@
-"""`votequorum-ipc links`: each knet link from this node to each other node."""
+"""`votequorum-ipc links`: show the knet links from this node to the other nodes."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from ..node.explain import connectivity_remarks, why_undecided
 from ..node.json_values import link_json
 from ..node.overview import Observer
 from ..types import ClusterStatus, Link
-from .common import options, print_answer, printable, run_without_loop, timeout_option
+from .common import options, print_json_result, printable, run_without_loop, timeout_option
+from .common.tables import link_table, rendered
 
-ONE_IS_DOWN: Final = 2
-"""The exit code when a link is not connected."""
+LINK_DOWN: Final = 2
+"""Exit status if at least one link is not connected."""
 
 
 @click.command("links")
@@ -23,30 +24,53 @@ ONE_IS_DOWN: Final = 2
 @options
 @click.pass_context
 def command(context: click.Context, timeout: float, as_json: bool, address: str | None) -> None:
-    """Show this node's links; exit 0 if all are connected, 2 if one is not, 1 if that is unknown."""
-    status, links = run_without_loop(_read(address, timeout), as_json=as_json)
-    connected = all(link.status.connected for link in links)
-    remarks = [*filter(None, [why_undecided(status)]), *connectivity_remarks(status, links)]
-    if as_json:
-        shown = [link_json(link, status) for link in links]
-        print_answer({"node_id": status.node_id, "connected": connected, "links": shown, "remarks": remarks})
-    elif links:
-        from .common.tables import link_table, rendered
+    """Show the state of this node's knet links.
 
-        click.echo("\n".join([rendered([link_table(status, links)]), *map(printable, remarks)]))
+    Exit status: 0 if all links are connected, 2 if a link is down, 1 if the state is unknown.
+    """
+    status, links = run_without_loop(_read_links(address, timeout), as_json=as_json)
+    all_connected = all(link.status.connected for link in links)
+    remarks = _remarks(status, links)
+    if as_json:
+        print_json_result(
+            {
+                "node_id": status.node_id,
+                "connected": all_connected,
+                "links": [link_json(link, status) for link in links],
+                "remarks": remarks,
+            }
+        )
+    elif links:
+        click.echo(rendered([link_table(status, links)]))
+        for remark in remarks:
+            click.echo(printable(remark))
     else:
         click.echo("No other node is configured, so there are no links.")
-    context.exit(0 if connected else ONE_IS_DOWN)
+    if not all_connected:
+        context.exit(LINK_DOWN)
 
 
-async def _read(address: str | None, seconds: float) -> tuple[ClusterStatus, Sequence[Link]]:
-    """Return the links, and the status of the same moment. Raises `CsError` if they are unknown."""
-    async with Observer(address, seconds=seconds) as observer:
+async def _read_links(address: str | None, timeout: float) -> tuple[ClusterStatus, Sequence[Link]]:
+    """Return the cluster status and the links that were read together with it.
+
+    Raises:
+        CsError: If the state of the links is unknown.
+    """
+    async with Observer(address, seconds=timeout) as observer:
         overview = await observer.read()
-    status, links = overview.reported, overview.links
+    status = overview.reported
+    links = overview.links
     if status is None or links is None:
-        errors = overview.errors
-        raise errors.get("quorum") or errors["cfg"]
+        raise overview.errors.get("quorum") or overview.errors["cfg"]
     if not links and len(status.configured) > 1:
         raise NotSupported("corosync reports no links")
     return status, links
+
+
+def _remarks(status: ClusterStatus, links: Sequence[Link]) -> list[str]:
+    remarks = []
+    undecided = why_undecided(status)
+    if undecided:
+        remarks.append(undecided)
+    remarks.extend(connectivity_remarks(status, links))
+    return remarks

@@ -1,4 +1,4 @@
-"""`votequorum-ipc setexpected N`: sets how many votes the whole cluster expects."""
+"""`votequorum-ipc setexpected N`: set the expected votes of the whole cluster."""
 
 from __future__ import annotations
 
@@ -7,40 +7,41 @@ import click
 from .._util.printing import pluralize
 from ..errors import InvalidParam
 from ..votequorum import Votequorum
-from .common import MOST_VOTES, done, on_votequorum, options, run_without_loop, timeout_option
+from .common import MAX_VOTES, on_votequorum, options, print_result, run_without_loop, timeout_option
 
 
 @click.command("setexpected")
-@click.argument("expected_votes", metavar="N", type=click.IntRange(1, MOST_VOTES))
+@click.argument("expected_votes", metavar="N", type=click.IntRange(1, MAX_VOTES))
 @timeout_option
 @options
 def command(expected_votes: int, timeout: float, as_json: bool, address: str | None) -> None:
     """Set the cluster's expected votes to N.
 
-    corosync refuses if N is below the votes present, or if the cluster would lose quorum.
+    corosync rejects the change if N is less than the votes present, or if the cluster would lose quorum.
     """
 
     async def set_expected(votequorum: Votequorum) -> None:
         try:
             await votequorum.setexpected(expected_votes)
         except InvalidParam:
-            present = (await votequorum.getinfo()).total_votes
-            raise InvalidParam(_reason(expected_votes, present)) from None
+            info = await votequorum.getinfo()
+            raise InvalidParam(_explain_rejection(expected_votes, info.total_votes)) from None
 
     run_without_loop(on_votequorum(address, set_expected), as_json=as_json, timeout=timeout)
-    done(f"Expected votes: {expected_votes}", {"expected_votes": expected_votes}, as_json=as_json)
+    print_result(f"Expected votes: {expected_votes}", {"expected_votes": expected_votes}, as_json=as_json)
 
 
-def _reason(expected_votes: int, present: int) -> str:
-    """Say why votequorum refuses a number of votes, and what it would accept.
+def _explain_rejection(expected_votes: int, present: int) -> str:
+    """Explain why votequorum rejected `expected_votes`, and which values it would accept.
 
-    Source: `message_handler_req_lib_votequorum_setexpected`.
+    The rules are those of `message_handler_req_lib_votequorum_setexpected` in exec/votequorum.c.
     """
     votes = pluralize(present, "vote")
     if expected_votes < present:
-        return f"{expected_votes} is below the {votes} present: expect {present} or more"
+        return f"expected votes must be at least the {votes} present, got {expected_votes}"
+    quorum = expected_votes // 2 + 1
+    max_expected = 2 * present - 1
     return (
-        f"{expected_votes} expected votes need a quorum of {expected_votes // 2 + 1}, and {votes} "
-        f"{'is' if present == 1 else 'are'} present, so quorum would be lost: "
-        f"expect at most {2 * present - 1}, or bring up more nodes first"
+        f"the cluster would lose quorum: {expected_votes} expected votes require {quorum}, and it has "
+        f"{votes}; use at most {max_expected}, or start more nodes first"
     )

@@ -1,4 +1,4 @@
-"""`votequorum-ipc status`: shows what `corosync-quorumtool -s` shows."""
+"""`votequorum-ipc status`: the equivalent of `corosync-quorumtool -s`."""
 
 from __future__ import annotations
 
@@ -13,43 +13,55 @@ from typing import Final
 
 import click
 
+from ..cpg import Cpg
 from ..errors import Access, NameNotFound, Security, Timeout
 from ..ipc import sibling
 from ..ipc.backend import move_on_after
 from ..node.explain import why_undecided
 from ..node.json_values import known_quorate, overview_json
 from ..node.overview import DECISION_SECONDS, Overview, read_once
+from ..node.watch import watch_quorum
 from ..types import ClusterStatus, ConfiguredNode, Member
-from .common import DEFAULT_TIMEOUT, FAILED, complain, options, print_answer, run_without_loop, seconds_option
+from .common import (
+    DEFAULT_TIMEOUT,
+    FAILED,
+    options,
+    print_error,
+    print_json_result,
+    run_without_loop,
+    seconds_option,
+)
+from .common.tables import status_text
 
+QUORATE: Final = 0
 NOT_QUORATE: Final = 2
-"""The exit code for a node without quorum, as in corosync-quorumtool."""
+"""Exit statuses, as in corosync-quorumtool."""
 
 _LINK_SHARE: Final = 0.2
-"""The part of the time that links may take, so that they do not delay the answer about quorum too long."""
+"""Fraction of the timeout to spend on link status, so that a slow query cannot hold up the quorum state."""
 
 _DECISION_SHARE: Final = 0.5
-"""The part of the time that a decision about quorum may take."""
+"""Fraction of the timeout to wait for a pending quorum decision."""
 
-_RESOLVE_SECONDS: Final = 1.0
-"""How long name servers may take, for all members together."""
+_RESOLVE_TIMEOUT: Final = 1.0
+"""Total timeout for reverse DNS lookups, in seconds."""
 
 
 @click.command("status")
-@click.option("--groups", "with_groups", is_flag=True, help="Also list the groups of cpg and their members.")
+@click.option("--groups", "with_groups", is_flag=True, help="Also list the cpg groups and their members.")
 @click.option(
     "--wait-for",
     "awaited",
     metavar="NODE",
     multiple=True,
-    help="First wait until NODE, an id or a name, is a member; without limit unless --timeout is given. "
-    "Can be given several times.",
+    help="First wait until NODE (an id or a name) is a member. Waits indefinitely unless --timeout is given. "
+    "May be repeated.",
 )
 @seconds_option(
     "--timeout",
     None,
-    "Give up if there is no answer within SECONDS. "
-    f"Default: {DEFAULT_TIMEOUT:g}, and longer while a quorum device decides.",
+    "Fail if corosync does not respond within SECONDS. "
+    f"The default is {DEFAULT_TIMEOUT:g}, extended while the vote of a quorum device is pending.",
     "-t",
 )
 @options
@@ -62,89 +74,133 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Show quorum, votes and members; exit 0 if quorate, 2 if not, 1 if unknown."""
+    """Show quorum state, votes and members.
+
+    Exit status: 0 if quorate, 2 if not quorate, 1 if the state is unknown.
+    """
     if awaited:
-        run_without_loop(_until_members(address, awaited, timeout or math.inf), as_json=as_json)
-    end = math.inf if timeout is None else time.monotonic() + timeout
-
-    def ask(seconds: float, decided_within: float = math.inf) -> tuple[ClusterStatus, Overview]:
-        decided_within = min(decided_within, _DECISION_SHARE * seconds)
-        reading = read_once(address, link_seconds=_LINK_SHARE * seconds, decided_within=decided_within)
-        overview = run_without_loop(reading, as_json=as_json, timeout=seconds)
-        assert overview.reported is not None
-        return overview.reported, overview
-
-    status, overview = ask(timeout or DEFAULT_TIMEOUT, DECISION_SECONDS)
-    if overview.device_seconds:
-        left = min(end - time.monotonic(), overview.device_seconds + DEFAULT_TIMEOUT)
-        if left > DECISION_SECONDS:
-            complain(f"{why_undecided(status)}: waiting for it, for at most {left:.0f} s", "status")
-            status, overview = ask(left)
+        run_without_loop(_wait_for_members(address, awaited, timeout or math.inf), as_json=as_json)
+    status, overview = _read_status(address, timeout, as_json=as_json)
     overview = replace(overview, reported=with_resolved_names(status))
     groups = None
     if with_groups:
-        groups = run_without_loop(_groups(address), as_json=as_json, timeout=timeout or DEFAULT_TIMEOUT)
+        groups = run_without_loop(_read_groups(address), as_json=as_json, timeout=timeout or DEFAULT_TIMEOUT)
     if as_json:
-        print_answer(overview_json(overview) | ({} if groups is None else {"groups": groups}))
+        values = overview_json(overview)
+        if groups is not None:
+            values["groups"] = groups
+        print_json_result(values)
     else:
-        from .common.tables import status_text
-
         click.echo(status_text(overview, groups))
     context.exit(exit_code(status))
 
 
-async def _groups(address: str | None) -> dict[str, list[dict[str, int]]]:
-    """Return the members of each group of cpg, as in JSON."""
-    from ..cpg import Cpg
+def exit_code(status: ClusterStatus) -> int:
+    quorate = known_quorate(status)
+    if quorate is None:
+        return FAILED
+    if quorate:
+        return QUORATE
+    return NOT_QUORATE
 
+
+def _read_status(
+    address: str | None, timeout: float | None, *, as_json: bool
+) -> tuple[ClusterStatus, Overview]:
+    """Query corosync. If the vote of a quorum device is pending, wait for it and query again."""
+
+    def query(seconds: float, decision_timeout: float) -> tuple[ClusterStatus, Overview]:
+        decision_timeout = min(decision_timeout, _DECISION_SHARE * seconds)
+        reading = read_once(address, link_seconds=_LINK_SHARE * seconds, decided_within=decision_timeout)
+        overview = run_without_loop(reading, as_json=as_json, timeout=seconds)
+        assert overview.reported is not None
+        return overview.reported, overview
+
+    deadline = time.monotonic() + (timeout or math.inf)
+    status, overview = query(timeout or DEFAULT_TIMEOUT, DECISION_SECONDS)
+    if overview.device_seconds:
+        remaining = min(deadline - time.monotonic(), overview.device_seconds + DEFAULT_TIMEOUT)
+        if remaining > DECISION_SECONDS:
+            print_error(f"{why_undecided(status)}; waiting up to {remaining:.0f} s", "status")
+            return query(remaining, math.inf)
+    return status, overview
+
+
+async def _read_groups(address: str | None) -> dict[str, list[dict[str, int]]]:
+    """Return the members of each cpg group, in the format of the JSON output."""
     async with Cpg.initialize(address=sibling(address, "cpg")) as cpg:
         groups = await cpg.members()
-    return {name: [{"node_id": node, "pid": pid} for node, pid in groups[name]] for name in groups}
+    result = {}
+    for name, members in groups.items():
+        result[name] = [{"node_id": node_id, "pid": pid} for node_id, pid in members]
+    return result
 
 
-async def _until_members(address: str | None, nodes: Collection[str], seconds: float) -> None:
-    """Wait until all these nodes, ids or names, are members.
+async def _wait_for_members(address: str | None, nodes: Collection[str], timeout: float) -> None:
+    """Wait until all `nodes`, given as ids or names, are members.
 
-    Raises `Timeout`, and where waiting would not help `Access`, `Security` or `NameNotFound`.
+    Raises:
+        Timeout: If a node is still missing after `timeout` seconds.
+        NameNotFound: If a node is not in the node list.
+        Access: If corosync refuses this user.
+        Security: If the server runs as an untrusted user.
     """
-    from ..node.watch import watch_quorum
-
-    def words(known: Iterable[Member | ConfiguredNode]) -> set[str]:
-        return {word for node in known for word in (str(node.node_id), node.name) if word}
-
-    missing = {*nodes}
-    with move_on_after(seconds):
+    missing = set(nodes)
+    with move_on_after(timeout):
         async with watch_quorum(address, require_provider=False) as watcher:
             async for view in watcher:
                 if isinstance(view.error, Access | Security):
                     raise view.error
-                missing = {*nodes} - words(view.members)
+                missing = set(nodes) - _ids_and_names(view.members)
                 if not missing:
                     return
-                if view.configured and (unknown := missing - words(view.configured)):
+                unknown = missing - _ids_and_names(view.configured)
+                if view.configured and unknown:
                     raise NameNotFound(f"not in the node list: {', '.join(sorted(unknown))}")
-    raise Timeout(f"not a member after {seconds:g} s: {', '.join(sorted(missing))}")
+    raise Timeout(f"not a member after {timeout:g} s: {', '.join(sorted(missing))}")
 
 
-def exit_code(status: ClusterStatus) -> int:
-    """Return the exit code."""
-    return {True: 0, False: NOT_QUORATE, None: FAILED}[known_quorate(status)]
+def _ids_and_names(nodes: Iterable[Member | ConfiguredNode]) -> set[str]:
+    identifiers = set()
+    for node in nodes:
+        identifiers.add(str(node.node_id))
+        if node.name:
+            identifiers.add(node.name)
+    return identifiers
 
 
 def with_resolved_names(status: ClusterStatus) -> ClusterStatus:
-    """Look up names for members without one from their addresses, as corosync-quorumtool does.
-
-    That happens in a thread, because a lookup cannot be interrupted. What takes longer is abandoned.
-    """
-    found = {member.address: "" for member in status.members if member.address and not member.name}
-
-    def resolve() -> None:
-        for address in found:
-            with contextlib.suppress(OSError, UnicodeError):
-                found[address], _ = socket.getnameinfo((address, 0), 0)
-
-    thread = threading.Thread(target=resolve, daemon=True)
-    thread.start()
-    thread.join(_RESOLVE_SECONDS)
-    members = [replace(each, name=each.name or found.get(each.address, "")) for each in status.members]
+    """Fill in missing member names by reverse DNS lookup, as corosync-quorumtool does."""
+    addresses = {member.address for member in status.members if member.address and not member.name}
+    host_names = _reverse_lookup(addresses)
+    members = []
+    for member in status.members:
+        name = member.name or host_names.get(member.address, "")
+        members.append(replace(member, name=name))
     return replace(status, members=tuple(members))
+
+
+def _reverse_lookup(addresses: Iterable[str]) -> dict[str, str]:
+    """Return the host name of each address that resolves within `_RESOLVE_TIMEOUT`.
+
+    `getnameinfo` cannot be interrupted, so each lookup runs in its own daemon thread, and slow lookups are
+    abandoned.
+    """
+    host_names: dict[str, str] = {}
+
+    def resolve(address: str) -> None:
+        with contextlib.suppress(OSError, UnicodeError):
+            host_names[address], _ = socket.getnameinfo((address, 0), 0)
+
+    deadline = time.monotonic() + _RESOLVE_TIMEOUT
+    threads = []
+    for address in addresses:
+        thread = threading.Thread(target=resolve, args=(address,), daemon=True)
+        try:
+            thread.start()
+        except RuntimeError:
+            break  # The thread limit is reached. The remaining members are shown by address.
+        threads.append(thread)
+    for thread in threads:
+        thread.join(max(deadline - time.monotonic(), 0))
+    return host_names.copy()

@@ -1,8 +1,8 @@
-"""Output that never waits and never fails: a quorum device keeps its vote even if its output is not read.
+"""Output that never blocks and never raises.
 
-Strategy: if the reader is gone (`| head -1`), the disk is full, or Ctrl-S has stopped the terminal, lines are
-lost, and the first one is announced on stderr. A pipe that polls writable takes PIPE_BUF bytes at once
-(pipe(7)), so a line is written in pieces of that size.
+A quorum device must keep voting even if its output is not being read. If the reader has exited (`| head -1`),
+the disk is full or the terminal is paused with Ctrl-S, lines are dropped. The first loss is reported on
+stderr.
 """
 
 from __future__ import annotations
@@ -16,33 +16,40 @@ from ..._util.printing import printable
 
 
 class LossyOutput:
+    """Writes lines to stdout and stderr, and drops those that cannot be written immediately."""
+
     def __init__(self) -> None:
-        self._stream, self._errors = sys.stdout, sys.stderr
-        self._announced = False
+        self._stdout = sys.stdout
+        self._stderr = sys.stderr
+        self._loss_reported = False
 
     def line(self, text: str) -> None:
-        """Write a line, or lose it."""
-        why = _write(self._stream, text)
-        if why and not self._announced:
-            self._announced = True
-            self.complain(f"the output is lost: {why}; this program goes on without it")
+        """Write a line to stdout."""
+        failure = _try_write(self._stdout, text)
+        if failure and not self._loss_reported:
+            self._loss_reported = True
+            self.error(f"cannot write to stdout: {failure}; continuing and discarding output")
 
-    def complain(self, text: str) -> None:
-        """Write a line to standard error, whatever is in `text`, or lose it."""
-        _write(self._errors, f"votequorum-ipc: {printable(text)}")
+    def error(self, text: str) -> None:
+        """Write a message to stderr, with control characters escaped."""
+        _try_write(self._stderr, f"votequorum-ipc: {printable(text)}")
+
+    complain = error
 
 
-def _write(stream: TextIO, text: str) -> str:
-    """Write a line. Return why it was lost, whole or in part, or an empty text."""
-    descriptor = stream.fileno()
-    rest = f"{text}\n".encode(stream.encoding, "backslashreplace")
+def _try_write(stream: TextIO, text: str) -> str | None:
+    """Write a line without blocking. Return None on success, or the reason why it is incomplete."""
+    fd = stream.fileno()
+    remaining = f"{text}\n".encode(stream.encoding, "backslashreplace")
     poll = select.poll()
-    poll.register(descriptor, select.POLLOUT)
-    while rest:
+    poll.register(fd, select.POLLOUT)
+    while remaining:
         if not poll.poll(0):
             return "it is not being read"
         try:
-            rest = rest[os.write(descriptor, rest[: select.PIPE_BUF]) :]
+            # A writable pipe is only guaranteed to accept PIPE_BUF bytes without blocking; see pipe(7).
+            written = os.write(fd, remaining[: select.PIPE_BUF])
         except OSError as error:
-            return error.strerror or "it cannot be written"
-    return ""
+            return error.strerror or "write error"
+        remaining = remaining[written:]
+    return None

@@ -1,19 +1,20 @@
-"""The tables of `status` for people.
+"""Human-readable tables for `status`, `monitor` and `links`.
 
-Strategy: the words and the order are corosync-quorumtool's, so that its users and programs can read this.
+Labels and their order follow corosync-quorumtool, so that scripts written for its output can parse ours.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
 
 from rich.console import Console, JustifyMethod, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from ..._util.printing import pluralize, printable
 from ...node.explain import (
     connectivity_remarks,
     device_words,
@@ -23,102 +24,156 @@ from ...node.explain import (
     why_not_quorate,
 )
 from ...node.json_values import known_quorate
-from ...types import QDEVICE_NODEID, ClusterStatus, Link, NodeInfo, QuorumType
-from . import printable
-
-if TYPE_CHECKING:
-    from ...node.overview import Overview
+from ...node.overview import Overview
+from ...types import QDEVICE_NODEID, ClusterStatus, Device, Link, Member, NodeInfo, QuorumType
 
 _PIPE_WIDTH: Final = 1000
-"""The width without a terminal: nothing is wrapped or cut for a program that reads it."""
+"""Console width when stdout is not a terminal. It is large so that lines are not wrapped."""
 
-Rows = Iterable[tuple[str, str | Text]]
+_UNKNOWN: Final = "?"
+
+Row = tuple[str, str | Text]
 GroupMembers = Mapping[str, Iterable[Mapping[str, int]]]
 
 
 def status_text(overview: Overview, groups: GroupMembers | None = None) -> str:
-    """Return what `corosync-quorumtool -s` would print, the links, and the members of these groups. corosync
-    must have answered."""
+    """Return the output of `status`: that of `corosync-quorumtool -s`, plus links and totem statistics.
+
+    Args:
+        overview: The state to show. `overview.reported` must not be None.
+        groups: The members of each cpg group, or None to omit that section.
+    """
     status = overview.reported
     assert status is not None
-    sections = [("Quorum information", _figures(_quorum_rows(status)))]
+    sections = {"Quorum information": _label_table(_quorum_rows(status))}
     if status.info is not None:
-        sections.append(("Votequorum information", _figures(_votequorum_rows(status.info))))
-    sections.append(("Membership information", _member_table(status)))
+        sections["Votequorum information"] = _label_table(_votequorum_rows(status.info))
+    sections["Membership information"] = _member_table(status)
     if overview.links:
-        sections.append(("Link information", link_table(status, overview.links)))
-    if rows := [*_counted_rows(status, overview)]:
-        sections.append(("Totem information", _figures(rows)))
+        sections["Link information"] = link_table(status, overview.links)
+    totem_rows = list(_totem_rows(status, overview))
+    if totem_rows:
+        sections["Totem information"] = _label_table(totem_rows)
     if groups is not None:
-        sections.append(("Group information", _group_table(groups, status.names)))
-    return rendered(
-        part for title, body in sections for part in (Text(title, "bold"), "-" * len(title), body, "")
-    )
+        sections["Group information"] = _group_table(groups, status.names)
+
+    parts: list[RenderableType] = []
+    for title, table in sections.items():
+        parts += [Text(title, "bold"), "-" * len(title), table, ""]
+    return rendered(parts)
 
 
 def rendered(parts: Iterable[RenderableType]) -> str:
-    """Return tables and texts as standard output shows them, without the blanks at the end of lines."""
+    """Render tables and text for stdout, without trailing whitespace."""
     width = None if sys.stdout.isatty() else _PIPE_WIDTH
-    out = Console(width=width, highlight=False, markup=False, emoji=False)
-    with out.capture() as captured:
+    console = Console(width=width, highlight=False, markup=False, emoji=False)
+    with console.capture() as captured:
         for part in parts:
-            out.print(part, soft_wrap=not isinstance(part, Table))
-    return "\n".join(line.rstrip() for line in captured.get().rstrip().splitlines())
+            console.print(part, soft_wrap=not isinstance(part, Table))
+    lines = captured.get().rstrip().splitlines()
+    return "\n".join(line.rstrip() for line in lines)
 
 
-def _quorum_rows(status: ClusterStatus) -> Rows:
+def plain_table(columns: Mapping[str, JustifyMethod], gap: int = 2, width: int | None = None) -> Table:
+    """Create an empty table without borders.
+
+    Args:
+        columns: The heading and alignment of each column.
+        gap: The number of spaces between columns.
+        width: The minimum width of right-aligned columns.
+    """
+    table = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0))
+    for heading, justify in columns.items():
+        min_width = width if justify == "right" else None
+        table.add_column(heading, justify=justify, overflow="fold", min_width=min_width)
+    return table
+
+
+def _label_table(rows: Iterable[Row]) -> Table:
+    table = Table(box=None, pad_edge=False, padding=(0, 1, 0, 0), show_header=False)
+    table.add_column(min_width=17, no_wrap=True)
+    table.add_column(overflow="fold")
+    for label, value in rows:
+        table.add_row(label, value)
+    return table
+
+
+def _quorum_rows(status: ClusterStatus) -> Iterator[Row]:
     yield "Date:", time.ctime()
-    free = status.quorum_type is QuorumType.FREE
-    yield "Quorum provider:", "Not configured" if free else printable(status.provider or "unknown")
+    if status.quorum_type is QuorumType.FREE:
+        yield "Quorum provider:", "Not configured"
+    else:
+        yield "Quorum provider:", printable(status.provider or "unknown")
     yield "Nodes:", str(len(status.members))
     yield "Node ID:", str(status.node_id)
     yield "Ring ID:", str(status.ring_id)
-    quorate = known_quorate(status)
-    text, colour = {True: ("Yes", "green"), False: ("No", "red"), None: ("Unknown", "yellow")}[quorate]
-    yield "Quorate:", Text(text, f"bold {colour}")
-    if reason := why_not_quorate(status):
+    yield "Quorate:", _quorate_text(status)
+    reason = why_not_quorate(status)
+    if reason:
         yield "Reason:", printable(reason)
-    if status.quorate and status.missing:  # otherwise the reason names them
-        yield "Missing:", printable(missing_label([node.node_id for node in status.missing], status))
+    # Without quorum, the reason already names the missing nodes.
+    if status.quorate and status.missing:
+        missing_ids = [node.node_id for node in status.missing]
+        yield "Missing:", printable(missing_label(missing_ids, status))
     if status.margin is not None and status.margin.quorate:
         yield "Margin:", printable(status.margin.text(status.names))
 
 
-def _votequorum_rows(info: NodeInfo) -> Rows:
+def _quorate_text(status: ClusterStatus) -> Text:
+    quorate = known_quorate(status)
+    if quorate is None:
+        return Text("Unknown", "bold yellow")
+    if quorate:
+        return Text("Yes", "bold green")
+    return Text("No", "bold red")
+
+
+def _votequorum_rows(info: NodeInfo) -> Iterator[Row]:
+    quorum = Text(str(info.quorum))
+    if not info.quorate:
+        quorum.append(" Activity blocked", "bold red")
     yield "Expected votes:", str(info.node_expected_votes)
     yield "Highest expected:", str(info.highest_expected)
     yield "Total votes:", str(info.total_votes)
-    yield (
-        "Quorum:",
-        Text.assemble(str(info.quorum), ("" if info.quorate else " Activity blocked", "bold red")),
-    )
+    yield "Quorum:", quorum
     yield "Flags:", flag_words(info.flags)
 
 
-def plain_table(columns: Mapping[str, JustifyMethod], gap: int = 2, width: int | None = None) -> Table:
-    """Make a table without lines from headings and the alignment of their cells. `width` is the least width
-    of the columns with numbers."""
-    table = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0))
-    for heading, side in columns.items():
-        least = width if side == "right" else None
-        table.add_column(heading, justify=side, overflow="fold", min_width=least)
-    return table
-
-
 def _member_table(status: ClusterStatus) -> Table:
-    numbers = ["Nodeid", *(["Votes"] if status.info else []), *(["Qdevice"] if status.device else [])]
-    table = plain_table({**dict.fromkeys(numbers, "right"), "Name": "left"}, gap=1, width=10)
+    columns: dict[str, JustifyMethod] = {"Nodeid": "right"}
+    if status.info:
+        columns["Votes"] = "right"
+    if status.device:
+        columns["Qdevice"] = "right"
+    columns["Name"] = "left"
+
+    table = plain_table(columns, gap=1, width=10)
     for member in status.members:
-        info = member.info
-        votes = [str(info.node_votes) if info else "?"] if status.info else []
-        flags = [device_words(info.flags) if info else "?"] if status.device else []
-        name = printable(member.name or member.address) + (" (local)" if member.local else "")
-        table.add_row(str(member.node_id), *votes, *flags, name, style="bold" if member.local else None)
-    if device := status.device:
-        # Votes that do not count on this node are shown apart, so that the column adds up to the total.
-        counted, apart = (device.votes, "") if device.casts_vote else (0, f" (votes {device.votes})")
-        table.add_row(str(QDEVICE_NODEID), str(counted), "", printable(device.name) + apart)
+        cells = _member_cells(member)
+        style = "bold" if member.local else None
+        table.add_row(*(cells[heading] for heading in columns), style=style)
+    if status.device:
+        table.add_row(*_device_cells(status.device))
     return table
+
+
+def _member_cells(member: Member) -> dict[str, str]:
+    name = printable(member.name or member.address)
+    if member.local:
+        name += " (local)"
+    cells = {"Nodeid": str(member.node_id), "Votes": _UNKNOWN, "Qdevice": _UNKNOWN, "Name": name}
+    if member.info:
+        cells["Votes"] = str(member.info.node_votes)
+        cells["Qdevice"] = device_words(member.info.flags)
+    return cells
+
+
+def _device_cells(device: Device) -> list[str]:
+    name = printable(device.name)
+    if device.casts_vote:
+        return [str(QDEVICE_NODEID), str(device.votes), "", name]
+    # Show votes that do not count next to the name, so that the Votes column adds up to the total.
+    return [str(QDEVICE_NODEID), "0", "", f"{name} (votes {device.votes})"]
 
 
 def _group_table(groups: GroupMembers, names: Mapping[int, str]) -> Table:
@@ -130,15 +185,18 @@ def _group_table(groups: GroupMembers, names: Mapping[int, str]) -> Table:
     return table
 
 
-def _counted_rows(status: ClusterStatus, overview: Overview) -> Rows:
-    """Yield corosync's statistics since its start, and remarks about contradictions."""
+def _totem_rows(status: ClusterStatus, overview: Overview) -> Iterator[Row]:
+    """Yield counters since corosync started, and inconsistencies between links and membership."""
     statistics = overview.statistics
-    if statistics is not None and (totem := statistics.totem) is not None:
-        yield "Token losses:", str(totem.token_losses)
-        yield "Retransmits:", str(totem.mcast_retx)
-    if statistics is not None and (misses := statistics.scheduling_misses):
-        worst = max(miss.delay for miss in misses)
-        yield "Not scheduled:", Text(f"{len(misses)} times lately, for up to {worst:.0f} ms", "yellow")
+    if statistics is not None:
+        if statistics.totem is not None:
+            yield "Token losses:", str(statistics.totem.token_losses)
+            yield "Retransmits:", str(statistics.totem.mcast_retx)
+        misses = statistics.scheduling_misses
+        if misses:
+            longest = max(miss.delay for miss in misses)
+            text = f"{pluralize(len(misses), 'time')} recently, for up to {longest:.0f} ms"
+            yield "Not scheduled:", Text(text, "yellow")
     for remark in connectivity_remarks(status, overview.links or ()):
         yield "Remark:", Text(printable(remark), "yellow")
 
@@ -155,7 +213,6 @@ LINK_COLUMNS: Final[dict[str, JustifyMethod]] = {
     "Local": "left",
     "Remote": "left",
 }
-"""The headings of the links' table, and how their cells are aligned."""
 
 
 def link_table(status: ClusterStatus, links: Iterable[Link]) -> Table:
@@ -176,19 +233,12 @@ def link_table(status: ClusterStatus, links: Iterable[Link]) -> Table:
 
 
 def link_figures(link: Link) -> tuple[str, str, str, str]:
-    """Return the latency, MTU, times down, and lost heartbeats, or "?" for each that is unknown."""
+    """Return the Latency, MTU, Down and Lost cells of a link. Unknown values are shown as "?"."""
     statistics = link.statistics
-    mtu = str(link.status.mtu or "?")
+    mtu = str(link.status.mtu or _UNKNOWN)
     if statistics is None:
-        return "?", mtu, "?", "?"
-    latency = f"{statistics.latency_ave / 1000:.1f} ms" if statistics.latency_ave else "?"
+        return _UNKNOWN, mtu, _UNKNOWN, _UNKNOWN
+    latency = _UNKNOWN
+    if statistics.latency_ave:
+        latency = f"{statistics.latency_ave / 1000:.1f} ms"
     return latency, mtu, str(statistics.down_count), str(statistics.lost_pings)
-
-
-def _figures(rows: Rows) -> Table:
-    table = Table(box=None, pad_edge=False, padding=(0, 1, 0, 0), show_header=False)
-    table.add_column(min_width=17, no_wrap=True)
-    table.add_column(overflow="fold")
-    for name, value in rows:
-        table.add_row(name, value)
-    return table

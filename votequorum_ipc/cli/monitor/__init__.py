@@ -1,4 +1,4 @@
-"""`votequorum-ipc monitor`: the current state, then every change, through restarts of corosync."""
+"""`votequorum-ipc monitor`: print the current state and every change, across corosync restarts."""
 
 from __future__ import annotations
 
@@ -9,46 +9,50 @@ from functools import partial
 
 import click
 import trio
+from rich.text import Text
 
 from ..._process.session import SessionCommand
 from ...node.notices import STYLES, Notice
 from ..common import json_text, options, run, seconds_option, until_interrupted
 from ..common.output import LossyOutput
+from ..common.tables import rendered, status_text
 from .hook import KINDS, Hook
 from .live import run_live
 from .watching import Watching
 
 
-def _events(text: str) -> frozenset[str]:
-    """Return the events that a comma-separated list of kinds stands for."""
-    kinds = text.split(",")
-    if unknown := [kind for kind in kinds if kind not in KINDS]:
-        raise click.BadParameter(f"{unknown[0]!r} is not one of {', '.join(KINDS)}")
-    return frozenset().union(*(KINDS[kind] for kind in kinds))
+def _parse_kinds(text: str) -> frozenset[str]:
+    """Expand a comma-separated list of kinds into the names of their events."""
+    events: set[str] = set()
+    for kind in text.split(","):
+        if kind not in KINDS:
+            raise click.BadParameter(f"{kind!r} is not one of {', '.join(KINDS)}")
+        events.update(KINDS[kind])
+    return frozenset(events)
 
 
 @click.command("monitor")
-@seconds_option("--patience", 5.0, "Report quorum as unknown if the daemon does not answer for SECONDS.")
+@seconds_option("--patience", 5.0, "Report quorum as unknown if corosync does not respond within SECONDS.")
 @click.option(
     "--exec",
     "text",
     metavar="COMMAND",
-    help="Run COMMAND at the start, for each change, and at the end; never two at once.",
+    help="Run COMMAND at startup, on every change, and on exit. Runs never overlap.",
 )
 @click.option(
     "--on",
     metavar="KIND,...",
-    type=_events,
-    help=f"For which changes: {', '.join(KINDS)}. All of them by default.",
+    type=_parse_kinds,
+    help=f"Run COMMAND only for these kinds of change: {', '.join(KINDS)}. The default is all of them.",
 )
-@seconds_option("--exec-timeout", 30.0, "Kill a COMMAND that takes longer.")
+@seconds_option("--exec-timeout", 30.0, "Kill COMMAND if it runs for longer than SECONDS.")
 @click.option("--shell", is_flag=True, help="Run COMMAND with /bin/sh.")
 @click.option(
     "--live",
     is_flag=True,
-    help="Show a full screen: votes, nodes, links, and a timeline. It lists its keys; q ends it.",
+    help="Show a full-screen dashboard with votes, nodes, links and a timeline. Press q to quit.",
 )
-@click.option("--demo", is_flag=True, help="With --live: show a simulated cluster with failures.")
+@click.option("--demo", is_flag=True, help="With --live, show a simulated cluster with injected failures.")
 @options
 def command(
     patience: float,
@@ -61,36 +65,42 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Show the current state, then every change, until Ctrl-C or SIGTERM.
+    """Show the current state, then every change, until interrupted.
 
-    When corosync stops, monitor reports it, and shows the state again once corosync is back. monitor exits,
-    with code 1, only if this user is not allowed to ask.
+    If corosync stops, monitor reports it, reconnects, and shows the state again. It exits with status 1 only
+    if corosync denies access.
 
-    COMMAND gets the current state in QUORUM_STATE (quorate, not quorate, unknown), the change in
-    QUORUM_CHANGE, and both as JSON on its standard input; docs/cli.md lists all variables.
+    COMMAND receives the current state in QUORUM_STATE (quorate, not quorate or unknown), the change in
+    QUORUM_CHANGE, and both as JSON on standard input. See votequorum-ipc-monitor(1) for all variables.
     """
     if live or demo:
         others = {"--exec": text, "--on": on, "--shell": shell, "--json": as_json}
         run_live(patience, address, live=live, demo=demo, others=others)
         return
     if text is None and (on is not None or shell):
-        raise click.UsageError("--on and --shell are for --exec COMMAND")
-    try:
-        hooked = SessionCommand(text, shell=shell) if text is not None else None
-    except ValueError as error:
-        raise click.UsageError(f"--exec: {error}") from None
-    # A command must run whether or not the output is read.
-    write = click.echo if hooked is None else LossyOutput().line
-    show = partial(_show, write, as_json)
-    every = frozenset().union(*KINDS.values())
-    hook = None if hooked is None else Hook(hooked, on or every, exec_timeout, report=show)
+        raise click.UsageError("--on and --shell require --exec")
+    if text is None:
+        show = partial(_show, click.echo, as_json)
+        hook = None
+    else:
+        try:
+            hook_command = SessionCommand(text, shell=shell)
+        except ValueError as error:
+            raise click.UsageError(f"--exec: {error}") from None
+        # The hook must keep running even if our output is not being read.
+        show = partial(_show, LossyOutput().line, as_json)
+        all_events = frozenset().union(*KINDS.values())
+        hook = Hook(hook_command, on or all_events, exec_timeout, report=show)
     run(partial(until_interrupted, partial(monitor, address, patience, show, hook)), as_json=as_json)
 
 
 def _show(write: Callable[[str], None], as_json: bool, notice: Notice) -> None:
-    """Print a notice. While the disk is full it is lost, whole or in part."""
+    """Print a notice. If the disk is full, drop the output and continue."""
     try:
-        write(json_text(notice.line()) if as_json else notice_text(notice))
+        if as_json:
+            write(json_text(notice.line()))
+        else:
+            write(notice_text(notice))
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
@@ -99,19 +109,22 @@ def _show(write: Callable[[str], None], as_json: bool, notice: Notice) -> None:
 async def monitor(
     address: str | None, patience: float, show: Callable[[Notice], None], hook: Hook | None
 ) -> None:
-    """Show the state and its changes, and run the hook for them, until cancelled.
+    """Pass the state and every change to `show` and `hook`, until cancelled.
 
-    Raises `Access` and `Security`, as waiting would not help.
+    Raises:
+        Access: If corosync refuses this user on the first connection.
+        Security: If the server of the first connection runs as an untrusted user.
     """
 
-    def take(notice: Notice) -> None:
+    def on_notice(notice: Notice) -> None:
         show(notice)
         if hook is not None:
             hook.offer(notice)
 
-    watching = Watching(address, patience, take)
+    watching = Watching(address, patience, on_notice)
     if hook is None:
-        return await watching.run()
+        await watching.run()
+        return
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(hook.run, watching.now)
@@ -122,11 +135,7 @@ async def monitor(
 
 
 def notice_text(notice: Notice) -> str:
-    """Return a notice for people: a line with the local time, or the whole state as `status` shows it."""
-    from rich.text import Text
-
-    from ..common.tables import rendered, status_text
-
+    """Format a change as a line with the local time, and a full state like the output of `status`."""
     if notice.overview is not None:
         return status_text(notice.overview) + "\n"
     now = time.strftime("%Y-%m-%d %H:%M:%S ")

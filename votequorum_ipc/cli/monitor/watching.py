@@ -1,7 +1,7 @@
-"""Watches quorum and this node's links for `monitor`, and reports both as one sequence of notices.
+"""Merges quorum changes and link changes into one sequence of notices for `monitor`.
 
-Strategy: one task waits for changes of quorum, and another asks for links at an interval. When a third one
-asks for the current state, the first makes room.
+One task waits for quorum changes while another polls the links. The hook may query the current state from a
+third task; that interrupts the wait, so that only one task uses the watcher at a time.
 """
 
 from __future__ import annotations
@@ -20,69 +20,80 @@ from ...node.watch import watch_quorum
 from ...types import QuorumState, QuorumType, QuorumView
 
 LINK_SECONDS: Final = 2.0
-"""The interval in seconds between questions about links, which corosync does not announce."""
+"""Polling interval for links, in seconds. corosync sends no notifications about them."""
 
-_LINK_PATIENCE: Final = 0.5
-"""How many seconds the state waits for links."""
+_LINK_TIMEOUT: Final = 0.5
+"""How long a status notice may be delayed to include the links, in seconds."""
 
 
 class Watching:
-    def __init__(self, address: str | None, patience: float, take: Callable[[Notice], None]) -> None:
-        """`take` is called with every notice, in order."""
-        watcher = watch_quorum(address, patience=patience, require_provider=False)
+    """Watches one corosync across restarts.
+
+    Args:
+        address: The daemon's address, or None for the local corosync.
+        timeout: Seconds without a response after which quorum is reported as unknown.
+        on_notice: Called with every notice, in order.
+    """
+
+    def __init__(self, address: str | None, timeout: float, on_notice: Callable[[Notice], None]) -> None:
+        watcher = watch_quorum(address, patience=timeout, require_provider=False)
         self._observer = Observer(watcher=watcher)
-        self._take = take
+        self._on_notice = on_notice
         self._news = News()
-        self._asking = trio.Lock()
-        self._waiting = trio.CancelScope()
+        self._watcher_lock = trio.Lock()
+        self._wait_scope = trio.CancelScope()
         self._view: QuorumView | None = None
 
     async def run(self) -> None:
-        """Follow until cancelled. Raises `Access` or `Security` if this user may not ask and never could."""
+        """Watch until cancelled. `Access` and `Security` are only raised until a query has succeeded."""
         async with self._observer, trio.open_nursery() as nursery:
             await self.now()
-            nursery.start_soon(self._follow_links)
+            nursery.start_soon(self._poll_links)
             while True:
-                self._waiting = trio.CancelScope()
-                async with self._asking:
+                self._wait_scope = trio.CancelScope()
+                async with self._watcher_lock:
                     view = None
-                    with self._waiting:
+                    with self._wait_scope:
                         view = await anext(self._observer.watcher)
                     if view is not None:
-                        await self._take_view(view)
+                        await self._handle_view(view)
 
     async def now(self) -> QuorumView:
-        """Ask for the state. All changes up to then have been reported when this returns."""
-        self._waiting.cancel()
-        async with self._asking:
+        """Query the current state. All earlier changes are reported before this returns."""
+        self._wait_scope.cancel()
+        async with self._watcher_lock:
             view = await self._observer.watcher.current()
-            await self._take_view(view)
+            await self._handle_view(view)
         return view
 
-    async def _take_view(self, view: QuorumView) -> None:
+    async def _handle_view(self, view: QuorumView) -> None:
         if isinstance(view.error, Access | Security) and not self._news.names:
             raise view.error
         self._view = view
         for notice in self._news.of_view(view):
-            self._take(await self._whole(notice, view) if notice.event == "status" else notice)
+            if notice.event == "status":
+                notice = await self._with_overview(notice, view)
+            self._on_notice(notice)
 
-    async def _whole(self, notice: Notice, view: QuorumView) -> Notice:
+    async def _with_overview(self, notice: Notice, view: QuorumView) -> Notice:
         overview = Overview(view.reported)
-        with trio.move_on_after(_LINK_PATIENCE):
+        with trio.move_on_after(_LINK_TIMEOUT):
             overview = await self._observer.read(view)
         return replace(notice, values=overview_json(overview), overview=overview)
 
-    async def _follow_links(self) -> None:
+    async def _poll_links(self) -> None:
         while True:
             await trio.sleep(LINK_SECONDS)
             overview = await self._observer.read(self._view)
             if overview.links is not None and overview.statistics is not None:
                 for notice in self._news.of_links(overview.links):
-                    self._take(notice)
+                    self._on_notice(notice)
 
 
 def state_now(view: QuorumView | None) -> QuorumState:
-    """Return whether there is quorum. A corosync without a provider cannot know: it always says yes."""
-    if view is None or (view.status is not None and view.status.quorum_type is QuorumType.FREE):
+    """Return the quorum state. Without a provider it is UNKNOWN, although corosync claims to be quorate."""
+    if view is None:
+        return QuorumState.UNKNOWN
+    if view.status is not None and view.status.quorum_type is QuorumType.FREE:
         return QuorumState.UNKNOWN
     return view.state

@@ -1,0 +1,95 @@
+"""click groups with lazily imported subcommands, typo suggestions and our exit status for usage errors."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from collections.abc import Collection, Iterator, Mapping
+from difflib import get_close_matches
+from importlib import import_module
+from typing import Any
+
+import click
+
+
+@contextlib.contextmanager
+def _usage_exit_status() -> Iterator[None]:
+    """Make usage errors exit with EX_USAGE. click's default is 2, which we use for "not quorate"."""
+    try:
+        yield
+    except click.UsageError as error:
+        # Set it on the instance: the class is shared with every other user of click in this process.
+        error.exit_code = os.EX_USAGE  # type: ignore[misc, unused-ignore]
+        raise
+
+
+class CommandGroup(click.Group):
+    """A group that exits with status 64 on usage errors and suggests a command for a misspelled one."""
+
+    def make_context(self, *args: Any, **kwargs: Any) -> click.Context:
+        with _usage_exit_status():
+            return super().make_context(*args, **kwargs)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        with _usage_exit_status():
+            return super().invoke(ctx)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        # click only makes suggestions since version 8.4, and only for commands that are already imported.
+        name = args[0]
+        if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
+            matches = get_close_matches(name, self.list_commands(ctx), n=1)
+            if matches:
+                ctx.fail(f"No such command {name!r}. Did you mean {matches[0]!r}?")
+        return super().resolve_command(ctx, args)
+
+
+class Subcommands(CommandGroup):
+    """A group that imports each subcommand on first use.
+
+    Args:
+        package: The package that contains one module per subcommand. Each module defines `command`.
+        summaries: The one-line summary of each subcommand, so that `--help` does not have to import them.
+        hidden_names: Subcommands that can be invoked but are not listed.
+        names: Subcommands whose summary is the first sentence of their help. `--help` imports these.
+    """
+
+    def __init__(
+        self,
+        *args: Any,
+        package: str,
+        summaries: Mapping[str, str] | None = None,
+        hidden_names: Collection[str] = (),
+        names: Collection[str] = (),
+        **kwargs: Any,
+    ) -> None:
+        super().__init__(*args, **kwargs)
+        self._package = package
+        self._summaries = summaries or {}
+        self._names = [*self._summaries, *names]
+        self._hidden_names = hidden_names
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return list(self._names)
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if cmd_name not in self._names and cmd_name not in self._hidden_names:
+            return None
+        return self._import_command(cmd_name)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        rows = [(name, self._summary(name)) for name in self._names]
+        with formatter.section("Commands"):
+            formatter.write_dl(rows)
+
+    def _summary(self, name: str) -> str:
+        if name in self._summaries:
+            return self._summaries[name]
+        return self._import_command(name).get_short_help_str(limit=sys.maxsize)
+
+    def _import_command(self, name: str) -> click.Command:
+        command: click.Command = import_module(f"{self._package}.{name}").command
+        return command

@@ -1,0 +1,52 @@
+"""Helpers for commands that query corosync once and exit.
+
+These run on the blocking backend, so they do not have to import trio.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, TypeVar
+
+from ...errors import CsError, InvalidParam, Timeout
+from ...ipc import Address, sibling
+from ...ipc.backend import move_on_after
+from ...ipc.blocking_backend import run_blocking
+from ...votequorum import Votequorum
+from .reporting import fail
+
+T = TypeVar("T")
+
+
+def run_without_loop(main: Coroutine[Any, Any, T], *, as_json: bool, timeout: float | None = None) -> T:
+    """Run `main` in the calling thread and return its result.
+
+    If it raises `CsError` or takes longer than `timeout` seconds, print the error and exit with status 1.
+    """
+    if timeout is not None:
+        main = _with_timeout(main, timeout)
+    try:
+        return run_blocking(main)
+    except CsError as error:
+        fail(error, as_json=as_json)
+
+
+async def _with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
+    with move_on_after(seconds):
+        return await main
+    raise Timeout(
+        f"corosync did not respond within {seconds:g} s; it may be stopped, or waiting for other nodes or a "
+        "quorum device. Check its log, or increase --timeout"
+    )
+
+
+async def on_votequorum(address: str | None, call: Callable[[Votequorum], Awaitable[T]]) -> T:
+    """Connect to votequorum and return the result of `call`. `address` may be that of a sibling service."""
+    votequorum_address: Address
+    try:
+        votequorum_address = sibling(address, "votequorum")
+    except InvalidParam:
+        # The address names a single socket, so assume that votequorum listens there.
+        votequorum_address = address
+    async with Votequorum.initialize(address=votequorum_address) as votequorum:
+        return await call(votequorum)

@@ -1,0 +1,135 @@
+"""`votequorum-ipc health`: a monitoring plugin for Nagios, Icinga and compatible systems.
+
+The output and exit status follow https://www.monitoring-plugins.org/doc/guidelines.html. In particular, usage
+errors and internal errors are reported as UNKNOWN.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any, NoReturn
+
+import click
+
+from ...errors import CsError
+from ...node.overview import Observer, Overview
+from ..common import options, print_json_result, printable, run_without_loop, timeout_option
+from .figures import FIGURES as FIGURES
+from .ranges import allows
+from .verdict import Health as Health
+from .verdict import HealthState as HealthState
+from .verdict import judged as judged
+
+
+def _parse_threshold(argument: str) -> tuple[str, str]:
+    """Parse FIGURE=RANGE."""
+    figure, _, text = argument.partition("=")
+    if figure not in FIGURES:
+        raise click.BadParameter(f"unknown figure {figure!r}; choose from {', '.join(FIGURES)}")
+    try:
+        allows(text, 0)
+    except ValueError as error:
+        raise click.BadParameter(f"{figure}: {error}") from None
+    return figure, text
+
+
+def _parse_warning_threshold(argument: str) -> tuple[str, str]:
+    """Parse FIGURE=RANGE, or FIGURE= to disable a default.
+
+    There are no critical defaults, so there an empty range is a mistake, such as an unset shell variable.
+    """
+    figure, equals, text = argument.partition("=")
+    if figure in FIGURES and equals and not text:
+        return figure, ""
+    return _parse_threshold(argument)
+
+
+class _PluginCommand(click.Command):
+    """A command that reports usage errors and unexpected exceptions as UNKNOWN."""
+
+    def make_context(self, *args: Any, **kwargs: Any) -> click.Context:
+        try:
+            return super().make_context(*args, **kwargs)
+        except click.UsageError as error:
+            _exit_unknown(error.format_message())
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except click.exceptions.Exit:
+            raise
+        except Exception as error:
+            _exit_unknown(f"{type(error).__name__}: {error}")
+
+
+def _exit_unknown(reason: str) -> NoReturn:
+    click.echo(printable(Health(HealthState.UNKNOWN, [reason]).line()))
+    sys.exit(HealthState.UNKNOWN)
+
+
+@click.command("health", cls=_PluginCommand)
+@click.option(
+    "-w",
+    "--warning",
+    metavar="FIGURE=RANGE",
+    type=_parse_warning_threshold,
+    multiple=True,
+    help="Report WARNING if FIGURE is outside RANGE, for example margin=2: or latency=20. An empty RANGE "
+    f"disables the default threshold. Figures: {', '.join(FIGURES)}.",
+)
+@click.option(
+    "-c",
+    "--critical",
+    metavar="FIGURE=RANGE",
+    type=_parse_threshold,
+    multiple=True,
+    help="Report CRITICAL if FIGURE is outside RANGE.",
+)
+@click.option(
+    "--critical-if-down",
+    is_flag=True,
+    help="Report CRITICAL instead of UNKNOWN if corosync is not running or not responding.",
+)
+@click.option(
+    "--off",
+    metavar="NODE",
+    multiple=True,
+    help="Do not warn that NODE (an id or a name) is missing or that its links are down. May be repeated.",
+)
+@timeout_option
+@options
+@click.pass_context
+def command(
+    context: click.Context,
+    warning: tuple[tuple[str, str], ...],
+    critical: tuple[tuple[str, str], ...],
+    critical_if_down: bool,
+    off: tuple[str, ...],
+    timeout: float,
+    as_json: bool,
+    address: str | None,
+) -> None:
+    """Report cluster health as a monitoring plugin.
+
+    The state is CRITICAL without quorum, and UNKNOWN if the quorum state cannot be determined. It is WARNING
+    if one more failure would lose quorum, a node is missing, a link is down, links and membership disagree,
+    the quorum device does not vote, or the configuration looks wrong.
+
+    Exit status: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.
+    """
+    overview = run_without_loop(_read_overview(address, timeout), as_json=as_json)
+    state_if_down = HealthState.CRITICAL if critical_if_down else HealthState.UNKNOWN
+    health = judged(overview, {**FIGURES, **dict(warning)}, dict(critical), state_if_down, off)
+    if as_json:
+        print_json_result(health.as_json())
+    else:
+        click.echo(printable(health.line()))
+    context.exit(health.state)
+
+
+async def _read_overview(address: str | None, timeout: float) -> Overview:
+    try:
+        async with Observer(address, seconds=timeout) as observer:
+            return await observer.read()
+    except CsError as error:
+        return Overview(None, errors={"quorum": error})

@@ -1,0 +1,127 @@
+"""The figures that `health` measures and compares with thresholds."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final, NamedTuple
+
+from ...node.explain import configuration_warnings, connectivity_remarks, missing_label, name_of
+from ...node.links import slowest
+from ...node.overview import Overview
+from ...types import ClusterStatus, InfoFlags
+
+FIGURES: Final[Mapping[str, str]] = {
+    "votes": "",
+    "margin": "1:",
+    "missing": "0",
+    "device_votes": "1:",
+    "links_down": "0",
+    "connectivity": "0",
+    "latency": "",
+    "token_losses": "",
+    "configuration": "0",
+}
+"""The name of each figure and its default warning range. An empty range means no threshold."""
+
+UNITS: Final = {"latency": "ms", "token_losses": "c"}
+"""Units in the performance data. "c" marks a counter."""
+
+
+class Figure(NamedTuple):
+    name: str
+    value: float | None
+    """None if unknown."""
+    problem: str
+    """The message to show if the value is out of range."""
+
+
+def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] = ()) -> Iterator[Figure]:
+    """Yield the figures that apply to this cluster.
+
+    Args:
+        overview: The links and statistics.
+        status: The quorum state.
+        off: Ids or names of nodes that are intentionally powered off.
+    """
+    # An unset shell variable yields "", which must not match every unnamed node.
+    off = set(off) - {""}
+    off_ids = {node.node_id for node in status.missing if node.name in off or str(node.node_id) in off}
+    missing = [node.node_id for node in status.missing if node.node_id not in off_ids]
+
+    votes = status.info.total_votes if status.info else None
+    yield Figure("votes", votes, f"{votes} votes are present")
+    yield from _margin(status)
+    yield Figure("missing", len(missing), f"missing: {missing_label(missing, status)}")
+    yield from _device_votes(status)
+    yield from _link_figures(overview, status, off_ids)
+    yield _token_losses(overview)
+    yield _configuration(status, off)
+
+
+def _margin(status: ClusterStatus) -> Iterator[Figure]:
+    """Yield how many more failures the partition tolerates, if that is meaningful for this cluster."""
+    margin = status.margin
+    is_multi_node = len(status.configured) > 1
+    if margin is None:
+        if is_multi_node:
+            yield Figure("margin", None, "")
+        return
+    if margin.standby:
+        return  # The device may move its vote to another node, which the margin does not account for.
+    needs_device = margin.device is False
+    if is_multi_node:
+        tolerated = 0 if needs_device else margin.nodes
+        yield Figure("margin", tolerated, margin.text(status.names))
+    elif needs_device:
+        # A single node cannot survive its own failure, so only the dependency on the device is a problem.
+        yield Figure("margin", 0, "quorum depends on the quorum device")
+
+
+def _device_votes(status: ClusterStatus) -> Iterator[Figure]:
+    info = status.info
+    if info is None or not info.qdevice_votes:
+        return
+    alive_without_vote = (
+        InfoFlags.QDEVICE_ALIVE in info.flags and InfoFlags.QDEVICE_CAST_VOTE not in info.flags
+    )
+    if alive_without_vote and status.margin is not None and status.margin.standby:
+        return  # The device votes on another node by design.
+    votes = 0
+    if status.device and status.device.casts_vote:
+        votes = status.device.votes
+    yield Figure("device_votes", votes, "the quorum device does not vote on this node")
+
+
+def _link_figures(overview: Overview, status: ClusterStatus, off_ids: Collection[int]) -> Iterator[Figure]:
+    links = overview.links or ()
+    is_multi_node = len(status.configured) > 1
+    if is_multi_node:
+        names = status.names
+        down = []
+        for link in links:
+            if not link.status.connected and link.node_id not in off_ids:
+                down.append(f"link {link.number} to {name_of(link.node_id, names)}")
+        count = None if overview.links is None else len(down)
+        yield Figure("links_down", count, f"not connected: {', '.join(down)}")
+    # If the links are unknown, links_down already reports that.
+    if links:
+        remarks = connectivity_remarks(status, links)
+        yield Figure("connectivity", len(remarks), "; ".join(remarks))
+    if is_multi_node:
+        latency = slowest(links)
+        yield Figure("latency", latency, f"the highest link latency is {latency or 0:.1f} ms")
+
+
+def _token_losses(overview: Overview) -> Figure:
+    losses = None
+    if overview.statistics and overview.statistics.totem:
+        losses = overview.statistics.totem.token_losses
+    return Figure("token_losses", losses, f"the token was lost {losses} times")
+
+
+def _configuration(status: ClusterStatus, off: set[str]) -> Figure:
+    warnings = [warning for warning in configuration_warnings(status).values() if warning]
+    known = set(status.names.values()) | set(map(str, status.names))
+    for name in sorted(off - known):
+        warnings.append(f"--off: unknown node {name!r}")
+    return Figure("configuration", len(warnings), "; ".join(warnings))

@@ -1,0 +1,157 @@
+"""Turns figures and thresholds into a plugin state and its output."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from ...errors import Access, CsError, InvalidParam, Security, TryAgain
+from ...node.explain import connectivity_remarks, why_not_quorate
+from ...node.json_values import error_json
+from ...node.overview import Overview
+from ...types import ClusterStatus
+from .figures import UNITS, Figure, figures_of
+from .ranges import allows
+
+Ranges = Mapping[str, str]
+"""Threshold ranges by figure name. An empty range means no threshold."""
+
+
+class HealthState(enum.IntEnum):
+    """A plugin state. The value is the exit status."""
+
+    OK = 0
+    WARNING = 1
+    CRITICAL = 2
+    UNKNOWN = 3
+
+
+_BY_SEVERITY: Final = (HealthState.OK, HealthState.UNKNOWN, HealthState.WARNING, HealthState.CRITICAL)
+
+_ERRORS_WHILE_RUNNING: Final = (Access, Security, InvalidParam, TryAgain)
+"""Errors that do not mean that corosync is down: a wrong user or address, or a pending membership change."""
+
+_COVERED_BY_QUORUM_LOSS: Final = frozenset({"margin", "missing", "device_votes"})
+"""Figures whose problems are already part of the explanation of why there is no quorum."""
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """The result of a health check."""
+
+    state: HealthState
+    sentences: Sequence[str]
+    figures: Mapping[str, float | None] = field(default_factory=dict)
+    warning: Ranges = field(default_factory=dict)
+    critical: Ranges = field(default_factory=dict)
+    error: CsError | None = None
+
+    def line(self) -> str:
+        """Return the plugin output: the state, the messages and the performance data."""
+        # "|" separates the performance data, so it must not appear in the text.
+        text = f"QUORUM {self.state.name} - {'; '.join(self.sentences)}".replace("|", "/")
+        perfdata = []
+        for name, value in self.figures.items():
+            if value is not None:
+                thresholds = f"{self.warning.get(name, '')};{self.critical.get(name, '')}"
+                perfdata.append(f"{name}={value:g}{UNITS.get(name, '')};{thresholds};0")
+        if not perfdata:
+            return text
+        return f"{text} | {' '.join(perfdata)}"
+
+    def as_json(self) -> dict[str, Any]:
+        return {
+            "state": self.state.name,
+            "sentences": self.sentences,
+            "figures": self.figures,
+            "warning": _without_empty(self.warning),
+            "critical": _without_empty(self.critical),
+            "error": self.error and error_json(self.error),
+        }
+
+
+def _without_empty(ranges: Ranges) -> Ranges:
+    return {name: text for name, text in ranges.items() if text}
+
+
+def judged(
+    overview: Overview,
+    warning: Ranges,
+    critical: Ranges,
+    down: HealthState = HealthState.UNKNOWN,
+    off: Collection[str] = (),
+) -> Health:
+    """Evaluate the health of a cluster. The most severe problem determines the state.
+
+    Args:
+        overview: The state of the cluster, or the error that prevented reading it.
+        warning: The WARNING thresholds.
+        critical: The CRITICAL thresholds.
+        down: The state to report if corosync is not running or not responding.
+        off: Ids or names of nodes that are intentionally powered off.
+    """
+    status = overview.status
+    if status is None:
+        return _without_status(overview, warning, critical, down)
+
+    if status.quorate:
+        worst = HealthState.OK
+        headline = _summary(status)
+    else:
+        worst = HealthState.CRITICAL
+        headline = f"no quorum: {why_not_quorate(status)}"
+    sentences = [headline]
+    values = {}
+    for figure in figures_of(overview, status, off):
+        values[figure.name] = figure.value
+        state = _figure_state(figure.value, warning.get(figure.name, ""), critical.get(figure.name, ""))
+        worst = max(worst, state, key=_BY_SEVERITY.index)
+        if state is HealthState.UNKNOWN:
+            sentences.append(f"{figure.name} is unknown")
+        elif state is not HealthState.OK and (status.quorate or not _is_covered(figure, headline)):
+            sentences.append(figure.problem)
+    return Health(worst, sentences, values, warning, critical)
+
+
+def _without_status(overview: Overview, warning: Ranges, critical: Ranges, down: HealthState) -> Health:
+    error = overview.errors["quorum"]
+    state = down
+    if isinstance(error, _ERRORS_WHILE_RUNNING):
+        state = HealthState.UNKNOWN
+    sentences = [str(error)]
+    if overview.reported and overview.reported.being_decided:
+        sentences += connectivity_remarks(overview.reported, overview.links or ())
+    return Health(state, sentences, {}, warning, critical, error)
+
+
+def _is_covered(figure: Figure, quorum_loss: str) -> bool:
+    """Return whether the message about the loss of quorum already explains this figure's problem."""
+    return figure.name in _COVERED_BY_QUORUM_LOSS or figure.problem in quorum_loss
+
+
+def _summary(status: ClusterStatus) -> str:
+    if status.info:
+        summary = f"quorate with {status.info.total_votes} of {status.info.node_expected_votes} votes"
+    else:
+        summary = "quorate with votes unknown"
+    margin = status.margin
+    if margin is None or len(status.configured) <= 1:
+        return summary
+    # A margin of zero is reported as a problem instead.
+    if not margin.nodes or (margin.device is False and not margin.standby):
+        return summary
+    return f"{summary}, {margin.text(status.names)}"
+
+
+def _figure_state(value: float | None, warning: str, critical: str) -> HealthState:
+    if not warning and not critical:
+        return HealthState.OK
+    if value is None:
+        return HealthState.UNKNOWN
+    if critical and not allows(critical, value):
+        return HealthState.CRITICAL
+    if warning and not allows(warning, value):
+        return HealthState.WARNING
+    return HealthState.OK
