@@ -13,18 +13,18 @@ import ipaddress
 import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager
-from struct import unpack
-from typing import Any, Final
+from typing import Final
 
 from .cmap import Cmap
 from .errors import CsError, CsErrorCode, InvalidParam, MessageError
-from .handle import Handle, decoders
+from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect, sibling
 from .ipc.backend import move_on_after
 from .ipc.connecting import connecting
 from .types import LinkStatus, NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification, TrackFlags
-from .wire.compiled import cfg as wire
-from .wire.field_types import encode_text, read_chars
+from .wire import cfg as wire
+from .wire.call import Call
+from .wire.text import encode_text
 
 SERVICE: Final = "cfg"
 
@@ -39,8 +39,8 @@ _MAX_MSG_SIZE: Final = 16 << 10
 _REASON_SECONDS: Final = 0.5
 """How long to wait for cmap's answer about why a reload failed, in seconds."""
 
-_LENGTHS: Final = {socket.AF_INET: 4, socket.AF_INET6: 16}
-_LINK_SIZE: Final = wire.LINK_STATUS.size
+_LENGTHS: Final[dict[int, int]] = {socket.AF_INET: 4, socket.AF_INET6: 16}
+_LINK_SIZE: Final = wire.LINK_STATUS.sizeof()
 _NO_LINK_BYTES: Final = bytes(_LINK_SIZE)
 _NO_LINK: Final = LinkStatus(False, False, False, 0, "", "")
 
@@ -107,7 +107,7 @@ class Cfg(Handle[ShutdownNotification]):
 
     async def local_get(self) -> int:
         """Return this node's id (corosync_cfg_local_get)."""
-        answer = await self._call(wire.LOCAL_GET)
+        answer = await self._call(Call(wire.LOCAL_GET, wire.LOCAL_GET_RESPONSE))
         return int(answer.local_nodeid)
 
     async def get_node_addrs(self, nodeid: int) -> list[IPAddress]:
@@ -115,7 +115,7 @@ class Cfg(Handle[ShutdownNotification]):
 
         `nodeid` 0 is this node. Raises `NotExist` for a node that this node does not know.
         """
-        answer = await self._call(wire.GET_NODE_ADDRS, nodeid=nodeid)
+        answer = await self._call(Call(wire.GET_NODE_ADDRS, wire.GET_NODE_ADDRS_RESPONSE, nodeid=nodeid))
         length = _LENGTHS.get(answer.family, 0)
         if answer.num_addrs and not length:
             raise MessageError(f"{answer.family} is unknown", field="get_node_addrs response.family")
@@ -133,13 +133,18 @@ class Cfg(Handle[ShutdownNotification]):
         `nodeid` 0 does not mean this node: use `local_get`. The only `version` is 1. Raises `FailedOperation`
         for a node that is not configured, `NotSupported` for another version.
         """
-        answer = await self._call(wire.NODESTATUSGET, nodeid=nodeid, version=version)
+        answer = await self._call(
+            Call(wire.NODESTATUSGET, wire.NODESTATUSGET_RESPONSE, nodeid=nodeid, version=version)
+        )
         return _node_status(answer)
 
     async def node_status_get_all(self, nodeids: Sequence[int]) -> list[NodeStatus | CsError]:
         """Ask `node_status_get` about several nodes at once. An error is returned in its node's place."""
         answers = await self._call_all(
-            [(wire.NODESTATUSGET, {"nodeid": nodeid, "version": 1}) for nodeid in nodeids]
+            [
+                Call(wire.NODESTATUSGET, wire.NODESTATUSGET_RESPONSE, nodeid=nodeid, version=1)
+                for nodeid in nodeids
+            ]
         )
         return [answer if isinstance(answer, CsError) else _node_status(answer) for answer in answers]
 
@@ -148,18 +153,18 @@ class Cfg(Handle[ShutdownNotification]):
 
         For a program, `node_status_get` has the same as values.
         """
-        answer = await self._call(wire.RINGSTATUSGET)
+        answer = await self._call(Call(wire.RINGSTATUSGET, wire.RINGSTATUSGET_RESPONSE))
         count = answer.interface_count
         if count > wire.MAX_INTERFACES:
             text = f"{count}, where corosync has at most {wire.MAX_INTERFACES}"
             raise MessageError(text, field="ringstatusget response.interface_count")
-        texts = [read_chars(raw, "interfaces") for raw in unpack(wire.INTERFACES.format, answer.interfaces)]
-        pairs = zip(texts[: wire.MAX_INTERFACES], texts[wire.MAX_INTERFACES :], strict=True)
+        interfaces = wire.INTERFACES.parse(answer.interfaces)
+        pairs = zip(interfaces.interface_name, interfaces.interface_status, strict=True)
         return [RingStatus(*pair) for pair in pairs][:count]
 
     async def ring_reenable(self) -> None:
         """Re-enable failed rings. Every corosync 3 answers `NotSupported`."""
-        await self._call(wire.RINGREENABLE)
+        await self._call(Call(wire.RINGREENABLE, wire.RINGREENABLE_RESPONSE))
 
     async def kill_node(self, nodeid: int, reason: str) -> None:
         """End corosync on a member, this one included (corosync_cfg_kill_node).
@@ -170,7 +175,9 @@ class Cfg(Handle[ShutdownNotification]):
         length = len(encode_text(reason, "reason"))
         if length >= wire.REASON_LENGTH:
             raise InvalidParam(f"a reason has at most {wire.REASON_LENGTH - 1} bytes; this has {length}")
-        await self._call(wire.KILLNODE, nodeid=nodeid, reason_length=length, reason=reason)
+        await self._call(
+            Call(wire.KILLNODE, wire.KILLNODE_RESPONSE, nodeid=nodeid, reason_length=length, reason=reason)
+        )
 
     # --- configuration and logs ---
 
@@ -182,7 +189,7 @@ class Cfg(Handle[ShutdownNotification]):
         report on their files in their own logs.
         """
         try:
-            await self._call(wire.RELOAD_CONFIG, deferred=True)
+            await self._call(Call(wire.RELOAD_CONFIG, wire.RELOAD_CONFIG_RESPONSE), deferred=True)
         except CsError as error:
             if (reason := await self._reload_error_message()) is None:
                 raise
@@ -196,7 +203,7 @@ class Cfg(Handle[ShutdownNotification]):
 
     async def reopen_log_files(self) -> None:
         """Make this daemon reopen its log files, after a rotation (corosync_cfg_reopen_log_files)."""
-        await self._call(wire.REOPEN_LOG_FILES)
+        await self._call(Call(wire.REOPEN_LOG_FILES, wire.REOPEN_LOG_FILES_RESPONSE))
 
     # --- shutting down ---
 
@@ -209,14 +216,14 @@ class Cfg(Handle[ShutdownNotification]):
         `Exist` when another shutdown is under way, `Library` if the daemon ended before its answer was read.
         Finalizing this handle before the decision calls the shutdown off; cancelling this call does not.
         """
-        await self._call(wire.TRYSHUTDOWN, deferred=True, flags=int(flags))
+        await self._call(Call(wire.TRYSHUTDOWN, wire.TRYSHUTDOWN_RESPONSE, flags=int(flags)), deferred=True)
 
     async def replyto_shutdown(self, agree: bool) -> None:
         """Answer a `ShutdownNotification` (corosync_cfg_replyto_shutdown).
 
         Raises `Access` when no shutdown is under way.
         """
-        await self._call(wire.REPLYTOSHUTDOWN, response=int(agree))
+        await self._call(Call(wire.REPLYTOSHUTDOWN, wire.REPLYTOSHUTDOWN_RESPONSE, response=int(agree)))
 
     async def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES) -> None:
         """Ask to be consulted before corosync is shut down on this node (corosync_cfg_trackstart).
@@ -224,17 +231,17 @@ class Cfg(Handle[ShutdownNotification]):
         Answer each `ShutdownNotification` with `replyto_shutdown`; no answer counts as a refusal. corosync
         ignores `flags`.
         """
-        await self._call(wire.TRACKSTART, track_flags=int(flags))
+        await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=int(flags)))
 
     async def trackstop(self) -> None:
         """Stop being consulted (corosync_cfg_trackstop). This agrees to a shutdown that is under way.
 
         corosync 3.1.2 never answers this; close the handle instead.
         """
-        await self._call(wire.TRACKSTOP)
+        await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
 
 
-def _node_status(answer: Any) -> NodeStatus:
+def _node_status(answer: wire.NodestatusgetResponse) -> NodeStatus:
     raw = answer.link_status
     return NodeStatus(
         version=answer.version,
@@ -254,13 +261,19 @@ def _node_status(answer: Any) -> NodeStatus:
 def _link_status(raw: bytes) -> LinkStatus:
     if raw == _NO_LINK_BYTES:
         return _NO_LINK
-    enabled, connected, dynconnected, mtu, *texts = unpack(wire.LINK_STATUS.format, raw)
-    source, destination = (read_chars(text, "link_status") for text in texts)
-    return LinkStatus(bool(enabled), bool(connected), bool(dynconnected), mtu, source, destination)
+    link = wire.LINK_STATUS.parse(raw)
+    return LinkStatus(
+        bool(link.enabled),
+        bool(link.connected),
+        bool(link.dynconnected),
+        link.mtu,
+        link.src_ipaddr,
+        link.dst_ipaddr,
+    )
 
 
-def _shutdown_notification(event: Any) -> ShutdownNotification:
+def _shutdown_notification(event: wire.Testshutdown) -> ShutdownNotification:
     return ShutdownNotification(event.flags, timed_out=event.error == CsErrorCode.TIMEOUT)
 
 
-EVENT_DECODERS: Final = decoders({wire.TESTSHUTDOWN: _shutdown_notification})
+EVENT_DECODERS: Final = event_decoder(wire.TESTSHUTDOWN, _shutdown_notification)

@@ -9,18 +9,18 @@ daemon's answer names it. Sources: corosync's include/corosync/cmap.h, man cmap_
 from __future__ import annotations
 
 import contextlib
-import functools
 import itertools
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Final
 
 from .errors import CsError, InvalidParam, MessageError, NotExist, TryAgain
-from .handle import Handle, decoders
+from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
 from .ipc.connecting import connecting
 from .types import ALL_TRACK_TYPES, KeyChange, MapName, TrackType, TypedValue, Value, ValueType
-from .wire.compiled import cmap as wire
-from .wire.field_types import encode_text
+from .wire import cmap as wire
+from .wire.call import Call
+from .wire.text import encode_text
 from .wire.values import decode_value, encode_value
 
 __all__ = [
@@ -116,7 +116,7 @@ class Cmap(Handle[KeyChange]):
         cmap = cls(connection, notify)
         if map != "cmap":
             try:
-                await cmap._call(wire.SET_CURRENT_MAP, map=_MAPS[map])
+                await cmap._call(Call(wire.SET_CURRENT_MAP, wire.SET_CURRENT_MAP_RESPONSE, map=_MAPS[map]))
             except BaseException:
                 await cmap._connection.aclose()
                 raise
@@ -137,17 +137,12 @@ class Cmap(Handle[KeyChange]):
         room = _USUAL_ROOM
         for _ in range(_GET_ATTEMPTS):
             try:
-                answer = await self._call(
-                    wire.GET,
-                    response_size=wire.GET.response.least_size + room,
-                    key_name=_key_name(key),
-                    value_len=room,
-                )
+                answer = await self._call(_get(key, room), response_size=wire.GET_RESPONSE.least_size + room)
                 return TypedValue(ValueType(answer.type), decode_value(answer.type, _value_bytes(answer)))
             except InvalidParam:
                 # The daemon's error for too little room. Asked with no room at all, it answers with the
                 # length.
-                answer = await self._call(wire.GET, key_name=_key_name(key), value_len=0)
+                answer = await self._call(_get(key, 0))
                 room = answer.value_len
         raise TryAgain(f"the value of {key!r} had grown each time it was read: try again")
 
@@ -157,11 +152,10 @@ class Cmap(Handle[KeyChange]):
         Raises `MessageError` for more than `MAX_LISTED_KEYS` keys, or for a name without that prefix.
         """
         items = await self._iteration(
-            wire.ITER_INIT,
-            wire.ITER_NEXT,
-            wire.ITER_FINALIZE,
+            Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=_key_name(prefix, 0)),
+            _iter_next,
+            _iter_finalize,
             most=MAX_LISTED_KEYS,
-            prefix=_key_name(prefix, 0),
         )
         names = [item.key_name for item in items]
         for name in names:
@@ -179,21 +173,22 @@ class Cmap(Handle[KeyChange]):
 
     async def get_all(self, keys: Sequence[str]) -> dict[str, Value]:
         """Return the values of several keys, asked for at once. Keys that do not exist are left out."""
+        calls = [_get(key, _USUAL_ROOM) for key in keys]
         answers = await self._connection.request_all(
-            map(_get_request, keys), response_size=wire.GET.response.least_size + _USUAL_ROOM
+            [call.data for call in calls], response_size=wire.GET_RESPONSE.least_size + _USUAL_ROOM
         )
         found: dict[str, Value] = {}
-        for key, raw in zip(keys, answers, strict=True):
+        for key, call, raw in zip(keys, calls, answers, strict=True):
             with contextlib.suppress(NotExist):
-                found[key] = await self._value_in(key, raw)
+                found[key] = await self._value_in(key, call, raw)
         return found
 
-    async def _value_in(self, key: str, raw: bytes | CsError) -> Value:
-        """Return the value in an answer to `_get_request`. May ask again. Raises as `get` does."""
+    async def _value_in(self, key: str, call: Call[wire.GetResponse], raw: bytes | CsError) -> Value:
+        """Return the value in the response to `call`. May ask again. Raises as `get` does."""
         try:
             if isinstance(raw, CsError):
                 raise raw
-            answer = self._decoded(wire.GET, raw, {"key_name": key})
+            answer = self._decoded(call, raw)
         except (InvalidParam, TryAgain):  # it needs more room, or flow control held it up
             return await self.get(key)
         return decode_value(answer.type, _value_bytes(answer))
@@ -219,11 +214,13 @@ class Cmap(Handle[KeyChange]):
         raw = encode_value(kind, value)
         if len(raw) > VALUE_MAXLEN:
             raise InvalidParam(f"a value has at most {VALUE_MAXLEN} bytes; this has {len(raw)}")
-        await self._call(wire.SET, key_name=_key_name(key), type=int(kind), value=raw)
+        await self._call(
+            Call(wire.SET, wire.SET_RESPONSE, key_name=_key_name(key), type=int(kind), value=raw)
+        )
 
     async def delete(self, key: str) -> None:
         """Delete a key (cmap_delete(3)). Raises `NotExist` if there is none, and `Access` as `set` does."""
-        await self._call(wire.DELETE, key_name=_key_name(key))
+        await self._call(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
 
     async def adjust_int(self, key: str, step: int) -> None:
         """Add an int32 to an integer, which wraps around as in C (cmap_inc(3) with another step).
@@ -233,7 +230,7 @@ class Cmap(Handle[KeyChange]):
         """
         if not -(1 << 31) <= step < 1 << 31:
             raise InvalidParam(f"a step is an int32, not {step}")
-        await self._call(wire.ADJUST_INT, key_name=_key_name(key), step=step)
+        await self._call(Call(wire.ADJUST_INT, wire.ADJUST_INT_RESPONSE, key_name=_key_name(key), step=step))
 
     async def inc(self, key: str) -> None:
         """Add 1 to an integer (cmap_inc(3)). Raises as `adjust_int` does."""
@@ -256,11 +253,14 @@ class Cmap(Handle[KeyChange]):
         self._events_started = True
         number = next(self._numbers)
         answer = await self._call(
-            wire.TRACK_ADD,
-            undo=wire.TRACK_DELETE,
-            key_name=_key_name(key, 0),
-            track_type=int(changes),
-            track_inst_handle=number,
+            Call(
+                wire.TRACK_ADD,
+                wire.TRACK_ADD_RESPONSE,
+                key_name=_key_name(key, 0),
+                track_type=int(changes),
+                track_inst_handle=number,
+            ),
+            undo=lambda added: _track_delete(added.track_handle),
         )
         self._track_handles[number] = answer.track_handle
         return number
@@ -270,17 +270,27 @@ class Cmap(Handle[KeyChange]):
         if number not in self._track_handles:
             raise InvalidParam(f"track_add did not return the number {number}, or it has been deleted")
         handle = self._track_handles[number]
-        await self._call(wire.TRACK_DELETE, track_handle=handle)
+        await self._call(_track_delete(handle))
         del self._track_handles[number]
 
 
-@functools.lru_cache(maxsize=4096)
-def _get_request(key: str) -> bytes:
-    """Return the request for a key's value. Readers of statistics repeat the same requests."""
-    return wire.GET.request.encode(key_name=_key_name(key), value_len=_USUAL_ROOM)
+def _get(key: str, buffer_size: int) -> Call[wire.GetResponse]:
+    return Call(wire.GET, wire.GET_RESPONSE, key_name=_key_name(key), value_len=buffer_size)
 
 
-def _value_bytes(answer: Any) -> bytes:
+def _iter_next(iterator: wire.IterInitResponse) -> Call[wire.IterNextResponse]:
+    return Call(wire.ITER_NEXT, wire.ITER_NEXT_RESPONSE, iter_handle=iterator.iter_handle)
+
+
+def _iter_finalize(iterator: wire.IterInitResponse) -> Call[Any]:
+    return Call(wire.ITER_FINALIZE, wire.ITER_FINALIZE_RESPONSE, iter_handle=iterator.iter_handle)
+
+
+def _track_delete(track_handle: int) -> Call[Any]:
+    return Call(wire.TRACK_DELETE, wire.TRACK_DELETE_RESPONSE, track_handle=track_handle)
+
+
+def _value_bytes(answer: wire.GetResponse) -> bytes:
     # The answer's length is that of the room that was offered.
     if answer.value_len > len(answer.value):
         raise MessageError(
@@ -308,7 +318,7 @@ def _key_name(key: str, shortest: int = 1) -> str:
     return key
 
 
-def _key_change(event: Any) -> KeyChange:
+def _key_change(event: wire.NotifyCallback) -> KeyChange:
     new = _value_or_none(event.new_value_type, event.new_value)
     old = _value_or_none(event.old_value_type, event.old_value)
     types = [(new, event.new_value_type), (old, event.old_value_type)]
@@ -326,4 +336,4 @@ def _value_or_none(type_: int, raw: bytes) -> Value | None:
     return decode_value(type_, raw) if raw else None
 
 
-EVENT_DECODERS: Final = decoders({wire.NOTIFY_CALLBACK: _key_change})
+EVENT_DECODERS: Final = event_decoder(wire.NOTIFY_CALLBACK, _key_change)

@@ -17,18 +17,17 @@ from __future__ import annotations
 import os
 import weakref
 from collections.abc import Awaitable, Callable, Collection
-from struct import unpack_from
 from typing import Any, Final, TypeVar
 
 from .errors import Busy, CsError, Exist, Interrupt, InvalidParam, MessageError, NotExist, TooBig, TryAgain
-from .handle import Handle, decoders
+from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
 from .ipc.backend import move_on_after, sleep
 from .ipc.connecting import connecting
 from .retry import Backoff
 from .types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgReason, CpgTotemConfchg
-from .wire.codec import Codec
-from .wire.compiled import cpg as wire
+from .wire import cpg as wire
+from .wire.call import Call
 
 T = TypeVar("T")
 
@@ -81,13 +80,18 @@ class Cpg(Handle[CpgEvent]):
         self, connection: Connection, callbacks: dict[str, Callable[[Any], Any] | None], flags: int
     ) -> None:
         """Not public: use `initialize`."""
-        events: dict[Codec, Callable[[Any], CpgEvent | None]] = {
-            wire.DELIVER_CALLBACK: lambda event: CpgMessage(event.group_name, _sender(event), event.message),
-            wire.PARTIAL_DELIVER_CALLBACK: self._add_fragment,
-            wire.CONFCHG_CALLBACK: self._confchg,
-            wire.TOTEM_CONFCHG_CALLBACK: lambda event: CpgTotemConfchg(event.ring_id, event.member_list),
+        events: dict[int, Callable[[bytes], CpgEvent | None]] = {
+            **event_decoder(
+                wire.DELIVER_CALLBACK,
+                lambda event: CpgMessage(event.group_name, _sender(event), event.message),
+            ),
+            **event_decoder(wire.PARTIAL_DELIVER_CALLBACK, self._add_fragment),
+            **event_decoder(wire.CONFCHG_CALLBACK, self._confchg),
+            **event_decoder(
+                wire.TOTEM_CONFCHG_CALLBACK, lambda event: CpgTotemConfchg(event.ring_id, event.member_list)
+            ),
         }
-        super().__init__(connection, decoders(events), callbacks, _HINTS)
+        super().__init__(connection, events, callbacks, _HINTS)
         self._flags = flags
         self._group: str | None = None
         """The group that this handle has joined, or may have joined."""
@@ -132,7 +136,7 @@ class Cpg(Handle[CpgEvent]):
         """
         try:
             if not self._finalized:
-                await self._call(wire.FINALIZE)
+                await self._call(Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
         except CsError:
             pass  # the daemon is gone, and this handle with it
         finally:
@@ -175,8 +179,8 @@ class Cpg(Handle[CpgEvent]):
         _members.add(self)
 
     async def _join(self, group: str) -> None:
-        fields = {"group_name": group, "pid": self._pid, "flags": self._flags}
-        await self._patiently(self._call, wire.JOIN, **fields)
+        call = Call(wire.JOIN, wire.JOIN_RESPONSE, group_name=group, pid=self._pid, flags=self._flags)
+        await self._patiently(self._call, call)
 
     def _has_sibling_in(self, group: str) -> bool:
         """Return whether another handle of this process is in the group, at the same daemon."""
@@ -193,9 +197,9 @@ class Cpg(Handle[CpgEvent]):
         """
         if self._group is None or self._has_left:
             raise NotExist(_HINTS["leave NOT_EXIST"])
-        fields = {"group_name": self._group, "pid": self._pid}
+        call = Call(wire.LEAVE, wire.LEAVE_RESPONSE, group_name=self._group, pid=self._pid)
         try:
-            await self._patiently(self._call, wire.LEAVE, **fields)
+            await self._patiently(self._call, call)
         except NotExist:
             if self.member is None:
                 raise
@@ -204,16 +208,16 @@ class Cpg(Handle[CpgEvent]):
 
     async def membership_get(self, group: str) -> tuple[CpgAddress, ...]:
         """Return the members of any group, ordered by node id and pid (cpg_membership_get(3))."""
-        answer = await self._call(wire.MEMBERSHIP, group_name=group)
-        size, raw = wire.ADDRESS.size, answer.member_list
+        answer = await self._call(Call(wire.MEMBERSHIP, wire.MEMBERSHIP_RESPONSE, group_name=group))
+        size, raw = wire.ADDRESS.sizeof(), answer.member_list
         if answer.member_count * size > len(raw):
             raise MessageError(f"{answer.member_count} in {len(raw)} bytes", field="membership.member_count")
-        starts = range(0, answer.member_count * size, size)
-        return tuple(CpgAddress(*unpack_from(wire.ADDRESS.format, raw, start)[:2]) for start in starts)
+        members = wire.ADDRESS[answer.member_count].parse(raw)
+        return tuple(CpgAddress(member.nodeid, member.pid) for member in members)
 
     async def local_get(self) -> int:
         """Return this node's id (cpg_local_get(3))."""
-        answer = await self._call(wire.LOCAL_GET)
+        answer = await self._call(Call(wire.LOCAL_GET, wire.LOCAL_GET_RESPONSE))
         return int(answer.local_nodeid)
 
     async def groups(self) -> list[str]:
@@ -227,14 +231,11 @@ class Cpg(Handle[CpgEvent]):
             groups[item.group] = (*groups.get(item.group, ()), CpgAddress(item.nodeid, item.pid))
         return groups
 
-    async def _items(self, kind: int) -> list[Any]:
-        return await self._iteration(
-            wire.ITERATION_INITIALIZE,
-            wire.ITERATION_NEXT,
-            wire.ITERATION_FINALIZE,
-            group_name=b"",
-            iteration_type=kind,
+    async def _items(self, kind: int) -> list[wire.IterationNextResponse]:
+        begin = Call(
+            wire.ITERATION_INITIALIZE, wire.ITERATION_INITIALIZE_RESPONSE, group_name=b"", iteration_type=kind
         )
+        return await self._iteration(begin, _iteration_next, _iteration_finalize)
 
     # --- sending ---
 
@@ -265,14 +266,15 @@ class Cpg(Handle[CpgEvent]):
                 end = start + _FRAGMENT
                 type_ = wire.PARTIAL_LAST if end >= len(message) else wire.PARTIAL_CONTINUED
                 try:
-                    await self._patiently(
-                        self._call,
+                    call = Call(
                         wire.PARTIAL_MCAST,
+                        wire.PARTIAL_MCAST_RESPONSE,
                         guarantee=wire.AGREED,
                         msglen=len(message),
                         type=type_ if start else wire.PARTIAL_FIRST,
                         message=message[start:end],
                     )
+                    await self._patiently(self._call, call)
                     start = end
                 except Interrupt:
                     # The group changed. The first fragment makes the receivers drop what they have.
@@ -280,18 +282,18 @@ class Cpg(Handle[CpgEvent]):
         finally:
             self._sends_fragments = False
 
-    async def _patiently(self, call: Callable[..., Awaitable[T]], *args: Any, **fields: Any) -> T:
+    async def _patiently(self, call: Callable[..., Awaitable[T]], *args: Any) -> T:
         """Make a call, and repeat it while the daemon is busy."""
         backoff = Backoff(_FIRST_PAUSE, _LONGEST_PAUSE)
         while True:
             try:
-                return await call(*args, **fields)
+                return await call(*args)
             except (TryAgain, Busy):  # Busy while the join is still on its way round the cluster
                 await sleep(backoff.pause())
 
     # --- events ---
 
-    def _add_fragment(self, event: Any) -> CpgMessage | None:
+    def _add_fragment(self, event: wire.PartialDeliverCallback) -> CpgMessage | None:
         """Return the message whose last fragment this is, or None."""
         sender = _sender(event)
         if event.type == wire.PARTIAL_FIRST:
@@ -315,7 +317,7 @@ class Cpg(Handle[CpgEvent]):
         del self._begun[sender]
         return CpgMessage(event.group_name, sender, bytes(message))
 
-    def _confchg(self, event: Any) -> CpgConfchg:
+    def _confchg(self, event: wire.ConfchgCallback) -> CpgConfchg:
         left = _changes(event.left_list)
         for member in left:
             self._begun.pop(member, None)
@@ -334,5 +336,14 @@ def _changes(addresses: tuple[tuple[int, int, int], ...]) -> dict[CpgAddress, Cp
         raise MessageError(str(error), field="confchg_callback.reason") from None
 
 
-def _sender(event: Any) -> CpgAddress:
+def _iteration_next(iterator: wire.IterationInitializeResponse) -> Call[wire.IterationNextResponse]:
+    return Call(wire.ITERATION_NEXT, wire.ITERATION_NEXT_RESPONSE, iteration_handle=iterator.iteration_handle)
+
+
+def _iteration_finalize(iterator: wire.IterationInitializeResponse) -> Call[Any]:
+    handle = iterator.iteration_handle
+    return Call(wire.ITERATION_FINALIZE, wire.ITERATION_FINALIZE_RESPONSE, iteration_handle=handle)
+
+
+def _sender(event: wire.DeliverCallback | wire.PartialDeliverCallback) -> CpgAddress:
     return CpgAddress(event.nodeid, event.pid)

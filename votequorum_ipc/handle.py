@@ -11,7 +11,7 @@ import functools
 import sys
 import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Any, ClassVar, Final, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar
 
 from .errors import (
     BadHandle,
@@ -26,17 +26,20 @@ from .errors import (
 from .ipc import Connection
 from .ipc.backend import INFINITY, checkpoint
 from .types import DispatchFlags
-from .wire.codec import CallCodec, Codec, message_id, reply_error
+from .wire.call import Call
+from .wire.header import CS_OK, message_id, reply_error
+
+if TYPE_CHECKING:
+    from .wire._typed import Message
 
 EventT = TypeVar("EventT")
+ItemT = TypeVar("ItemT")
+ResponseT = TypeVar("ResponseT")
 
-_OK: Final = int(CsErrorCode.OK)
 
 _ITEMS_AT_ONCE: Final = 32
 """How many items of an iteration are asked for together."""
 
-_ANSWERS_KEPT: Final = 64
-"""Most programs ask for the same again and again, and get the same answer. The last ones stay decoded."""
 
 Callback = Callable[[Any], Awaitable[None] | None]
 """A plain or async function that takes one event."""
@@ -214,69 +217,81 @@ class Handle(Generic[EventT]):
 
     async def _call(
         self,
-        call: CallCodec,
-        /,
+        call: Call[ResponseT],
         *,
         response_size: int | None = None,
         deferred: bool = False,
-        undo: CallCodec | None = None,
-        **fields: Any,
-    ) -> Any:
-        """Send a request and return its decoded response. Raises the `CsError` that the daemon answers.
+        undo: Callable[[ResponseT], Call[Any]] | None = None,
+    ) -> ResponseT:
+        """Send a request and return its decoded response.
 
-        `undo` is sent if this call is cancelled, and deletes what the daemon has created for it. Its one
-        field is in the response.
+        Args:
+            call: The request, and the layout of its response.
+            response_size: The maximum size of the response, if its layout has no fixed size.
+            deferred: Whether the daemon may handle later requests before it responds.
+            undo: Given the response, returns the call that deletes what the daemon created. That call is
+                sent if this one is cancelled.
+
+        Raises:
+            CsError: The error in the daemon's response.
         """
-        response = call.response
         raw = await self._connection.request(
-            call.request.encode(**fields),
-            response_size=response_size or response.fixed_size,
+            call.data,
+            response_size=response_size or call.response.fixed_size,
             deferred=deferred,
-            undo=functools.partial(_undoing, undo.request, response) if undo else None,
+            undo=functools.partial(_undo_request, call, undo) if undo else None,
         )
-        return self._decoded(call, raw, fields)
+        return self._decoded(call, raw)
 
-    async def _call_all(self, calls: Sequence[tuple[CallCodec, Mapping[str, Any]]]) -> list[Any]:
-        """Send several requests together. Returns for each the decoded response, or the error that `_call`
-        would have raised."""
-        most = self._connection.max_msg_size
-        answers = await self._connection.request_all(
-            [call.request.encode(**fields) for call, fields in calls],
-            response_size=max((call.response.fixed_size or most for call, _ in calls), default=0),
+    async def _call_all(self, calls: Sequence[Call[ResponseT]]) -> list[ResponseT | CsError]:
+        """Pipeline several requests. Return the decoded responses, with errors in place of failed ones."""
+        max_size = self._connection.max_msg_size
+        responses = await self._connection.request_all(
+            [call.data for call in calls],
+            response_size=max((call.response.fixed_size or max_size for call in calls), default=0),
         )
-        results: list[Any] = []
-        for (call, fields), raw in zip(calls, answers, strict=True):
+        results: list[ResponseT | CsError] = []
+        for call, raw in zip(calls, responses, strict=True):
             try:
-                results.append(raw if isinstance(raw, CsError) else self._decoded(call, raw, fields))
+                results.append(raw if isinstance(raw, CsError) else self._decoded(call, raw))
             except CsError as error:
                 results.append(error)
         return results
 
     async def _iteration(
-        self, begin: CallCodec, step: CallCodec, end: CallCodec, *, most: float = INFINITY, **fields: Any
-    ) -> list[Any]:
-        """Return all items of an iterator in the daemon. Stops soon after `most` items."""
-        [name] = end.request.fields
-        iterator = {name: getattr(await self._call(begin, undo=end, **fields), name)}
-        items: list[Any] = []
+        self,
+        begin: Call[ResponseT],
+        step: Callable[[ResponseT], Call[ItemT]],
+        end: Callable[[ResponseT], Call[Any]],
+        *,
+        most: float = INFINITY,
+    ) -> list[ItemT]:
+        """Return all items of an iterator in the daemon, or stop soon after `most` items.
+
+        `step` and `end` create their calls from the response to `begin`, which has the iterator's handle.
+        """
+        iterator = await self._call(begin, undo=end)
+        items: list[ItemT] = []
         try:
             while len(items) <= most:
-                for answer in await self._call_all([(step, iterator)] * _ITEMS_AT_ONCE):
-                    if isinstance(answer, NoSections):
-                        # The answers behind the end repeat this, or begin again with the first item.
+                for response in await self._call_all([step(iterator)] * _ITEMS_AT_ONCE):
+                    if isinstance(response, NoSections):
+                        # Later responses repeat this error, or start again with the first item.
                         return items
-                    if isinstance(answer, CsError):
-                        raise answer
-                    items.append(answer)
+                    if isinstance(response, CsError):
+                        raise response
+                    items.append(response)
             return items
         finally:
-            self._connection.post(end.request.encode(**iterator), response_size=end.response.fixed_size)
+            finalize = end(iterator)
+            self._connection.post(finalize.data, response_size=finalize.response.fixed_size)
 
-    def _decoded(self, call: CallCodec, raw: bytes, fields: Mapping[str, Any]) -> Any:
-        error, answer = _decode(call.response, raw)
-        if error != _OK:
-            raise error_from_code(error, self._explain(call.request.name, error, fields))
-        return answer
+    def _decoded(self, call: Call[ResponseT], raw: bytes) -> ResponseT:
+        # Check the error first: the body of a failed response is missing or uninitialized.
+        error = reply_error(raw)
+        if error != CS_OK:
+            raise error_from_code(error, self._explain(call.request.name, error, call.fields))
+        return call.response.decode(raw)
 
     def _explain(self, name: str, error: int, fields: Mapping[str, Any]) -> str:
         try:
@@ -289,29 +304,22 @@ class Handle(Generic[EventT]):
         return f"{name}: {hint.format_map(fields)}"
 
 
-@functools.lru_cache(maxsize=_ANSWERS_KEPT)
-def _decode(response: Codec, raw: bytes) -> tuple[int, Any]:
-    """Return the error of an answer, and the decoded answer if that is OK."""
-    # The error first: a rejected request is answered with a header alone, and noise may follow it.
-    error = reply_error(raw)
-    return error, None if error != _OK else response.decode(raw)
-
-
-def _undoing(undo: Codec, response: Codec, raw: bytes) -> bytes | None:
-    """Return the request that deletes what a cancelled call has created, if it has."""
-    if reply_error(raw) != _OK:
+def _undo_request(call: Call[ResponseT], undo: Callable[[ResponseT], Call[Any]], raw: bytes) -> bytes | None:
+    """Return the request that deletes what a cancelled call created, or None if that call failed."""
+    if reply_error(raw) != CS_OK:
         return None
-    return undo.encode(**{undo.fields[0]: getattr(response.decode(raw), undo.fields[0])})
+    return undo(call.response.decode(raw)).data
 
 
-def decoders(events: Mapping[Codec, Callable[[Any], EventT]]) -> dict[int, Callable[[bytes], EventT]]:
-    """Return a function for each event's id, which makes the event from its bytes. Those in `events` make it
-    from the decoded message."""
+def event_decoder(
+    layout: Message[..., ResponseT], convert: Callable[[ResponseT], EventT]
+) -> dict[int, Callable[[bytes], EventT]]:
+    """Return one entry of a client's table of event decoders. `convert` turns the message into the event."""
 
-    def decoder(codec: Codec, make: Callable[[Any], EventT]) -> Callable[[bytes], EventT]:
-        return lambda raw: make(codec.decode(raw))
+    def decode(raw: bytes) -> EventT:
+        return convert(layout.decode(raw))
 
-    return {codec.id: decoder(codec, make) for codec, make in events.items()}
+    return {layout.id: decode}
 
 
 class _Events(AsyncIterator[EventT]):

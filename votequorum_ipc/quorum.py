@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final, Literal
 
 from .errors import InvalidParam, MessageError
-from .handle import Handle, decoders
+from .handle import Handle, event_decoder
 from .ipc import Address, connect
 from .ipc.connecting import connecting
 from .types import (
@@ -22,7 +22,8 @@ from .types import (
     QuorumV1Notification,
     TrackFlags,
 )
-from .wire.compiled import quorum as wire
+from .wire import quorum as wire
+from .wire.call import Call
 
 SERVICE: Final = "quorum"
 
@@ -82,10 +83,11 @@ class Quorum(Handle[QuorumEvent]):
         return quorum
 
     async def _open(self, model: int) -> QuorumType:
+        answer: wire.GettypeResponse | wire.ModelGettypeResponse
         if model == wire.MODEL_V0:
-            answer = await self._call(wire.GETTYPE)
+            answer = await self._call(Call(wire.GETTYPE, wire.GETTYPE_RESPONSE))
         else:
-            answer = await self._call(wire.MODEL_GETTYPE, model=model)
+            answer = await self._call(Call(wire.MODEL_GETTYPE, wire.MODEL_GETTYPE_RESPONSE, model=model))
         try:
             return QuorumType(answer.quorum_type)
         except ValueError:
@@ -93,7 +95,7 @@ class Quorum(Handle[QuorumEvent]):
 
     async def getquorate(self) -> bool:
         """Return whether this node's partition is quorate (quorum_getquorate(3))."""
-        answer = await self._call(wire.GETQUORATE)
+        answer = await self._call(Call(wire.GETQUORATE, wire.GETQUORATE_RESPONSE))
         return bool(answer.quorate)
 
     async def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES) -> None:
@@ -104,23 +106,26 @@ class Quorum(Handle[QuorumEvent]):
         anyway.
         """
         self._events_started = True
-        await self._call(wire.TRACKSTART, track_flags=flags)
+        await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=flags))
 
     async def trackstop(self) -> None:
         """Stop the events (quorum_trackstop(3)). Does nothing if this handle does not track."""
-        await self._call(wire.TRACKSTOP)
+        await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
 
 
-EVENT_DECODERS: Final[dict[int, Callable[[bytes], QuorumEvent]]] = decoders(
-    {
-        wire.NOTIFICATION: lambda event: QuorumV0Notification(
-            bool(event.quorate), event.ring_seq, event.view_list
-        ),
-        wire.V1_QUORUM_NOTIFICATION: lambda event: QuorumV1Notification(
-            event.ring_id, bool(event.quorate), event.view_list
-        ),
-        wire.V1_NODELIST_NOTIFICATION: lambda event: QuorumNodelistNotification(
+EVENT_DECODERS: Final[dict[int, Callable[[bytes], QuorumEvent]]] = {
+    **event_decoder(
+        wire.NOTIFICATION,
+        lambda event: QuorumV0Notification(bool(event.quorate), event.ring_seq, event.view_list),
+    ),
+    **event_decoder(
+        wire.V1_QUORUM_NOTIFICATION,
+        lambda event: QuorumV1Notification(event.ring_id, bool(event.quorate), event.view_list),
+    ),
+    **event_decoder(
+        wire.V1_NODELIST_NOTIFICATION,
+        lambda event: QuorumNodelistNotification(
             event.ring_id, event.member_list, event.joined_list, event.left_list
         ),
-    }
-)
+    ),
+}

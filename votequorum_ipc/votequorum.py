@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Final
 
 from .errors import CsError, InvalidParam
-from .handle import Handle, decoders, warn
+from .handle import Handle, event_decoder, warn
 from .ipc import Address, connect
 from .ipc.connecting import connecting
 from .types import (
@@ -30,9 +30,9 @@ from .types import (
     TrackFlags,
     VotequorumEvent,
 )
-from .wire.codec import CallCodec, new
-from .wire.compiled import votequorum as wire
-from .wire.field_types import encode_text
+from .wire import votequorum as wire
+from .wire.call import Call
+from .wire.text import encode_text
 
 SERVICE: Final = "votequorum"
 
@@ -126,7 +126,7 @@ class Votequorum(Handle[VotequorumEvent]):
 
         `nodeid` 0 is this node. Raises `NotExist` for a node that this daemon has never seen as a member.
         """
-        return _node_info(await self._call(wire.GETINFO, nodeid=nodeid))
+        return _node_info(await self._call(Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=nodeid)))
 
     async def getinfo_all(
         self, nodeids: Sequence[int], *, context: int | None = None
@@ -136,31 +136,33 @@ class Votequorum(Handle[VotequorumEvent]):
         With a `context`, corosync also sends its current state, in two events with this context. They come
         after the answer for the first node.
         """
-        calls: list[tuple[CallCodec, dict[str, int]]] = [
-            (wire.GETINFO, {"nodeid": nodeid}) for nodeid in nodeids
-        ]
+        calls: list[Call[Any]] = []
+        for nodeid in nodeids:
+            calls.append(Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=nodeid))
         if context is not None:
-            calls.insert(1, (wire.TRACKSTART, {"context": context, "track_flags": TrackFlags.CURRENT}))
-        answers = await self._call_all(calls)
-        return [
-            answer if isinstance(answer, CsError) else _node_info(answer)
-            for (call, _), answer in zip(calls, answers, strict=True)
-            if call is wire.GETINFO
-        ]
+            track = Call(
+                wire.TRACKSTART, wire.STATUS_RESPONSE, context=context, track_flags=TrackFlags.CURRENT
+            )
+            calls.insert(1, track)
+        results: list[NodeInfo | CsError] = []
+        for call, response in zip(calls, await self._call_all(calls), strict=True):
+            if call.request is wire.GETINFO:
+                results.append(response if isinstance(response, CsError) else _node_info(response))
+        return results
 
     async def setexpected(self, expected_votes: int) -> None:
         """Change how many votes the cluster expects (votequorum_setexpected(3)).
 
         Raises `InvalidParam` when that is below the votes present or would lose quorum.
         """
-        await self._call(wire.SETEXPECTED, expected_votes=expected_votes)
+        await self._call(Call(wire.SETEXPECTED, wire.STATUS_RESPONSE, expected_votes=expected_votes))
 
     async def setvotes(self, nodeid: int, votes: int) -> None:
         """Change how many votes a node has (votequorum_setvotes(3)).
 
         Raises `NameNotFound` for an unknown node, `InvalidParam` when quorum would be lost.
         """
-        await self._call(wire.SETVOTES, nodeid=nodeid, votes=votes)
+        await self._call(Call(wire.SETVOTES, wire.STATUS_RESPONSE, nodeid=nodeid, votes=votes))
 
     async def trackstart(self, context: int = 0, flags: TrackFlags = TrackFlags.CHANGES) -> None:
         """Ask for events (votequorum_trackstart(3)); `context`, a uint64, comes back in each of them.
@@ -171,11 +173,11 @@ class Votequorum(Handle[VotequorumEvent]):
         if isinstance(context, TrackFlags):
             warn(f"the context comes first: trackstart(flags=TrackFlags.{context.name})")
         self._events_started = True
-        await self._call(wire.TRACKSTART, context=context, track_flags=flags)
+        await self._call(Call(wire.TRACKSTART, wire.STATUS_RESPONSE, context=context, track_flags=flags))
 
     async def trackstop(self) -> None:
         """Stop the events (votequorum_trackstop(3)). Raises `NotExist` if this handle does not track."""
-        await self._call(wire.TRACKSTOP)
+        await self._call(Call(wire.TRACKSTOP, wire.STATUS_RESPONSE))
 
     # --- being a quorum device ---
 
@@ -189,14 +191,16 @@ class Votequorum(Handle[VotequorumEvent]):
         here or elsewhere in the cluster, `Access` when the configuration does not allow a device, `TryAgain`
         while another registration is under way.
         """
-        await self._call(wire.QDEVICE_REGISTER, deferred=True, name=_device_name(name))
+        await self._call(
+            Call(wire.QDEVICE_REGISTER, wire.STATUS_RESPONSE, name=_device_name(name)), deferred=True
+        )
 
     async def qdevice_unregister(self, name: str) -> None:
         """Withdraw the device and its vote (votequorum_qdevice_unregister(3)).
 
         Raises `NotExist` when no device is registered, `InvalidParam` when it has another name.
         """
-        await self._call(wire.QDEVICE_UNREGISTER, name=_device_name(name))
+        await self._call(Call(wire.QDEVICE_UNREGISTER, wire.STATUS_RESPONSE, name=_device_name(name)))
 
     async def qdevice_update(self, oldname: str, newname: str) -> None:
         """Rename the device (votequorum_qdevice_update(3)).
@@ -204,7 +208,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Raises `NotExist` when no device is registered, `InvalidParam` when it is not called `oldname`.
         """
         old, new = _device_name(oldname), _device_name(newname)
-        await self._call(wire.QDEVICE_UPDATE, oldname=old, newname=new)
+        await self._call(Call(wire.QDEVICE_UPDATE, wire.STATUS_RESPONSE, oldname=old, newname=new))
 
     async def qdevice_poll(self, name: str, cast_vote: bool | int, ring_id: RingId) -> None:
         """Report that the device is alive, and whether it votes (votequorum_qdevice_poll(3)).
@@ -221,7 +225,15 @@ class Votequorum(Handle[VotequorumEvent]):
             vote = int.from_bytes(int(cast_vote).to_bytes(4), signed=True)  # the message has an int32
         except OverflowError:
             raise InvalidParam(f"cast_vote is a uint32, not {cast_vote}") from None
-        await self._call(wire.QDEVICE_POLL, name=_device_name(name), cast_vote=vote, ring_id=ring_id)
+        await self._call(
+            Call(
+                wire.QDEVICE_POLL,
+                wire.STATUS_RESPONSE,
+                name=_device_name(name),
+                cast_vote=vote,
+                ring_id=ring_id,
+            )
+        )
 
     async def qdevice_master_wins(self, name: str, allow: bool) -> None:
         """Say whether the partition with the device's vote is quorate, however many votes it lacks
@@ -229,7 +241,9 @@ class Votequorum(Handle[VotequorumEvent]):
 
         Raises `NotExist`, `InvalidParam` and `Access` as `qdevice_poll` does.
         """
-        await self._call(wire.QDEVICE_MASTER_WINS, name=_device_name(name), allow=int(allow))
+        await self._call(
+            Call(wire.QDEVICE_MASTER_WINS, wire.STATUS_RESPONSE, name=_device_name(name), allow=int(allow))
+        )
 
     async def qdevice_set_extra_info(self, data: bytes) -> None:
         """Publish up to 4096 bytes about this node's device. Needs a corosync newer than 3.1.10.
@@ -238,24 +252,34 @@ class Votequorum(Handle[VotequorumEvent]):
         """
         if len(data) > QDEVICE_EXTRA_INFO_MAXSIZE:
             raise InvalidParam(f"extra info has at most {QDEVICE_EXTRA_INFO_MAXSIZE} bytes, not {len(data)}")
-        await self._call(wire.QDEVICE_SET_EXTRA_INFO, extra_info=data)
+        await self._call(Call(wire.QDEVICE_SET_EXTRA_INFO, wire.STATUS_RESPONSE, extra_info=data))
 
     async def qdevice_get_extra_info(self, nodeid: int) -> bytes:
         """Return what a node's device has published. Needs a corosync newer than 3.1.10.
 
         Raises `InvalidParam` on a daemon that does not know the call.
         """
-        most = wire.QDEVICE_GET_EXTRA_INFO.response.least_size + QDEVICE_EXTRA_INFO_MAXSIZE
-        answer = await self._call(wire.QDEVICE_GET_EXTRA_INFO, response_size=most, nodeid=nodeid)
+        most = wire.QDEVICE_GET_EXTRA_INFO_RESPONSE.least_size + QDEVICE_EXTRA_INFO_MAXSIZE
+        answer = await self._call(
+            Call(wire.QDEVICE_GET_EXTRA_INFO, wire.QDEVICE_GET_EXTRA_INFO_RESPONSE, nodeid=nodeid),
+            response_size=most,
+        )
         return bytes(answer.extra_info)
 
 
-@functools.lru_cache(maxsize=64)
-def _node_info(answer: Any) -> NodeInfo:
-    _, nodeid, state, votes, expected, highest, total, quorum, flags, device_votes, device = answer
-    state = _STATES.get(state) or NodeState(state)
-    info = nodeid, state, votes, expected, highest, total, quorum, _flags(flags), device_votes, device
-    return new(NodeInfo, info)
+def _node_info(response: wire.GetinfoResponse) -> NodeInfo:
+    return NodeInfo(
+        response.nodeid,
+        _STATES.get(response.state) or NodeState(response.state),
+        response.votes,
+        response.expected_votes,
+        response.highest_expected,
+        response.total_votes,
+        response.quorum,
+        _flags(response.flags),
+        response.qdevice_votes,
+        response.qdevice_name,
+    )
 
 
 def _device_name(name: str) -> str:
@@ -269,23 +293,24 @@ def _device_name(name: str) -> str:
     return name
 
 
-def _quorum_notification(event: Any) -> QuorumNotification:
+def _quorum_notification(event: wire.QuorumNotification) -> QuorumNotification:
     entries = ((nodeid, _STATES.get(state) or NodeState(state)) for nodeid, state in event.node_list)
     nodes = tuple(map(Node._make, entries))
     return QuorumNotification(event.context, bool(event.quorate), nodes)
 
 
-EVENT_DECODERS: Final[dict[int, Callable[[bytes], VotequorumEvent]]] = decoders(
-    {
-        wire.QUORUM_NOTIFICATION: _quorum_notification,
-        wire.NODELIST_NOTIFICATION: lambda event: NodelistNotification(
-            event.context, event.ring_id, event.node_list
-        ),
-        wire.EXPECTEDVOTES_NOTIFICATION: lambda event: ExpectedVotesNotification(
-            event.context, event.expected_votes
-        ),
-        wire.QDEVICE_EXTRA_INFO_NOTIFICATION: lambda event: QdeviceExtraInfoNotification(
-            event.context, event.nodeid, event.extra_info
-        ),
-    }
-)
+EVENT_DECODERS: Final[dict[int, Callable[[bytes], VotequorumEvent]]] = {
+    **event_decoder(wire.QUORUM_NOTIFICATION, _quorum_notification),
+    **event_decoder(
+        wire.NODELIST_NOTIFICATION,
+        lambda event: NodelistNotification(event.context, event.ring_id, event.node_list),
+    ),
+    **event_decoder(
+        wire.EXPECTEDVOTES_NOTIFICATION,
+        lambda event: ExpectedVotesNotification(event.context, event.expected_votes),
+    ),
+    **event_decoder(
+        wire.QDEVICE_EXTRA_INFO_NOTIFICATION,
+        lambda event: QdeviceExtraInfoNotification(event.context, event.nodeid, event.extra_info),
+    ),
+}

@@ -21,7 +21,6 @@ from votequorum_ipc.strategies.messages import MESSAGES, Frame, valid
 from votequorum_ipc.strategies.values import RANGES, fields_of, named_fields
 from votequorum_ipc.wire import Kind, Layout, message_id, reply_error, votequorum
 from votequorum_ipc.wire.fields import (
-    BytesOf,
     CharArray,
     CountedField,
     CountOf,
@@ -30,7 +29,6 @@ from votequorum_ipc.wire.fields import (
     MarName,
     Tupled,
 )
-from votequorum_ipc.wire.layout import request
 
 LAYOUTS = list(MESSAGES.values())
 NAMES = [f"{service}: {message}" for service, message in MESSAGES]
@@ -270,11 +268,10 @@ def test_one_item_more_than_corosync_accepts_is_not_written(layout: Layout, name
 @every_counted_field
 def test_an_impossible_count_costs_no_memory(layout: Layout, name: str) -> None:
     message = beyond_the_limit(layout, name, 200_000)
-    decode = layout.decode  # make now what is made only once
     tracemalloc.start()
     try:
         with pytest.raises(MessageError):
-            decode(message)
+            layout.decode(message)
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
@@ -358,7 +355,7 @@ def test_nested_values_may_be_mappings() -> None:
     poll = {"name": "a", "cast_vote": 1}
     ring = votequorum.QDEVICE_POLL.encode(**poll, ring_id={"nodeid": 1, "seq": 9})
     assert ring == votequorum.QDEVICE_POLL.encode(**poll, ring_id=(1, 9))
-    with pytest.raises(InvalidParam, match=r"qdevice_poll request.ring_id cannot be {'nodeid': 1}"):
+    with pytest.raises(InvalidParam, match=r"qdevice_poll request.ring_id: invalid RingId {'nodeid': 1}"):
         votequorum.QDEVICE_POLL.encode(**poll, ring_id={"nodeid": 1})
 
 
@@ -406,19 +403,6 @@ def test_a_missing_or_unknown_field_is_a_programming_error(layout: Layout) -> No
             layout.encode(**{n: v for n, v in fields.items() if n != needed[0]})
 
 
-@pytest.mark.parametrize(
-    "body",
-    [
-        ("pair" / c.Struct("a" / c.Int32un, "b" / c.Int32un),),
-        ("count" / CountOf(c.Int32un, "list"), "list" / BytesOf("count", most=9), "more" / c.Int32un),
-    ],
-    ids=["structure", "behind a list"],
-)
-def test_a_declaration_that_no_codec_can_follow_is_a_programming_error(body: tuple[c.Construct, ...]) -> None:
-    with pytest.raises(TypeError, match=r"own request\.(pair|more)"):
-        request("own", 1, "req_lib_own", *body)
-
-
 # --- padding that `size` counts -------------------------------------------------------------------------
 
 
@@ -447,31 +431,11 @@ def test_extra_info_begins_before_the_structs_end_and_size_counts_its_padding(
     assert layout.decode(bytes(message)).extra_info == data
 
 
-# --- cost of an import ----------------------------------------------------------------------------------
+# --- type stubs ---
 
 
-COMPILED = """
-import votequorum_ipc
-from votequorum_ipc.wire import SERVICES
-
-layouts = [layout for layouts in SERVICES.values() for layout in layouts]
-print([str(layout) for layout in layouts if {"decode", "encode"} & vars(layout).keys()])
-"""
-
-
-def test_an_import_compiles_no_message() -> None:
-    done = subprocess.run([sys.executable, "-c", COMPILED], capture_output=True, text=True, check=True)
-    assert done.stdout == "[]\n"
-
-
-def test_the_lines_and_types_of_messages_are_those_of_the_declarations() -> None:
-    check = [sys.executable, "tools/codec_source.py", "--check"]
+def test_the_stubs_describe_the_definitions() -> None:
+    pytest.importorskip("ruff")
+    check = [sys.executable, "-m", "tools.wire_stubs", "--check"]
     run = subprocess.run(check, capture_output=True, text=True, cwd=ROOT)
-    assert (run.stdout, run.stderr, run.returncode) == ("", "", 0), "run: python tools/codec_source.py"
-
-
-@pytest.mark.parametrize("client", ["Votequorum", "Quorum", "Cmap", "Cfg", "Cpg"])
-def test_a_client_does_not_import_construct(client: str) -> None:
-    program = f"import sys; from votequorum_ipc.blocking import {client}; print('construct' in sys.modules)"
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
-    assert done.stdout == "False\n"
+    assert (run.stdout, run.stderr, run.returncode) == ("", "", 0), "run: python -m tools.wire_stubs"

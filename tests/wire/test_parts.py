@@ -28,17 +28,17 @@ def test_a_refusal_is_no_answer_of_the_service_with_its_id():
 def test_an_unknown_message_or_service_is_named():
     with pytest.raises(MessageError, match="quorum has no request with the id 99"):
         identify("quorum", b"\x63\0\0\0")
-    with pytest.raises(InvalidParam, match="there is no service 'ring'"):
+    with pytest.raises(InvalidParam, match="unknown service 'ring'"):
         identify("ring", b"\0\0\0\0")
 
 
 def test_a_field_has_an_offset_unless_a_list_decides_it():
     assert votequorum.QDEVICE_POLL.offset("ring_id") == 280
     assert votequorum.QDEVICE_POLL.offset("ring_id.seq") == 288
-    with pytest.raises(ValueError, match=r"left_list begins at 60 \+ 4 \* member_list_entries \+ "):
+    with pytest.raises(ValueError, match=r"starts at 60 \+ 4 \* member_list_entries \+ "):
         quorum.V1_NODELIST_NOTIFICATION.offset("left_list")
     with pytest.raises(
-        ValueError, match=r"no field 'ring': the fields are id, size, name, cast_vote, ring_id\."
+        ValueError, match=r"unknown field 'ring'; the fields are id, size, name, cast_vote, ring_id\."
     ):
         votequorum.QDEVICE_POLL.offset("ring")
 
@@ -65,7 +65,7 @@ def test_a_dump_has_every_byte_or_counts_it():
 
 def test_a_dump_of_an_error_shows_no_noise_as_fields():
     answer = find("votequorum", "getinfo response", "unknown node")
-    assert votequorum.GETINFO_RESPONSE.dump(answer.data).endswith("0018  … 296 bytes that mean nothing")
+    assert votequorum.GETINFO_RESPONSE.dump(answer.data).endswith("0018  … 296 unused bytes")
 
 
 def test_a_dump_of_another_message_is_an_error():
@@ -99,4 +99,3 @@ def test_public_modules_are_attributes_of_the_package():
 
 def test_dir_shows_the_services_and_what_there_is():
     assert {"identify", "SERVICES", "votequorum", "cpg", "setup"} <= set(dir(wire))
-    assert all(getattr(wire, name) for name in dir(wire))

@@ -24,12 +24,13 @@ from ..ring.files import remove_shared
 from ..ring.memory import WORD, check_lengths, create_memory
 from ..ring.platform import check_platform
 from ..ring.sockets import Credentials, datagram_socket, receive
-from ..wire.compiled.setup import CONTROL_BLOCK, TRANSPORT_SOCKET
+from ..wire.parts import offset_of
+from ..wire.setup import CONTROL_BLOCK, TRANSPORT_SOCKET
 from .directory import hand_over, make_directory
 from .limits import MAX_BATCH
 from .transport import ARRIVALS
 
-_FLOW_CONTROL: Final = CONTROL_BLOCK.offsets["request.flow_control"] // WORD
+_FLOW_CONTROL: Final = offset_of(CONTROL_BLOCK, "request.flow_control") // WORD
 
 
 class ServerDatagram:
@@ -52,7 +53,7 @@ class ServerDatagram:
         self._base = f"{directory}/qb-{service}"
         with contextlib.ExitStack() as undo:
             undo.callback(remove_shared, self._control_path)
-            self._control = create_memory(self._control_path, CONTROL_BLOCK.size)
+            self._control = create_memory(self._control_path, CONTROL_BLOCK.sizeof())
             undo.callback(self._control.close)
             self._requests = undo.enter_context(datagram_socket(max_msg_size, f"{self._base}-request"))
             self._requests.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)

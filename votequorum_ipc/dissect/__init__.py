@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from ..errors import CsErrorCode, MessageError
 from ..types import InfoFlags, NodeState, QuorumType, ShutdownFlags, TrackFlags, TrackType
-from ..wire.codec import Codec, reply_error
+from ..wire import Layout, reply_error
 from ..wire.values import decode_value
 
 __all__ = ["changes", "describe"]
@@ -37,12 +37,12 @@ Pacemaker's messages."""
 _TEXT: Final = re.compile(rb"[ -~]{12,60}")
 
 
-def changes(message: Codec) -> bool:
+def changes(message: Layout) -> bool:
     """Whether a message is a request that changes something in the cluster or at a node."""
     return message.title in _CHANGES
 
 
-def describe(message: Codec, data: bytes) -> str:
+def describe(message: Layout, data: bytes) -> str:
     """Describe a message.
 
     A request is "getinfo(nodeid 1)", and its response "OK, quorate, 3 of 4 votes" or the name of an error,
@@ -72,7 +72,7 @@ def error_name(error: int) -> str:
         return errno.errorcode.get(-error, f"error {error}")
 
 
-def _said(message: Codec, fields: Any) -> list[str]:
+def _said(message: Layout, fields: Any) -> list[str]:
     if message.title in _MESSAGES:
         return [_MESSAGES[message.title](fields)]
     return [

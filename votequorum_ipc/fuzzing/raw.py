@@ -20,10 +20,14 @@ from ..ring.buffer import Ring
 from ..ring.memory import WORD, open_memory
 from ..ring.sockets import datagram_socket
 from ..strategies.steps import WAYS
-from ..wire.compiled.setup import CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
+from ..wire.parts import offset_of, parts
+from ..wire.setup import CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
 
 _ANSWERED_WITHIN: Final = 0.5
 """Seconds that the server has for the handshake. Another client finds out whether it hangs."""
+
+_CONTROL_OFFSETS = {part.name: part.start for part in parts(CONTROL_BLOCK) if part.name}
+_RING_OFFSETS = {part.name: part.start for part in parts(RING_HEADER) if part.name}
 
 
 class SharedFiles:
@@ -38,9 +42,9 @@ class SharedFiles:
         """Overwrite a word of the "request", "response" or "event" ring: a field of its header, or a word of
         its data by number. Over sockets, the control block has some of the fields. Does nothing if there is
         no such word."""
-        part, offset = "header", CONTROL_BLOCK.offsets.get(f"{way}.{where}")
+        part, offset = "header", _CONTROL_OFFSETS.get(f"{way}.{where}")
         if self._are_rings and isinstance(where, str):
-            offset = RING_HEADER.offsets.get(where)
+            offset = _RING_OFFSETS.get(where)
         elif self._are_rings:
             part, offset = "data", int(where) * WORD
         path = Path(self._path(way, part))
@@ -75,7 +79,7 @@ class RawConnection:
                     self._rings[way] = Ring.open(getattr(setup.response, way), size)
                     undo.callback(self._rings[way].close, count_out=False)
             else:
-                self._control = open_memory(setup.response.request, CONTROL_BLOCK.size, trusted=False)
+                self._control = open_memory(setup.response.request, CONTROL_BLOCK.sizeof(), trusted=False)
                 undo.callback(self._control.close)
                 self._requests = datagram_socket(size, f"{base}-response", f"{base}-request")
                 undo.enter_context(self._requests)
@@ -92,7 +96,7 @@ class RawConnection:
             return
         with contextlib.suppress(CsError):
             ring = self._rings["request"]
-            where = ring.files[0].words[RING_HEADER.offsets["write_pt"] // WORD]
+            where = ring.files[0].words[offset_of(RING_HEADER, "write_pt") // WORD]
             if ring.put([message]) and chunk_size is not None:
                 self.files.overwrite("request", where, chunk_size)
         self.post("request", posts)
@@ -104,7 +108,7 @@ class RawConnection:
             if self._rings:
                 self._rings[way].publish(times)
             else:
-                count = CONTROL_BLOCK.offsets[f"{way}.sent"] // WORD
+                count = offset_of(CONTROL_BLOCK, f"{way}.sent") // WORD
                 self._control.words[count] = (self._control.words[count] + times) & 0xFFFFFFFF
 
     def bell(self, times: int) -> None:

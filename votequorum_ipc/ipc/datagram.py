@@ -28,11 +28,12 @@ from ..ring.files import checked_path, remove_shared
 from ..ring.memory import WORD, open_memory
 from ..ring.semaphore import adding
 from ..ring.sockets import datagram_socket
-from ..wire.compiled.setup import CONTROL_BLOCK
+from ..wire.parts import offset_of
+from ..wire.setup import CONTROL_BLOCK
 from .transport import EDGES, ENDED, Transport
 
-_REQUEST_SENT: Final = CONTROL_BLOCK.offsets["request.sent"] // WORD
-_REQUEST_FLOW_CONTROL: Final = CONTROL_BLOCK.offsets["request.flow_control"] // WORD
+_REQUEST_SENT: Final = offset_of(CONTROL_BLOCK, "request.sent") // WORD
+_REQUEST_FLOW_CONTROL: Final = offset_of(CONTROL_BLOCK, "request.flow_control") // WORD
 
 _DATAGRAM_OVERHEAD: Final = 1024
 """The kernel's overhead for a small datagram in a socket's buffer, generously rounded."""
@@ -56,7 +57,7 @@ class SocketTransport(Transport):
         self._control_path = checked_path(response.request, "connection response.request")
         base = checked_path(response.response, "connection response.response")
         with contextlib.ExitStack() as undo:
-            self._control = open_memory(self._control_path, CONTROL_BLOCK.size, trusted=trusted)
+            self._control = open_memory(self._control_path, CONTROL_BLOCK.sizeof(), trusted=trusted)
             undo.callback(self._control.close)
             self._socket = _connected(f"{base}-response", f"{base}-request", self._max_msg_size)
             undo.callback(self._socket.close)
@@ -66,8 +67,8 @@ class SocketTransport(Transport):
                 epoll.register(sock, EDGES)
             undo.pop_all()
         self.files = [self._control]
-        self._count_response = adding(self._control, CONTROL_BLOCK.offsets["response.sent"] // WORD, -1)
-        self._count_event = adding(self._control, CONTROL_BLOCK.offsets["event.sent"] // WORD, -1)
+        self._count_response = adding(self._control, offset_of(CONTROL_BLOCK, "response.sent") // WORD, -1)
+        self._count_event = adding(self._control, offset_of(CONTROL_BLOCK, "event.sent") // WORD, -1)
         self._unanswered = 0
         # The server drops a response that does not fit its socket, whose buffer has the same size as ours.
         self.response_room = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2

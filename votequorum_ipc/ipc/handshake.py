@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 from ..addresses import Address, locate
 from ..errors import CsError, Library, TooBig, error_from_errno, is_system_error
 from ..ring.sockets import Credentials, credentials, receive_all, send_all
-from ..wire.compiled.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE, UCRED
+from ..wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE, UCRED
 from .backend import current
 from .diagnosis import refusal, unreachable
 from .identity import check_server, unknown_server
@@ -56,7 +56,7 @@ async def set_up(
         is_default = address is None
         check_server(servers[-1], where, server_uids, is_default_address=is_default)
         if not isinstance(address, socket.socket):  # else it may have no listener
-            listener = credentials(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size))
+            listener = credentials(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.sizeof()))
             check_server(listener, where, server_uids, is_default_address=is_default, is_listener=True)
 
     with contextlib.ExitStack() as undo:

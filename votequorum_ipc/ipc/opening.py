@@ -12,7 +12,7 @@ from ..addresses import Address
 from ..errors import InvalidParam, NotSupported, error_from_errno
 from ..ring.files import SharedFileMissing
 from ..ring.platform import check_platform
-from ..wire.compiled.setup import TRANSPORT_SHM, TRANSPORT_SOCKET
+from ..wire.setup import TRANSPORT_SHM, TRANSPORT_SOCKET
 from .backend import current
 from .connecting import connecting
 from .connection import Connection

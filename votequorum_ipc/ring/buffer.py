@@ -32,15 +32,17 @@ from collections.abc import Sequence
 from typing import Final
 
 from ..errors import MessageError
-from ..wire.compiled.setup import CHUNK_COMMITTED, CHUNK_HEADER, PATH_MAX, RING_HEADER
+from ..wire.fields import struct_format
+from ..wire.parts import offset_of
+from ..wire.setup import CHUNK_COMMITTED, CHUNK_HEADER, PATH_MAX, RING_HEADER
 from .files import checked_path, remove_shared_file
 from .memory import WORD, Memory, check_lengths, create_memory, open_memory
 from .platform import MACHINE, check_platform
 from .semaphore import create_semaphore, guarded_semaphore, trusted_semaphore
 
-_HEADER_SIZE: Final = CHUNK_HEADER.size
+_HEADER_SIZE: Final[int] = CHUNK_HEADER.sizeof()
 _HEADER_WORDS: Final = _HEADER_SIZE // WORD
-_pack_header: Final = struct.Struct(CHUNK_HEADER.format).pack
+_pack_header: Final = struct.Struct(struct_format(CHUNK_HEADER)).pack
 _MARGIN: Final = (_HEADER_WORDS + 1) * WORD
 """Bytes that must be free beyond a chunk's data: its header, and a word to round the data up to whole
 words."""
@@ -52,14 +54,14 @@ _FORCED_ALIGNMENT: Final = max(mmap.PAGESIZE, 16 << 10)
 _ALIGNMENT: Final = _FORCED_ALIGNMENT if MACHINE.startswith("ppc") else mmap.PAGESIZE
 """What libqb rounds rings up to: whole pages, and more if it was built with QB_FORCE_SHM_ALIGN."""
 
-_WRITE_PT: Final = RING_HEADER.offsets["write_pt"] // WORD
-_READ_PT: Final = RING_HEADER.offsets["read_pt"] // WORD
-_WORD_SIZE: Final = RING_HEADER.offsets["word_size"] // WORD
-_REF_COUNT: Final = RING_HEADER.offsets["ref_count"] // WORD
-_FLOW_CONTROL: Final = RING_HEADER.offsets["flow_control"] // WORD
-_SEM: Final = RING_HEADER.offsets["posted_sem"] // WORD
-_HDR_PATH: Final = RING_HEADER.offsets["hdr_path"]
-_DATA_PATH: Final = RING_HEADER.offsets["data_path"]
+_WRITE_PT: Final = offset_of(RING_HEADER, "write_pt") // WORD
+_READ_PT: Final = offset_of(RING_HEADER, "read_pt") // WORD
+_WORD_SIZE: Final = offset_of(RING_HEADER, "word_size") // WORD
+_REF_COUNT: Final = offset_of(RING_HEADER, "ref_count") // WORD
+_FLOW_CONTROL: Final = offset_of(RING_HEADER, "flow_control") // WORD
+_SEM: Final = offset_of(RING_HEADER, "posted_sem") // WORD
+_HDR_PATH: Final = offset_of(RING_HEADER, "hdr_path")
+_DATA_PATH: Final = offset_of(RING_HEADER, "data_path")
 
 
 def ring_words(max_msg_size: int, alignment: int = _ALIGNMENT) -> int:
@@ -128,7 +130,7 @@ class Ring:
         check_platform()
         header_path = checked_path(stem + "-header", "header path")
         with contextlib.ExitStack() as undo:
-            header = open_memory(header_path, RING_HEADER.size, trusted=trusted)
+            header = open_memory(header_path, RING_HEADER.sizeof(), trusted=trusted)
             undo.callback(header.close)
             words = header.words[_WORD_SIZE]
             expected = [ring_words(max_msg_size, each) for each in (mmap.PAGESIZE, _FORCED_ALIGNMENT)]
@@ -154,7 +156,7 @@ class Ring:
         paths = (stem + "-header", stem + "-data")
         words = ring_words(max_msg_size)
         with contextlib.ExitStack() as undo:
-            header = create_memory(paths[0], RING_HEADER.size)
+            header = create_memory(paths[0], RING_HEADER.sizeof())
             undo.callback(os.unlink, paths[0])
             undo.callback(header.close)
             data = create_memory(paths[1], words * WORD)

@@ -26,7 +26,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from ..errors import MessageError
-from ..wire.compiled.setup import SEM_T_SIZE
+from ..wire.setup import SEM_T_SIZE
 from .memory import WORD, Memory
 from .platform import futex_number
 

@@ -9,17 +9,17 @@ from __future__ import annotations
 import contextlib
 import select
 import socket
-import struct
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple
 
 from ..addresses import abstract
-from ..wire.compiled.setup import UCRED
+from ..wire.setup import UCRED
 
 HANG_UP: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
 """The edges of a setup socket whose other end is gone."""
 
-_ANCILLARY: Final = socket.CMSG_SPACE(UCRED.size)
+_UCRED_SIZE: Final[int] = UCRED.sizeof()
+_ANCILLARY: Final = socket.CMSG_SPACE(_UCRED_SIZE)
 
 
 class Credentials(NamedTuple):
@@ -37,14 +37,15 @@ Wait = Callable[[socket.socket], Awaitable[Any]]
 
 def credentials(ucred: bytes) -> Credentials:
     """Return the content of a `struct ucred`."""
-    return Credentials(*struct.unpack(UCRED.format, ucred))
+    parsed = UCRED.parse(ucred)
+    return Credentials(parsed.pid, parsed.uid, parsed.gid)
 
 
 def receive(sock: socket.socket, size: int) -> tuple[bytes, Credentials | None]:
     """Receive at most `size` bytes, and their sender if the kernel says who it is. Raises OSError."""
     data, ancillary, _, _ = sock.recvmsg(size, _ANCILLARY)
     for level, kind, value in ancillary:
-        if (level, kind) == (socket.SOL_SOCKET, socket.SCM_CREDENTIALS) and len(value) == UCRED.size:
+        if (level, kind) == (socket.SOL_SOCKET, socket.SCM_CREDENTIALS) and len(value) == _UCRED_SIZE:
             return data, credentials(value)
     return data, None
 

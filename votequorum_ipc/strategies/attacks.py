@@ -15,6 +15,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
+import construct as c
 from hypothesis import strategies as st
 
 from ..addresses import KNOWN_SERVICES
@@ -58,7 +59,8 @@ def handshakes(services: Collection[str]) -> st.SearchStrategy[Handshake]:
 def _is_small(data: bytes) -> bool:
     """Whether the daemon would grant at most 1 MiB if it accepted this handshake."""
     padded = data.ljust(CONNECTION_REQUEST.fixed_size or 0, b"\0")[: CONNECTION_REQUEST.fixed_size]
-    return int(CONNECTION_REQUEST.construct.parse(padded).max_msg_size) <= 1 << 20
+    unchecked = c.Struct(*CONNECTION_REQUEST.construct.subcons)  # The id and size may be wrong.
+    return int(unchecked.parse(padded).max_msg_size) <= 1 << 20
 
 
 def _correct(services: Collection[str]) -> st.SearchStrategy[Frame]:

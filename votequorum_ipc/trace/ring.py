@@ -18,7 +18,9 @@ from typing import Final
 from ..errors import MessageError
 from ..ring.memory import WORD
 from ..ring.semaphore import place_of_value
-from ..wire.compiled.setup import (
+from ..wire.fields import struct_format
+from ..wire.parts import offset_of
+from ..wire.setup import (
     CHUNK_ALLOCATED,
     CHUNK_COMMITTED,
     CHUNK_HEADER,
@@ -27,8 +29,8 @@ from ..wire.compiled.setup import (
     RING_HEADER,
 )
 
-_SIZE_AND_MAGIC: Final = struct.Struct(CHUNK_HEADER.format)
-_MAGIC: Final = CHUNK_HEADER.offsets["magic"]
+_SIZE_AND_MAGIC: Final = struct.Struct(struct_format(CHUNK_HEADER))
+_MAGIC: Final = offset_of(CHUNK_HEADER, "magic")
 _POINTERS: Final = struct.Struct("=II")
 _INT: Final = struct.Struct("=i")
 _ALLOCATED, *_COMPLETE = (
@@ -60,7 +62,7 @@ class WatchedRing:
 
     def pointers(self) -> tuple[int, int]:
         """Return the words where the next message is written, and where the next one is read."""
-        raw = os.pread(self._header, _POINTERS.size, RING_HEADER.offsets["write_pt"])
+        raw = os.pread(self._header, _POINTERS.size, offset_of(RING_HEADER, "write_pt"))
         if len(raw) == _POINTERS.size and self._size <= _MOST_BYTES:
             written, read = _POINTERS.unpack(raw)
             if written < self.words and read < self.words:
@@ -69,11 +71,11 @@ class WatchedRing:
 
     def waiting(self) -> int:
         """Return how many messages are unread."""
-        return self._number(RING_HEADER.offsets["posted_sem"] + place_of_value())
+        return self._number(offset_of(RING_HEADER, "posted_sem") + place_of_value())
 
     def is_held(self) -> bool:
         """Whether corosync accepts no requests from this ring at the moment."""
-        return self._number(RING_HEADER.offsets["flow_control"]) != 0
+        return self._number(offset_of(RING_HEADER, "flow_control")) != 0
 
     def _number(self, place: int) -> int:
         raw = os.pread(self._header, _INT.size, place)
@@ -123,9 +125,9 @@ class WatchedRing:
 def _messages(raw: bytes, start: int) -> tuple[list[bytes], int]:
     """Return the complete messages in a sequence of chunks, and where the sequence ends."""
     messages = []
-    while start + CHUNK_HEADER.size + _LEAST_MESSAGE <= len(raw):
+    while start + _SIZE_AND_MAGIC.size + _LEAST_MESSAGE <= len(raw):
         size, magic = _SIZE_AND_MAGIC.unpack_from(raw, start)
-        begin = start + CHUNK_HEADER.size
+        begin = start + _SIZE_AND_MAGIC.size
         size = size or _INT.unpack_from(raw, begin + RESPONSE.offsets["size"])[0]
         if magic not in (CHUNK_COMMITTED, CHUNK_RECLAIMED) or not _LEAST_MESSAGE <= size <= len(raw) - begin:
             break

@@ -1,6 +1,6 @@
-"""What the stubs of messages consist of. It exists for type checkers and editors only.
+"""Building blocks of the generated stubs. This module exists only for type checkers.
 
-A message's fields are declared once, and give both what its `encode` takes and what its `decode` returns.
+One class per message describes both the arguments of `encode` and the result of `decode`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -15,7 +15,7 @@ Written = TypeVar("Written")
 
 class Message(Layout, Generic[P, Read]):
     encode: Callable[P, bytes]
-    decode: Callable[[bytes], Read]
+    def decode(self, data: bytes) -> Read: ...
 
 def message(fields: Callable[P, Read]) -> Message[P, Read]: ...
 
@@ -30,7 +30,7 @@ class Status(Fields):
     error: int = ...
 
 class _Field(Generic[Read, Written]):
-    """A field of which more types can be written than are read."""
+    """A field for which `encode` accepts more types than `decode` returns."""
     def __get__(self, instance: object, owner: Any) -> Read: ...
     def __set__(self, instance: object, value: Written) -> None: ...
 

@@ -1,17 +1,15 @@
-"""Every message of the `cfg` service: links and addresses, reload and logs, killing nodes and shutting down.
-
-Sources: corosync's include/corosync/ipc_cfg.h, include/corosync/cfg.h.
-"""
+"""The messages of the `cfg` service, from corosync's include/corosync/ipc_cfg.h and cfg.h."""
 
 import construct as c
 
+from .fast_struct import FastStruct
 from .fields import CharArray, RestOfMessage, padded
 from .layout import ServiceMessages
 
-_declare = ServiceMessages("cfg")
+MESSAGES = ServiceMessages("cfg")
 
 ADDRESS_LENGTH = 16
-"""TOTEMIP_ADDRLEN: bytes of each address. An IPv4 address has the first 4."""
+"""The size of an address in bytes (TOTEMIP_ADDRLEN). An IPv4 address uses the first 4."""
 
 MAX_LINKS = 8
 MAX_HOST_LEN = 256
@@ -19,27 +17,27 @@ MAX_INTERFACES = 16
 INTERFACE_NAME_MAX_LEN = 128
 INTERFACE_STATUS_MAX_LEN = 512
 NODE_STATUS_V1 = 1
-"""In C, these names begin with CFG_. V1 is the only version of the node status."""
+"""The only version of the node status. In C, these constants have the prefix CFG_."""
 
 REASON_LENGTH = 256
 """CS_MAX_NAME_LENGTH."""
 
-INTERFACES = c.Struct(
+INTERFACES = FastStruct(
     "interface_name" / c.Array(MAX_INTERFACES, CharArray(INTERFACE_NAME_MAX_LEN)),
     "interface_status" / c.Array(MAX_INTERFACES, CharArray(INTERFACE_STATUS_MAX_LEN)),
 )
 """The two arrays of `struct res_lib_cfg_ringstatusget`: 10,240 bytes."""
 
-RINGSTATUSGET = _declare.request("ringstatusget", 0)
-RINGSTATUSGET_RESPONSE = _declare.response(
+RINGSTATUSGET = MESSAGES.request("ringstatusget", 0)
+RINGSTATUSGET_RESPONSE = MESSAGES.response(
     "ringstatusget", 0, *padded("interface_count" / c.Int32un), "interfaces" / c.Bytes(INTERFACES.sizeof())
 )
-"""`interfaces` is `INTERFACES`; only the first `interface_count` are valid."""
+"""Parse `interfaces` with `INTERFACES`. Only the first `interface_count` entries are valid."""
 
-RINGREENABLE = _declare.request("ringreenable", 1)
-RINGREENABLE_RESPONSE = _declare.response("ringreenable", 1)
+RINGREENABLE = MESSAGES.request("ringreenable", 1)
+RINGREENABLE_RESPONSE = MESSAGES.response("ringreenable", 1)
 
-KILLNODE = _declare.request(
+KILLNODE = MESSAGES.request(
     "killnode",
     2,
     *padded("nodeid" / c.Int32un),
@@ -47,35 +45,35 @@ KILLNODE = _declare.request(
     "reason" / CharArray(REASON_LENGTH),
     c.Padding(6),
 )
-"""The reason is a `cs_name_t`, whose text follows its length without a gap."""
-KILLNODE_RESPONSE = _declare.response("killnode", 8)
+"""The reason is a `cs_name_t`, which has no padding between its length and its string."""
+KILLNODE_RESPONSE = MESSAGES.response("killnode", 8)
 
-TRYSHUTDOWN = _declare.request("tryshutdown", 3, *padded("flags" / c.Int32un))
-TRYSHUTDOWN_RESPONSE = _declare.response("tryshutdown", 9)
+TRYSHUTDOWN = MESSAGES.request("tryshutdown", 3, *padded("flags" / c.Int32un))
+TRYSHUTDOWN_RESPONSE = MESSAGES.response("tryshutdown", 9)
 
-REPLYTOSHUTDOWN = _declare.request("replytoshutdown", 4, *padded("response" / c.Int32un))
-REPLYTOSHUTDOWN_RESPONSE = _declare.response("replytoshutdown", 13)
+REPLYTOSHUTDOWN = MESSAGES.request("replytoshutdown", 4, *padded("response" / c.Int32un))
+REPLYTOSHUTDOWN_RESPONSE = MESSAGES.response("replytoshutdown", 13)
 
-GET_NODE_ADDRS = _declare.request("get_node_addrs", 5, *padded("nodeid" / c.Int32un))
-GET_NODE_ADDRS_RESPONSE = _declare.response(
+GET_NODE_ADDRS = MESSAGES.request("get_node_addrs", 5, *padded("nodeid" / c.Int32un))
+GET_NODE_ADDRS_RESPONSE = MESSAGES.response(
     "get_node_addrs",
     11,
     "family" / c.Int32un,
     "num_addrs" / c.Int32un,
     "addrs" / RestOfMessage(most=MAX_LINKS * ADDRESS_LENGTH),
 )
-"""`addrs` has `num_addrs` times `ADDRESS_LENGTH` bytes, all of one `family` (AF_INET or AF_INET6)."""
+"""`addrs` holds `num_addrs` addresses of `ADDRESS_LENGTH` bytes each. `family` is AF_INET or AF_INET6."""
 
-LOCAL_GET = _declare.request("local_get", 6)
-LOCAL_GET_RESPONSE = _declare.response("local_get", 12, *padded("local_nodeid" / c.Int32un))
+LOCAL_GET = MESSAGES.request("local_get", 6)
+LOCAL_GET_RESPONSE = MESSAGES.response("local_get", 12, *padded("local_nodeid" / c.Int32un))
 
-RELOAD_CONFIG = _declare.request("reload_config", 7)
-RELOAD_CONFIG_RESPONSE = _declare.response("reload_config", 14)
+RELOAD_CONFIG = MESSAGES.request("reload_config", 7)
+RELOAD_CONFIG_RESPONSE = MESSAGES.response("reload_config", 14)
 
-REOPEN_LOG_FILES = _declare.request("reopen_log_files", 8)
-REOPEN_LOG_FILES_RESPONSE = _declare.response("reopen_log_files", 15)
+REOPEN_LOG_FILES = MESSAGES.request("reopen_log_files", 8)
+REOPEN_LOG_FILES_RESPONSE = MESSAGES.response("reopen_log_files", 15)
 
-LINK_STATUS = c.Struct(
+LINK_STATUS = FastStruct(
     "enabled" / c.Int8un,
     "connected" / c.Int8un,
     "dynconnected" / c.Int8un,
@@ -86,10 +84,10 @@ LINK_STATUS = c.Struct(
 )
 """`struct corosync_knet_link_status_v1`: 520 bytes."""
 
-NODESTATUSGET = _declare.request(
+NODESTATUSGET = MESSAGES.request(
     "nodestatusget", 9, *padded("nodeid" / c.Int32un), *padded("version" / c.Int32un)
 )
-NODESTATUSGET_RESPONSE = _declare.response(
+NODESTATUSGET_RESPONSE = MESSAGES.response(
     "nodestatusget",
     16,
     "version" / c.Int32un,
@@ -104,21 +102,21 @@ NODESTATUSGET_RESPONSE = _declare.response(
     "link_status" / c.Bytes(MAX_LINKS * LINK_STATUS.sizeof()),
     c_name="res_lib_cfg_nodestatusget_v1",
 )
-"""`link_status` is `MAX_LINKS` times `LINK_STATUS`."""
-NODESTATUSGET_ERROR = _declare.response(
+"""`link_status` is an array of `MAX_LINKS` `LINK_STATUS` structs."""
+NODESTATUSGET_ERROR = MESSAGES.response(
     "nodestatusget error",
     16,
     *padded("version" / c.Int32un),
     c_name="res_lib_cfg_nodestatusget_version",
     is_failure=True,
 )
-"""The answer to a nodestatusget that failed: the same id, but shorter."""
+"""The response to a failed nodestatusget. It has the usual id, but is shorter."""
 
-TRACKSTART = _declare.request("trackstart", 10, *padded("track_flags" / c.Int8un))
-TRACKSTART_RESPONSE = _declare.response("trackstart", 2)
+TRACKSTART = MESSAGES.request("trackstart", 10, *padded("track_flags" / c.Int8un))
+TRACKSTART_RESPONSE = MESSAGES.response("trackstart", 2)
 
-TRACKSTOP = _declare.request("trackstop", 11)
-TRACKSTOP_RESPONSE = _declare.response("trackstop", 3)
+TRACKSTOP = MESSAGES.request("trackstop", 11)
+TRACKSTOP_RESPONSE = MESSAGES.response("trackstop", 3)
 
-TESTSHUTDOWN = _declare.event("testshutdown", 10, *padded("flags" / c.Int32un))
-"""The header's `error` is CS_ERR_TIMEOUT when the shutdown was called off because answers were missing."""
+TESTSHUTDOWN = MESSAGES.event("testshutdown", 10, *padded("flags" / c.Int32un))
+"""The header's `error` is CS_ERR_TIMEOUT if the shutdown was cancelled because replies were missing."""

@@ -1,21 +1,18 @@
-"""Every message of the `cmap` service: reading, iterating, tracking and writing keys.
-
-Source: corosync's include/corosync/ipc_cmap.h.
-"""
+"""The messages of the `cmap` service, from corosync's include/corosync/ipc_cmap.h."""
 
 import construct as c
 
 from .fields import BytesOf, CountOf, MarName, RestOfMessage, padded
 from .layout import ServiceMessages
 
-_declare = ServiceMessages("cmap")
+MESSAGES = ServiceMessages("cmap")
 
 _KEY = MarName()
 
 VALUE_MAXLEN = 16 * 1024
-"""ICMAP_MAX_VALUE_LEN of icmap.c: the most bytes of a value."""
+"""The maximum size of a value, in bytes (ICMAP_MAX_VALUE_LEN in icmap.c)."""
 
-SET = _declare.request(
+SET = MESSAGES.request(
     "set",
     0,
     "key_name" / _KEY,
@@ -23,14 +20,14 @@ SET = _declare.request(
     *padded("type" / c.Int8un),
     "value" / BytesOf("value_len", most=VALUE_MAXLEN),
 )
-SET_RESPONSE = _declare.response("set", 0)
+SET_RESPONSE = MESSAGES.response("set", 0)
 
-DELETE = _declare.request("delete", 1, "key_name" / _KEY)
-DELETE_RESPONSE = _declare.response("delete", 1)
+DELETE = MESSAGES.request("delete", 1, "key_name" / _KEY)
+DELETE_RESPONSE = MESSAGES.response("delete", 1)
 
-GET = _declare.request("get", 2, "key_name" / _KEY, "value_len" / c.Int64un)
-"""`value_len` is the caller's room for the value; 0 asks only for type and length."""
-GET_RESPONSE = _declare.response(
+GET = MESSAGES.request("get", 2, "key_name" / _KEY, "value_len" / c.Int64un)
+"""`value_len` is the size of the caller's buffer. With 0, only the type and length are returned."""
+GET_RESPONSE = MESSAGES.response(
     "get",
     2,
     "value_len" / c.Int64un,
@@ -39,14 +36,14 @@ GET_RESPONSE = _declare.response(
 )
 """`value` is empty when the request's `value_len` was 0."""
 
-ADJUST_INT = _declare.request("adjust_int", 3, "key_name" / _KEY, *padded("step" / c.Int32sn))
-ADJUST_INT_RESPONSE = _declare.response("adjust_int", 3)
+ADJUST_INT = MESSAGES.request("adjust_int", 3, "key_name" / _KEY, *padded("step" / c.Int32sn))
+ADJUST_INT_RESPONSE = MESSAGES.response("adjust_int", 3)
 
-ITER_INIT = _declare.request("iter_init", 4, "prefix" / _KEY)
-ITER_INIT_RESPONSE = _declare.response("iter_init", 4, "iter_handle" / c.Int64un)
+ITER_INIT = MESSAGES.request("iter_init", 4, "prefix" / _KEY)
+ITER_INIT_RESPONSE = MESSAGES.response("iter_init", 4, "iter_handle" / c.Int64un)
 
-ITER_NEXT = _declare.request("iter_next", 5, "iter_handle" / c.Int64un)
-ITER_NEXT_RESPONSE = _declare.response(
+ITER_NEXT = MESSAGES.request("iter_next", 5, "iter_handle" / c.Int64un)
+ITER_NEXT_RESPONSE = MESSAGES.response(
     "iter_next",
     5,
     "key_name" / _KEY,
@@ -54,29 +51,29 @@ ITER_NEXT_RESPONSE = _declare.response(
     *padded("type" / c.Int8un),
 )
 
-ITER_FINALIZE = _declare.request("iter_finalize", 6, "iter_handle" / c.Int64un)
-ITER_FINALIZE_RESPONSE = _declare.response("iter_finalize", 6)
+ITER_FINALIZE = MESSAGES.request("iter_finalize", 6, "iter_handle" / c.Int64un)
+ITER_FINALIZE_RESPONSE = MESSAGES.response("iter_finalize", 6)
 
-TRACK_ADD = _declare.request(
+TRACK_ADD = MESSAGES.request(
     "track_add",
     7,
     "key_name" / _KEY,
     *padded("track_type" / c.Int32sn),
     "track_inst_handle" / c.Int64un,
 )
-TRACK_ADD_RESPONSE = _declare.response("track_add", 7, "track_handle" / c.Int64un)
+TRACK_ADD_RESPONSE = MESSAGES.response("track_add", 7, "track_handle" / c.Int64un)
 
-TRACK_DELETE = _declare.request("track_delete", 8, "track_handle" / c.Int64un)
-TRACK_DELETE_RESPONSE = _declare.response("track_delete", 8, "track_inst_handle" / c.Int64un)
+TRACK_DELETE = MESSAGES.request("track_delete", 8, "track_handle" / c.Int64un)
+TRACK_DELETE_RESPONSE = MESSAGES.response("track_delete", 8, "track_inst_handle" / c.Int64un)
 
-SET_CURRENT_MAP = _declare.request("set_current_map", 9, *padded("map" / c.Int32sn))
-SET_CURRENT_MAP_RESPONSE = _declare.response("set_current_map", 10, c_name="qb_ipc_response_header")
+SET_CURRENT_MAP = MESSAGES.request("set_current_map", 9, *padded("map" / c.Int32sn))
+SET_CURRENT_MAP_RESPONSE = MESSAGES.response("set_current_map", 10, c_name="qb_ipc_response_header")
 
 MAP_DEFAULT = 0
 MAP_STATS = 1
-"""CMAP_SETMAP_DEFAULT and CMAP_SETMAP_STATS, the values of `map`. The second has the statistics."""
+"""The values of `map`: CMAP_SETMAP_DEFAULT and CMAP_SETMAP_STATS."""
 
-NOTIFY_CALLBACK = _declare.event(
+NOTIFY_CALLBACK = MESSAGES.event(
     "notify_callback",
     9,
     "track_inst_handle" / c.Int64un,

@@ -1,24 +1,25 @@
-"""Every message of the `cpg` service: closed process groups. Source: corosync's include/corosync/ipc_cpg.h.
+"""The messages of the `cpg` (closed process group) service, from corosync's include/corosync/ipc_cpg.h.
 
-Responses have ids of their own. The two mcasts begin with a response's header; the first is not answered.
-The list of `totem_confchg_callback` begins before the C struct's padded end, as in `quorum`.
+Response ids differ from request ids. `mcast` and `partial_mcast` start with a response header although they
+are requests, and `mcast` gets no response. The list in `totem_confchg_callback` starts before the trailing
+padding of its C struct.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 import construct as c
 
 from ..types import PROCESSOR_COUNT_MAX
-from .field_types import MarCpgAddress as MarCpgAddress
+from .fast_struct import FastStruct
 from .fields import RING_ID, BytesOf, CountOf, ListOf, MarCpgName, Tupled, padded
 from .layout import ServiceMessages
 
-_declare = ServiceMessages("cpg")
+MESSAGES = ServiceMessages("cpg")
 
 MAX_MSG_SIZE: Final = 1 << 20
-"""IPC_REQUEST_SIZE: the largest message, for which the C library asks when it connects."""
+"""The maximum message size that the C library requests when it connects (IPC_REQUEST_SIZE)."""
 
 AGREED: Final = 2
 """CPG_TYPE_AGREED, for `guarantee`. corosync implements only this order, and ignores the field."""
@@ -29,39 +30,48 @@ DELIVER_INITIAL_TOTEM_CONF: Final = 1
 PARTIAL_FIRST: Final = 1
 PARTIAL_CONTINUED: Final = 2
 PARTIAL_LAST: Final = 3
-"""LIBCPG_PARTIAL_*, as `type`: which fragment of a message this is."""
+"""The values of a fragment's `type` (LIBCPG_PARTIAL_*)."""
 
 ITERATION_NAME_ONLY: Final = 1
 """CPG_ITERATION_NAME_ONLY: each group once, with zeros instead of a member."""
 
 ITERATION_ONE_GROUP: Final = 2
-"""CPG_ITERATION_ONE_GROUP: each member of the group that is named."""
+"""CPG_ITERATION_ONE_GROUP: each member of the named group."""
 
 ITERATION_ALL: Final = 3
 """CPG_ITERATION_ALL: each member of each group."""
 
 GROUP_NAME = MarCpgName()
 
-ADDRESS = c.Struct(
+
+class MarCpgAddress(NamedTuple):
+    """`mar_cpg_address_t`."""
+
+    nodeid: int
+    pid: int
+    reason: int
+
+
+ADDRESS = FastStruct(
     *padded("nodeid" / c.Int32un),
     *padded("pid" / c.Int32un),
     *padded("reason" / c.Int32un),
 )
-_ADDRESS = Tupled("cpg_address", ADDRESS)
+_ADDRESS = Tupled(MarCpgAddress, ADDRESS)
 
-JOIN = _declare.request(
+JOIN = MESSAGES.request(
     "join",
     0,
     "group_name" / GROUP_NAME,
     *padded("pid" / c.Int32un),
     *padded("flags" / c.Int32un),
 )
-JOIN_RESPONSE = _declare.response("join", 0)
+JOIN_RESPONSE = MESSAGES.response("join", 0)
 
-LEAVE = _declare.request("leave", 1, "group_name" / GROUP_NAME, *padded("pid" / c.Int32un))
-LEAVE_RESPONSE = _declare.response("leave", 1)
+LEAVE = MESSAGES.request("leave", 1, "group_name" / GROUP_NAME, *padded("pid" / c.Int32un))
+LEAVE_RESPONSE = MESSAGES.response("leave", 1)
 
-MCAST = _declare.request(
+MCAST = MESSAGES.request(
     "mcast",
     2,
     c.Padding(8),
@@ -71,21 +81,21 @@ MCAST = _declare.request(
     is_answered=False,
 )
 
-MEMBERSHIP = _declare.request("membership", 3, "group_name" / GROUP_NAME, c_name="req_lib_cpg_membership_get")
-MEMBERSHIP_RESPONSE = _declare.response(
+MEMBERSHIP = MESSAGES.request("membership", 3, "group_name" / GROUP_NAME, c_name="req_lib_cpg_membership_get")
+MEMBERSHIP_RESPONSE = MESSAGES.response(
     "membership",
     3,
     *padded("member_count" / c.Int32un),
     "member_list" / c.Bytes(PROCESSOR_COUNT_MAX * ADDRESS.sizeof()),
     c_name="res_lib_cpg_membership_get",
 )
-"""`member_list` has `PROCESSOR_COUNT_MAX` items of the type `ADDRESS`. Only the first `member_count` are
-valid. Their `reason` is random."""
+"""`member_list` is an array of `PROCESSOR_COUNT_MAX` `ADDRESS` structs. Only the first `member_count` are
+valid, and their `reason` is uninitialized."""
 
-LOCAL_GET = _declare.request("local_get", 4)
-LOCAL_GET_RESPONSE = _declare.response("local_get", 7, *padded("local_nodeid" / c.Int32un))
+LOCAL_GET = MESSAGES.request("local_get", 4)
+LOCAL_GET_RESPONSE = MESSAGES.response("local_get", 7, *padded("local_nodeid" / c.Int32un))
 
-ITERATION_INITIALIZE = _declare.request(
+ITERATION_INITIALIZE = MESSAGES.request(
     "iteration_initialize",
     5,
     "group_name" / c.Bytes(GROUP_NAME.sizeof()),
@@ -93,14 +103,14 @@ ITERATION_INITIALIZE = _declare.request(
     c_name="req_lib_cpg_iterationinitialize",
 )
 """`group_name` is a `mar_cpg_name_t`. The C library only sets it if `iteration_type` needs it."""
-ITERATION_INITIALIZE_RESPONSE = _declare.response(
+ITERATION_INITIALIZE_RESPONSE = MESSAGES.response(
     "iteration_initialize", 9, "iteration_handle" / c.Int64un, c_name="res_lib_cpg_iterationinitialize"
 )
 
-ITERATION_NEXT = _declare.request(
+ITERATION_NEXT = MESSAGES.request(
     "iteration_next", 6, "iteration_handle" / c.Int64un, c_name="req_lib_cpg_iterationnext"
 )
-ITERATION_NEXT_RESPONSE = _declare.response(
+ITERATION_NEXT_RESPONSE = MESSAGES.response(
     "iteration_next",
     10,
     "group" / GROUP_NAME,
@@ -109,17 +119,17 @@ ITERATION_NEXT_RESPONSE = _declare.response(
     c_name="res_lib_cpg_iterationnext",
 )
 
-ITERATION_FINALIZE = _declare.request(
+ITERATION_FINALIZE = MESSAGES.request(
     "iteration_finalize", 7, "iteration_handle" / c.Int64un, c_name="req_lib_cpg_iterationfinalize"
 )
-ITERATION_FINALIZE_RESPONSE = _declare.response(
+ITERATION_FINALIZE_RESPONSE = MESSAGES.response(
     "iteration_finalize", 11, c_name="res_lib_cpg_iterationfinalize"
 )
 
-FINALIZE = _declare.request("finalize", 8)
-FINALIZE_RESPONSE = _declare.response("finalize", 12)
+FINALIZE = MESSAGES.request("finalize", 8)
+FINALIZE_RESPONSE = MESSAGES.response("finalize", 12)
 
-PARTIAL_MCAST = _declare.request(
+PARTIAL_MCAST = MESSAGES.request(
     "partial_mcast",
     12,
     c.Padding(8),
@@ -130,9 +140,9 @@ PARTIAL_MCAST = _declare.request(
     "message" / BytesOf("fraglen", most=MAX_MSG_SIZE),
 )
 """A fragment. `msglen` is the length of the whole message."""
-PARTIAL_MCAST_RESPONSE = _declare.response("partial_mcast", 18, c_name="res_lib_cpg_partial_send")
+PARTIAL_MCAST_RESPONSE = MESSAGES.response("partial_mcast", 18, c_name="res_lib_cpg_partial_send")
 
-CONFCHG_CALLBACK = _declare.event(
+CONFCHG_CALLBACK = MESSAGES.event(
     "confchg_callback",
     4,
     "group_name" / GROUP_NAME,
@@ -144,7 +154,7 @@ CONFCHG_CALLBACK = _declare.event(
     "joined_list" / ListOf("joined_list_entries", _ADDRESS, most=PROCESSOR_COUNT_MAX),
 )
 
-DELIVER_CALLBACK = _declare.event(
+DELIVER_CALLBACK = MESSAGES.event(
     "deliver_callback",
     5,
     "group_name" / GROUP_NAME,
@@ -155,7 +165,7 @@ DELIVER_CALLBACK = _declare.event(
     has_error=False,
 )
 
-TOTEM_CONFCHG_CALLBACK = _declare.event(
+TOTEM_CONFCHG_CALLBACK = MESSAGES.event(
     "totem_confchg_callback",
     13,
     "ring_id" / RING_ID,
@@ -164,7 +174,7 @@ TOTEM_CONFCHG_CALLBACK = _declare.event(
     c.Padding(4),
 )
 
-PARTIAL_DELIVER_CALLBACK = _declare.event(
+PARTIAL_DELIVER_CALLBACK = MESSAGES.event(
     "partial_deliver_callback",
     17,
     "group_name" / GROUP_NAME,

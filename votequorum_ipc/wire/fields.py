@@ -1,195 +1,358 @@
-"""The field types of messages, as classes of construct.
+"""Constructs for the C idioms in corosync's messages.
 
-Strategy: a field type declares its bytes as `subcon`, and `word` is its type in a codec's line. construct and
-the codecs make values of bytes, and bytes of values, with the same functions, those in `field_types`.
-
-There are two kinds. A `FixedField` always has the same size. A `CountedField` holds as many items as another
-field says, and never more than the declaration allows: no memory is spent on a count before it is known to be
-possible. Integers, bytes and padding are construct's own.
+Any construct can be a field of a message. These add what construct lacks: C strings whose array may hold
+uninitialized bytes after the terminator, and lists whose length is checked against a limit before memory is
+allocated. They also work in a plain `construct.Struct`.
 """
 
 from __future__ import annotations
 
-from typing import Any
+import struct
+import sys
+from collections.abc import Mapping
+from typing import IO, Any, Final
 
 import construct as c
 
-from ..errors import InvalidParam, MessageError
-from .field_types import STRUCTURES, type_named
+from ..types import RingId
+from .exceptions import BuildError, ParseError
 
-# --- Properties of declarations -------------------------------------------------------------------------
+NATIVE_BYTE_ORDER: Final = ("=", "<" if sys.byteorder == "little" else ">")
+"""The `struct` prefixes that select this machine's byte order."""
+
+AS_TUPLES: Final = "_as_tuples"
+"""The context key with which `Layout.decode` asks a `ListOf` for plain tuples."""
 
 
-def unnamed(subcon: c.Construct) -> c.Construct:
-    """Return a field's type without its name."""
-    return subcon.subcon if isinstance(subcon, c.Renamed) else subcon
+def unnamed(field: c.Construct) -> c.Construct:
+    """Return a field's type, without the wrappers that `"name" / field` and `field * "docs"` add."""
+    while isinstance(field, c.Renamed):
+        field = field.subcon
+    return field
 
 
-def struct_format(subcon: c.Construct) -> str:
-    """Return a declaration of fixed size in the letters of the struct module, without a byte order."""
-    match subcon:
-        case c.FormatField():
-            return str(subcon.fmtstr[-1])
-        case c.Bytes():
-            return f"{subcon.length}s"
-        case c.Padded():
-            return f"{subcon.sizeof()}x"
-        case c.Struct():
-            return "".join(struct_format(field) for field in subcon.subcons)
-        case c.Array():
-            return struct_format(subcon.subcon) * int(subcon.count)
-    return struct_format(subcon.subcon)
+def fixed_size(field: c.Construct) -> int | None:
+    """Return the size of a field in bytes, or None if the size depends on the data."""
+    try:
+        return int(field.sizeof())
+    except (c.SizeofError, KeyError, AttributeError):  # The last two come from context expressions.
+        return None
 
 
 def padded(field: c.Construct) -> tuple[c.Construct, c.Construct]:
-    """Return a field and the padding after it: the next field begins at a multiple of 8 bytes."""
+    """Return a field and the padding that extends it to a multiple of 8 bytes.
+
+    This mirrors `__attribute__((aligned(8)))` in corosync's headers. Use it as `*padded("x" / Int32un)`.
+    """
     return field, c.Padding(-field.sizeof() % 8)
 
 
-def line(declaration: c.Struct) -> str:
-    """Return the line for `codec.Codec` that describes a message."""
-    return " ".join(
-        f"{field.name}:{_word(unnamed(field))}" if field.name else _word(field)
-        for field in declaration.subcons[4:]  # All messages begin with id, size and their padding.
-    )
+def primitive_format(field: c.Construct) -> str | None:
+    """Return the `struct` format of a native number, fixed-size `Bytes` or `Padding`, or else None.
+
+    Types are compared exactly, because a subclass may behave differently.
+    """
+    if field.parsed is not None:
+        return None
+    if type(field) is c.Renamed:
+        return primitive_format(field.subcon)
+    if type(field) is c.FormatField and (field.length == 1 or field.fmtstr[0] in NATIVE_BYTE_ORDER):
+        return str(field.fmtstr[1])
+    if type(field) is c.Bytes and isinstance(field.length, int):
+        return f"{field.length}s"
+    is_padding = type(field) is c.Padded and field.subcon is c.Pass and field.pattern == b"\0"
+    if is_padding and isinstance(field.length, int):
+        return f"{field.length}x"
+    return None
 
 
-def _word(type_: c.Construct) -> str:
-    return type_.word if isinstance(type_, FixedField | CountedField) else struct_format(type_)
+def struct_format(definition: c.Struct) -> str:
+    """Return the `struct` format of a `Struct` of native numbers, fixed-size `Bytes` and `Padding`.
+
+    Raises:
+        TypeError: If the definition has another kind of field.
+    """
+    result = "="
+    for field in definition.subcons:
+        code = primitive_format(field)
+        if code is None:
+            raise TypeError(f"expected a native number, Bytes or Padding, got {field!r}")
+        result += code
+    return result
 
 
-# --- Fields of fixed size -------------------------------------------------------------------------------
+# --- Fields of fixed size ---
 
 
-class FixedField(c.Adapter):  # type: ignore[misc]
-    """A field of fixed size whose value is not simply that of `subcon`."""
+class FixedField(c.Subconstruct):  # type: ignore[misc]
+    """Base class of fields that convert a fixed number of bytes without a context. `subcon` is the layout."""
 
-    def __init__(self, word: str, subcon: c.Construct) -> None:
+    def __init__(self, subcon: c.Construct) -> None:
         super().__init__(subcon)
-        self.word = word
+        self.width = int(subcon.sizeof())
 
-    def _decode(self, obj: Any, context: Any, path: str) -> Any:
-        return type_named(self.word, path).read(self.subcon.build(obj))
+    def from_bytes(self, raw: bytes, path: str) -> Any:
+        """Convert exactly `width` bytes to a value, or raise `ParseError`."""
+        raise NotImplementedError
 
-    def _encode(self, obj: Any, context: Any, path: str) -> Any:
-        return self.subcon.parse(type_named(self.word, path).write(obj).ljust(self.sizeof(), b"\0"))
+    def to_bytes(self, value: Any, path: str) -> bytes:
+        """Convert a value to exactly `width` bytes, or raise `BuildError`."""
+        raise NotImplementedError
+
+    def _parse(self, stream: IO[bytes], context: Any, path: str) -> Any:
+        return self.from_bytes(c.stream_read(stream, self.width, path), path)
+
+    def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
+        c.stream_write(stream, self.to_bytes(obj, path), self.width, path)
+        return obj
+
+
+def _encode_string(value: Any, max_length: int, path: str, *, allow_nul: bool = False) -> bytes:
+    if not isinstance(value, str):
+        raise BuildError(f"expected a str, got {value!r}", path)
+    try:
+        raw = value.encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError as error:
+        raise BuildError(str(error), path) from None
+    if len(raw) > max_length:
+        raise BuildError(f"at most {max_length} bytes are allowed, got {len(raw)}", path)
+    if not allow_nul and "\0" in value:
+        raise BuildError(f"embedded NUL character in {value!r}", path)
+    return raw
 
 
 class CharArray(FixedField):
-    """`char name[length]`: text that a NUL ends within the array. Bytes after the NUL are ignored."""
+    """`char name[length]`: a NUL-terminated string. Bytes after the NUL are ignored."""
 
     def __init__(self, length: int) -> None:
-        super().__init__(f"char{length}", c.Bytes(length))
+        super().__init__(c.Bytes(length))
         self.length = length
+
+    def from_bytes(self, raw: bytes, path: str) -> str:
+        end = raw.find(0)
+        if end < 0:
+            raise ParseError(f"no NUL terminator in {self.length} bytes", path)
+        return raw[:end].decode("utf-8", "surrogateescape")
+
+    def to_bytes(self, value: Any, path: str) -> bytes:
+        return _encode_string(value, self.length - 1, path).ljust(self.length, b"\0")
 
 
 class MarName(FixedField):
-    """`mar_name_t` (corosync/mar_gen.h): uint16 length @0, 256 bytes @8; 264 bytes.
+    """`mar_name_t` (corosync/mar_gen.h): a uint16 length and an array of 256 bytes; 264 bytes in total.
 
-    In the C code of both sides a NUL ends the text, even if the length says more. The daemon checks only that
-    the length is not 0. The C library's cmap_iter_next uses the length, so a text that the length cuts short
-    is cut short here too.
+    The string ends at the length or at a NUL, whichever comes first. The daemon only checks that the length
+    is not 0 and then looks for the NUL, whereas `cmap_iter_next` in the C library uses the length.
     """
 
-    WORD = "mar_name"
     LENGTH = 256
+    """The size of the array."""
     LONGEST = LENGTH - 1
-    """The most bytes that a text can have."""
+    """The maximum length of the string, in bytes."""
     LENGTH_TYPE = c.Int16un
+    NUL_TERMINATED = True
 
     def __init__(self) -> None:
-        padding = c.Padding(8 - self.LENGTH_TYPE.sizeof())
-        super().__init__(
-            self.WORD, c.Struct("length" / self.LENGTH_TYPE, padding, "value" / c.Bytes(self.LENGTH))
-        )
+        super().__init__(c.Struct(*padded("length" / self.LENGTH_TYPE), "value" / c.Bytes(self.LENGTH)))
+        self._struct = struct.Struct(struct_format(self.subcon))
+
+    def from_bytes(self, raw: bytes, path: str) -> str:
+        length, array = self._struct.unpack(raw)
+        if length > self.LENGTH:
+            raise ParseError(f"length {length} exceeds the array of {self.LENGTH} bytes", path)
+        text: bytes = array[:length]
+        if self.NUL_TERMINATED:
+            text = text.partition(b"\0")[0]
+        return text.decode("utf-8", "surrogateescape")
+
+    def to_bytes(self, value: Any, path: str) -> bytes:
+        text = _encode_string(value, self.LONGEST, path, allow_nul=not self.NUL_TERMINATED)
+        return self._struct.pack(len(text), text)
 
 
 class MarCpgName(MarName):
-    """`mar_cpg_name_t` (corosync/ipc_cpg.h): uint32 length @0, 128 bytes @8; 136 bytes. Only the length ends
-    the text. Many C programs count the NUL at the end, which is then part of the name."""
+    """`mar_cpg_name_t` (corosync/ipc_cpg.h): a uint32 length and an array of 128 bytes; 136 bytes in total.
 
-    WORD = "mar_cpg_name"
+    Only the length ends the string. Many C programs count the trailing NUL, which makes it part of the name.
+    """
+
     LENGTH = 128
     LONGEST = LENGTH
     LENGTH_TYPE = c.Int32un
+    NUL_TERMINATED = False
 
 
 class Tupled(FixedField):
-    """A nested C struct of integers, which becomes a named tuple with the same fields."""
+    """A nested C struct of integers, parsed into a named tuple. It builds from a sequence or a mapping.
 
-    def __init__(self, word: str, subcon: c.Struct) -> None:
-        super().__init__(word, subcon)
-        self.record = STRUCTURES[word][0]
+    Args:
+        record: The named tuple class. Its fields must be those of `subcon`.
+        subcon: A `Struct` of native integers and padding.
+    """
+
+    def __init__(self, record: Any, subcon: c.Struct) -> None:
+        super().__init__(subcon)
+        names = tuple(field.name for field in subcon.subcons if field.name)
+        if names != record._fields:
+            raise TypeError(f"{record.__name__} must have the fields {names}, got {record._fields}")
+        self.record = record
+        self.struct = struct.Struct(struct_format(subcon))
+
+    def from_bytes(self, raw: bytes, path: str) -> Any:
+        return self.record(*self.struct.unpack(raw))
+
+    def to_bytes(self, value: Any, path: str) -> bytes:
+        try:
+            if isinstance(value, dict):
+                # A parsed Container also has private keys, such as "_io".
+                members = {name: item for name, item in value.items() if not name.startswith("_")}
+                return self.struct.pack(*self.record(**members))
+            return self.struct.pack(*value)
+        except (struct.error, TypeError) as error:
+            raise BuildError(f"invalid {self.record.__name__} {value!r}: {error}", path) from None
 
 
-class CountOf(c.Rebuild):  # type: ignore[misc]
-    """An integer with the number of items or bytes of the later field `of`. It is not one of the message's
-    values."""
-
-    def __init__(self, integer: c.FormatField, of: str) -> None:
-        super().__init__(integer, c.len_(c.this[of]))
-        self.of = of
-
-
-RING_ID = Tupled("ring_id", c.Struct("nodeid" / c.Int32un, c.Padding(4), "seq" / c.Int64un))
+RING_ID = Tupled(RingId, c.Struct(*padded("nodeid" / c.Int32un), "seq" / c.Int64un))
 """`struct mar_votequorum_ring_id` and `mar_quorum_ring_id_t`: 16 bytes."""
 
 
-# --- Fields that another field counts -------------------------------------------------------------------
+# --- Fields of variable size ---
 
 
 class CountedField(c.Construct):  # type: ignore[misc]
-    """A field with up to `most` items. Each has `width` bytes."""
+    """Base class of fields with a variable number of items.
 
-    count_field: str | None = None
-    """The field with the number of items; None if they reach to the end of the message."""
-    most: int
-    width: int = 1
-    item: str = "byte"
-    """The type of an item in a codec's line."""
+    When building, all items are written regardless of the count field, so that a fuzzer can make the two
+    disagree.
 
-    @property
-    def word(self) -> str:
-        """The type of the field in a codec's line."""
-        return f"{self.count_field or ''}*{self.item}<={self.most}"
+    Attributes:
+        count_field: The name of the earlier field that holds the number of items, or None if the items extend
+            to the end of the message.
+        most: The maximum number of items.
+        width: The size of one item, in bytes.
+    """
 
-    def _parse(self, stream: Any, context: Any, path: str) -> Any:
-        if self.count_field and context[self.count_field] > self.most:
-            raise MessageError(f"more than {self.most}", field=path)
-        value = super()._parse(stream, context, path)
-        if len(value) > self.most:
-            raise MessageError(f"more than {self.most}", field=path)
-        return value
-
-    def _build(self, obj: Any, stream: Any, context: Any, path: str) -> Any:
-        if len(obj) > self.most:
-            raise InvalidParam(f"{path}: at most {self.most}, but this has {len(obj)}")
-        return super()._build(obj, stream, context, path)
-
-
-class ListOf(CountedField, c.Array):  # type: ignore[misc]
-    """A tuple with as many items as the field `count` says. An item is an integer or a `Tupled`."""
-
-    def __init__(self, count: str, item: c.Construct, *, most: int) -> None:
-        c.Array.__init__(self, c.this[count], item)
-        self.count_field = count
+    def __init__(self, count_field: str | None, most: int, width: int = 1) -> None:
+        super().__init__()
+        self.count_field = count_field
         self.most = most
-        self.width = int(item.sizeof())
-        self.item = _word(item)
+        self.width = width
+
+    def count_items(self, value: Any, path: str) -> int:
+        """Return the number of items in a value, or raise `BuildError`."""
+        try:
+            count = self._length(value)
+        except TypeError:
+            raise BuildError(f"expected a sequence or buffer, got {value!r}", path) from None
+        if count > self.most:
+            raise BuildError(f"at most {self.most} items are allowed, got {count}", path)
+        return count
+
+    def _parse(self, stream: IO[bytes], context: Any, path: str) -> Any:
+        if self.count_field is None:
+            start = stream.tell()
+            count = stream.seek(0, 2) - start
+            stream.seek(start)
+        else:
+            count = context[self.count_field]
+        if not 0 <= count <= self.most:
+            if self.count_field is not None:
+                path = f"{path.rpartition(' -> ')[0]} -> {self.count_field}"
+            raise ParseError(f"count must be between 0 and {self.most}, got {count}", path)
+        return self._unpack(c.stream_read(stream, count * self.width, path), context)
+
+    def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
+        count = self.count_items(obj, path)
+        try:
+            data = self._pack(obj, path)
+        except (struct.error, TypeError, ValueError) as error:
+            raise BuildError(f"invalid value {obj!r}: {error}", path) from None
+        c.stream_write(stream, data, count * self.width, path)
+        return obj
+
+    def _length(self, value: Any) -> int:
+        try:
+            return memoryview(value).nbytes
+        except TypeError:
+            return len(value)
+
+    def _pack(self, value: Any, path: str) -> bytes:
+        return bytes(value)
+
+    def _unpack(self, data: bytes, context: Mapping[str, Any]) -> Any:
+        return data
 
 
-class BytesOf(CountedField, c.Bytes):  # type: ignore[misc]
-    """As many bytes as the field `count` says."""
+class BytesOf(CountedField):
+    """As many bytes as the earlier field `count` holds, and at most `most`. It builds from any buffer."""
 
     def __init__(self, count: str, *, most: int) -> None:
-        c.Bytes.__init__(self, c.this[count])
-        self.count_field = count
-        self.most = most
+        super().__init__(count, most)
 
 
-class RestOfMessage(CountedField, c.Subconstruct):  # type: ignore[misc]
-    """All bytes up to the end of the message."""
+class RestOfMessage(CountedField):
+    """The remaining bytes of the message, at most `most`. It builds from any buffer."""
 
     def __init__(self, *, most: int) -> None:
-        c.Subconstruct.__init__(self, c.GreedyBytes)
-        self.most = most
+        super().__init__(None, most)
+
+
+class ListOf(CountedField):
+    """As many items as the earlier field `count` holds, and at most `most`.
+
+    `item` must be a number such as `Int32un`, or a `Tupled`. Use `construct.Array` for other items.
+    """
+
+    def __init__(self, count: str, item: c.Construct, *, most: int) -> None:
+        if type(item) not in (c.FormatField, Tupled):
+            raise TypeError(f"item must be a number or a Tupled, got {item!r}; use construct.Array instead")
+        super().__init__(count, most, int(item.sizeof()))
+        self.subcon = item
+
+    def _length(self, value: Any) -> int:
+        return len(value)
+
+    def _pack(self, value: Any, path: str) -> bytes:
+        if isinstance(self.subcon, Tupled):
+            return b"".join([self.subcon.to_bytes(item, path) for item in value])
+        return struct.pack(self._numbers_format(len(value)), *value)
+
+    def _unpack(self, data: bytes, context: Mapping[str, Any]) -> Any:
+        if isinstance(self.subcon, Tupled):
+            rows = self.subcon.struct.iter_unpack(data)
+            if AS_TUPLES in context:
+                # Plain tuples compare equal to named tuples, and are several times faster to create.
+                return tuple(rows)
+            return c.ListContainer(map(self.subcon.record._make, rows))
+        numbers = struct.unpack(self._numbers_format(len(data) // self.width), data)
+        if AS_TUPLES in context:
+            return numbers
+        return c.ListContainer(numbers)
+
+    def _numbers_format(self, count: int) -> str:
+        byte_order, code = self.subcon.fmtstr
+        return f"{byte_order}{count}{code}"
+
+
+class CountOf(c.Subconstruct):  # type: ignore[misc]
+    """An integer that holds the length of the later field `of`.
+
+    When building, the length is filled in unless a value is given. `Layout.decode` omits the field.
+    """
+
+    def __init__(self, integer: c.Construct, of: str) -> None:
+        super().__init__(integer)
+        self.of = of
+        self.flagbuildnone = True
+
+    def count(self, context: Mapping[str, Any], path: str) -> int:
+        """Return the length of the counted field. `path` is that of the enclosing struct."""
+        counted = unnamed(context["_subcons"][self.of])
+        if isinstance(counted, CountedField):
+            return counted.count_items(context[self.of], f"{path} -> {self.of}")
+        return len(context[self.of])
+
+    def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
+        if obj is None:
+            obj = self.count(context, path.rpartition(" -> ")[0])
+        return self.subcon._build(obj, stream, context, path)

@@ -1,138 +1,366 @@
-"""Each message is declared once, in construct. Everything else about it is derived from this declaration.
+"""Declaring messages: `Layout` is one message, and `ServiceMessages` collects those of a service.
 
-Strategy: `Layout` has a construct `Struct` that reads like the C header, paddings included. `fields` has the
-types of fields, and makes a line of the declaration. `codec` encodes and decodes by this line. No offset is
-written by hand, and the tables of the specification come from the same declaration.
-
-Trust: first, `size` is compared with the number of received bytes. Each count is compared with `size` and
-with its limit before it is used. If anything is wrong, a `MessageError` names the field.
+A definition is a construct `Struct` that reads like the C header, padding included. It encodes and decodes
+the message at run time, and the specification's tables and the fuzzing strategies are derived from it.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import enum
+import functools
 from typing import Any
 
 import construct as c
 
-from ..errors import CsErrorCode, MessageError
-from .codec import CS_OK, Codec, message_id, reply_error
-from .fields import line
-from .parts import dump, offset_of, table
+from ..errors import CsErrorCode, InvalidParam, MessageError
+from .any_message import AnyMessage
+from .exceptions import field_name, reason_of
+from .fields import fixed_size, unnamed
+from .header import CS_OK, REQUEST_HEADER, RESPONSE_HEADER, message_id, reply_error
+from .message import MessageStruct
+from .parts import dump, offset_of, parts, table
+from .records import record_type
 
-__all__ = ["CS_OK"]
+__all__ = [
+    "CS_OK",
+    "REQUEST_HEADER",
+    "RESPONSE_HEADER",
+    "Kind",
+    "Layout",
+    "ServiceMessages",
+    "event",
+    "failure",
+    "request",
+    "response",
+]
 
 
 class Kind(enum.Enum):
-    """The direction of a message. Its header depends on it."""
+    """Who sends a message, and why. Responses and events have a longer header than requests."""
 
     REQUEST = "request"
     RESPONSE = "response"
     EVENT = "event"
 
 
-REQUEST_HEADER = ("id" / c.Int32sn, c.Padding(4), "size" / c.Int32sn, c.Padding(4))
-"""`struct qb_ipc_request_header`: 16 bytes (qb/qbipc_common.h)."""
+@dataclasses.dataclass(eq=False, repr=False)
+class Layout:
+    """The definition of one message. `ServiceMessages` creates layouts."""
 
-RESPONSE_HEADER = (*REQUEST_HEADER, "error" / c.Int32sn, c.Padding(4))
-"""`struct qb_ipc_response_header`: 24 bytes, `error` being a `cs_error_t` (qb/qbipc_common.h)."""
+    name: str
+    """The name of the call or event, such as "getinfo"."""
+    kind: Kind
+    """Whether the message is a request, a response or an event."""
+    id: int
+    """The `id` in the header."""
+    c_name: str
+    """The name of the C struct, such as "res_lib_votequorum_getinfo"."""
+    construct: c.Struct
+    """The message as a construct, header included.
 
+    `build` fills in `id`, `size`, `error` and counts unless they are given. `parse` checks `id`, `size` and
+    the limits of lists, and stops at the end of the message.
+    """
+    since: str = ""
+    """The first corosync release that has the message, or "" if all releases have it."""
+    is_answered: bool = True
+    """Whether the service responds to this request."""
+    is_failure: bool = False
+    """Whether this response is sent only with an error. Its body is then uninitialized data."""
 
-class Layout(Codec):
-    """A message and its declaration."""
+    title: str = dataclasses.field(init=False)
+    """The name and the kind, such as "getinfo response"."""
+    fields: list[str] = dataclasses.field(init=False)
+    """The names of the values that `encode` takes and `decode` returns."""
+    defaults: dict[str, int] = dataclasses.field(init=False)
+    """Default values for `encode`."""
+    least_size: int = dataclasses.field(init=False)
+    """The size of the message without its fields of variable size, in bytes."""
+    fixed_size: int | None = dataclasses.field(init=False)
+    """The size of the message in bytes, or None if the size depends on the data."""
 
-    def __init__(
-        self,
-        name: str,
-        kind: Kind,
-        id: int,  # noqa: A002
-        c_name: str,
-        construct: c.Struct,
-        since: str = "",
-        is_answered: bool = True,
-        is_failure: bool = False,
-    ) -> None:
-        super().__init__(f"{name} {kind.value}", id, line(construct))
-        self.kind = kind
-        self.c_name = c_name
-        """The name of the C struct, such as "res_lib_votequorum_getinfo"."""
-        self.construct = construct
-        """The one authority for this message's layout, header included."""
-        self.since = since
-        """The first release of corosync that has the message; "" if all have it."""
-        self.is_answered = is_answered
-        """Whether the service answers this request."""
-        self.is_failure = is_failure
-        """Whether this response only comes with an error. Everything after its header is then random data of
-        corosync, so the daemon encodes it, and no client decodes it."""
+    def __post_init__(self) -> None:
+        subcons = self.construct.subcons
+        self.title = f"{self.name} {self.kind.value}"
+        self.defaults = {}
+        if self.kind is not Kind.REQUEST and any(field.name == "error" for field in subcons):
+            self.defaults["error"] = CS_OK
+        self.construct = MessageStruct(self.id, self.defaults, *subcons)
+        self.fields = self.construct.value_names
+        self.least_size = self.construct.min_size
+        self.fixed_size = self.least_size if self.construct.is_fixed_size else None
+
+        self._field_names = frozenset(self.fields)
+        self._byte_arrays: dict[str, int] = {}
+        for field in subcons:
+            length = fixed_size(field) if type(unnamed(field)) is c.Bytes else None
+            if field.name and length is not None:
+                self._byte_arrays[field.name] = length
+
+    def __str__(self) -> str:
+        return self.title
 
     def __repr__(self) -> str:
         return f"<{self}: {', '.join(self.fields)}>"
 
+    @functools.cached_property
+    def record(self) -> Any:
+        """The named tuple class that `decode` returns."""
+        return record_type(self.title, tuple(self.fields))
+
+    @property
+    def line(self) -> str:
+        """A one-line description of the fields after `id` and `size`."""
+        descriptions = []
+        for part in list(parts(self.construct))[len(REQUEST_HEADER) :]:
+            descriptions.append(f"{part.name}:{part.type}" if part.name else f"{part.size}x")
+        return " ".join(descriptions)
+
+    @property
+    def codec(self) -> Layout:
+        """The layout itself."""
+        return self
+
+    def encode(self, /, **fields: Any) -> bytes:
+        """Return the bytes of a message.
+
+        `id`, `size` and counts are filled in, and `error` defaults to CS_OK. Padding is zero. As in a C
+        initializer, a value that is shorter than its `Bytes(n)` field is extended with zeros.
+
+        Raises:
+            InvalidParam: If a value does not fit its field. The message names the field.
+            TypeError: If a field is missing or unknown.
+        """
+        if self.defaults:
+            fields = self.defaults | fields
+        if fields.keys() != self._field_names:
+            self._check_names(fields)
+        if self._byte_arrays:
+            self._extend_byte_arrays(fields)
+        try:
+            data: bytes = self.construct.build_bytes(fields, self.title)
+        except Exception as error:  # An adapter may raise anything.
+            raise InvalidParam(f"{self._failed_field(error)}: {reason_of(error)}") from error
+        return data
+
+    def decode(self, data: bytes) -> Any:
+        """Return the fields of a message as a named tuple, without `id`, `size` and counts.
+
+        The body of a failed response is uninitialized data, so check `reply_error` first.
+
+        Raises:
+            MessageError: Unless `data` is exactly one such message. The `field` attribute names the field.
+        """
+        if type(data) is not bytes:
+            data = memoryview(data).tobytes()
+        try:
+            values = self.construct.parse_values(data, self.title)
+        except Exception as error:  # An adapter may raise anything.
+            raise MessageError(reason_of(error), field=self._failed_field(error)) from error
+        return tuple.__new__(self.record, values)
+
     def offset(self, field: str) -> int:
-        """Return where a field begins, in bytes. A nested field has a name like "ring_id.seq". Raises
-        `ValueError` if there is no such field, or if it begins after a list."""
+        """Return the offset of a field in bytes. Nested fields have names like "ring_id.seq".
+
+        Raises:
+            ValueError: If there is no such field, or if it follows a field of variable size.
+        """
         return offset_of(self.construct, field)
 
     def dump(self, data: bytes | None = None) -> str:
-        """Describe a message, with a line for each field: offset, bytes, name and value.
+        """Return an annotated hex dump of a message: the offset, bytes, name and value of each field.
 
-        Without `data`, list all fields with their types, sizes and offsets. Raises `MessageError` for
-        anything that is not this message.
+        Without `data`, return a table of the fields with their types, sizes and offsets.
+
+        Raises:
+            MessageError: If `data` is not such a message.
         """
         if data is None:
             return "\n".join(table(self.construct))
-        if self.kind is not Kind.RESPONSE or (error := reply_error(data)) in (0, CS_OK):
-            self.decode(data)
-            return "\n".join(dump(self.construct, data))
-        if message_id(data) != self.id or not self.least_size <= len(data) <= (self.fixed_size or len(data)):
-            raise self._mismatch(data)
-        if error > 0 and error not in CsErrorCode.__members__.values():
-            raise MessageError(f"{error} is no error of corosync", field=f"{self}.error")
-        noise = c.Padding(len(data) - c.Struct(*RESPONSE_HEADER).sizeof())
-        return "\n".join(dump(c.Struct(*RESPONSE_HEADER, noise), data))
+        if self.kind is Kind.RESPONSE and reply_error(data) not in (0, CS_OK):
+            return self._dump_failed_response(data)
+        self.decode(data)
+        return "\n".join(dump(self.construct, data))
 
-    @property
-    def codec(self) -> Codec:
-        """The layout itself, which is also a codec."""
-        return self
+    def _dump_failed_response(self, data: bytes) -> str:
+        try:
+            self.construct.check_header(data, self.title)
+        except MessageError as error:
+            raise MessageError(reason_of(error), field=error.field) from None
+        code = reply_error(data)
+        if code > 0 and code not in CsErrorCode.__members__.values():
+            raise MessageError(f"unknown cs_error_t {code}", field=f"{self}.error")
+        uninitialized = c.Padding(len(data) - c.Struct(*RESPONSE_HEADER).sizeof())
+        return "\n".join(dump(c.Struct(*RESPONSE_HEADER, uninitialized), data))
+
+    def _check_names(self, fields: dict[str, Any]) -> None:
+        declared = {field.name: field for field in self.construct.subcons}
+        for name in fields:
+            if name not in declared:
+                raise TypeError(f"{self} has no field {name!r}; its fields are {self.fields}")
+        for name in self.fields:
+            # Const, Default, Rebuild and the like supply their own values.
+            if name not in fields and not declared[name].flagbuildnone:
+                raise TypeError(f"{self} is missing the field {name!r}")
+
+    def _extend_byte_arrays(self, fields: dict[str, Any]) -> None:
+        for name, length in self._byte_arrays.items():
+            try:
+                raw = memoryview(fields[name]).tobytes()
+            except TypeError:
+                raise InvalidParam(f"{self}.{name}: expected bytes, got {fields[name]!r}") from None
+            fields[name] = raw.ljust(length, b"\0")
+
+    def _failed_field(self, error: Exception) -> str:
+        path = getattr(error, "path", None)
+        if isinstance(path, str) and path.startswith(self.title):
+            return field_name(path)
+        return self.title
 
 
 def request(
     name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", is_answered: bool = True
 ) -> Layout:
-    """Declare a request: its header, then `body`."""
+    """Define a request that belongs to no service: a request header, followed by `body`."""
     return Layout(name, Kind.REQUEST, id_, c_name, c.Struct(*REQUEST_HEADER, *body), since, is_answered)
 
 
 def response(
     name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", is_failure: bool = False
 ) -> Layout:
-    """Declare a response: its header, then `body`."""
-    construct = c.Struct(*RESPONSE_HEADER, *body)
-    return Layout(name, Kind.RESPONSE, id_, c_name, construct, since, is_failure=is_failure)
+    """Define a response that belongs to no service: a response header, followed by `body`."""
+    definition = c.Struct(*RESPONSE_HEADER, *body)
+    return Layout(name, Kind.RESPONSE, id_, c_name, definition, since, is_failure=is_failure)
+
+
+def failure(name: str, id_: int, c_name: str, *body: c.Construct) -> Layout:
+    """Define a response that is sent only with an error."""
+    return response(name, id_, c_name, *body, is_failure=True)
+
+
+def event(
+    name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", has_error: bool = True
+) -> Layout:
+    """Define an event that belongs to no service: a response header, followed by `body`.
+
+    If `has_error` is false, the server leaves the header's `error` uninitialized, and it counts as padding.
+    """
+    header = RESPONSE_HEADER if has_error else (*REQUEST_HEADER, c.Padding(8))
+    return Layout(name, Kind.EVENT, id_, c_name, c.Struct(*header, *body), since)
 
 
 class ServiceMessages:
-    """Declares the messages of a service of corosync. The C struct of a message is named after the service
-    and the message, such as `req_lib_cfg_killnode`. `c_name` is given where it has another name."""
+    """Declares and collects the messages of a libqb service.
+
+    The object is accepted wherever the name of a service is, as in `identify` and `strategies.valid`. Any
+    construct can be a field::
+
+        shop = ServiceMessages("shop")
+        ORDER = shop.request("order", 1, "item" / PaddedString(16, "utf8"), "amount" / Int32un)
+        ORDER_RESPONSE = shop.response("order", 1, "price" / Float64n)
+
+    Args:
+        service: The name that the server passes to `qb_ipcs_create`.
+    """
 
     def __init__(self, service: str) -> None:
-        self._service = service
+        self.name: str = service
+        """The name of the service."""
+        self._layouts: list[Layout] = []
 
-    def request(self, name: str, id_: int, *body: c.Construct, c_name: str = "", **about: Any) -> Layout:
-        """Declare a request, as the function `request` does."""
-        return request(name, id_, c_name or f"req_lib_{self._service}_{name}", *body, **about)
+    def __repr__(self) -> str:
+        return f"<ServiceMessages {self.name!r}>"
 
-    def response(self, name: str, id_: int, *body: c.Construct, c_name: str = "", **about: Any) -> Layout:
-        """Declare a response, as the function `response` does."""
-        return response(name, id_, c_name or f"res_lib_{self._service}_{name}", *body, **about)
+    @property
+    def layouts(self) -> tuple[Layout, ...]:
+        """The messages in the order of their declaration, except for those with `is_failure`."""
+        return tuple(layout for layout in self._layouts if not layout.is_failure)
+
+    @property
+    def from_client(self) -> c.Construct:
+        """A construct that parses any request. The result has the `Layout` under the key `_layout`."""
+        return AnyMessage(self._sent_by(server=False), from_server=False)
+
+    @property
+    def from_server(self) -> c.Construct:
+        """A construct that parses any response or event. The result has the `Layout` under the key `_layout`.
+
+        If the body of a failed response does not parse, the result has its bytes under the key `body`.
+        """
+        return AnyMessage(self._sent_by(server=True), from_server=True)
+
+    def request(
+        self,
+        name: str,
+        id_: int,
+        *fields: c.Construct,
+        c_name: str = "",
+        since: str = "",
+        is_answered: bool = True,
+    ) -> Layout:
+        """Declare a request.
+
+        Args:
+            name: The name of the call.
+            id_: The `id` in the header.
+            fields: The fields after the header.
+            c_name: The name of the C struct; by default `req_lib_SERVICE_NAME`.
+            since: The first release that has the message.
+            is_answered: Whether the server sends a response.
+        """
+        c_name = c_name or f"req_lib_{self.name}_{name}"
+        return self.add(request(name, id_, c_name, *fields, since=since, is_answered=is_answered))
+
+    def response(
+        self,
+        name: str,
+        id_: int,
+        *fields: c.Construct,
+        c_name: str = "",
+        since: str = "",
+        is_failure: bool = False,
+    ) -> Layout:
+        """Declare a response. Give it the name of its request; the arguments are those of `request`.
+
+        `is_failure` declares an alternative layout that the server sends only with an error.
+        """
+        c_name = c_name or f"res_lib_{self.name}_{name}"
+        return self.add(response(name, id_, c_name, *fields, since=since, is_failure=is_failure))
 
     def event(
-        self, name: str, id_: int, *body: c.Construct, since: str = "", has_error: bool = True
+        self,
+        name: str,
+        id_: int,
+        *fields: c.Construct,
+        c_name: str = "",
+        since: str = "",
+        has_error: bool = True,
     ) -> Layout:
-        """Declare an event. It has a response's header, in which corosync may not set the error, and then
-        `body`."""
-        header = RESPONSE_HEADER if has_error else (*REQUEST_HEADER, c.Padding(8))
-        c_name = f"res_lib_{self._service}_{name}"
-        return Layout(name, Kind.EVENT, id_, c_name, c.Struct(*header, *body), since)
+        """Declare an event. The arguments are those of `request`.
+
+        Pass `has_error=False` if the server leaves the header's `error` uninitialized.
+        """
+        c_name = c_name or f"res_lib_{self.name}_{name}"
+        return self.add(event(name, id_, c_name, *fields, since=since, has_error=has_error))
+
+    def add(self, layout: Layout) -> Layout:
+        """Add an existing layout, and return it.
+
+        Raises:
+            ValueError: If the service already has a message with this name and kind.
+        """
+        if any(other.title == layout.title for other in self._layouts):
+            raise ValueError(f"{self.name} already has a message {layout.title!r}")
+        self._layouts.append(layout)
+        return layout
+
+    def candidates(self, raw: bytes, from_server: bool = False) -> list[Layout]:
+        """Return the layouts that have the id of a message. `wire.identify` chooses among them."""
+        id_ = message_id(raw)
+        return [layout for layout in self._sent_by(server=from_server) if layout.id == id_]
+
+    def _sent_by(self, *, server: bool) -> list[Layout]:
+        if server:
+            return [layout for layout in self._layouts if layout.kind is not Kind.REQUEST]
+        return [layout for layout in self._layouts if layout.kind is Kind.REQUEST]

@@ -1,191 +1,319 @@
-"""The fields of a message: where each begins, and what the bytes of a message mean.
+"""Introspection of definitions: the offset and type of each field, and annotated hex dumps.
 
-Strategy: `parts` yields the fields of a declaration in order, without gaps, and `pieces` those of a message,
-with their bytes. A nested field has a name like "ring_id.seq". The tables and dumps are those of the
-specification.
+`parts` lists the fields of a definition, and `pieces` the fields of an actual message with their values.
+Nested fields have names like "ring_id.seq". The specification's tables and dumps are generated from these.
 """
 
 from __future__ import annotations
 
+import io
 import itertools
-from collections.abc import Generator, Iterator
+import sys
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 import construct as c
 
-from .fields import CharArray, CountedField, CountOf, ListOf, MarCpgName, MarName, Tupled, unnamed
+from .fast_struct import Context, FastStruct, nested_context, root_context
+from .fields import (
+    NATIVE_BYTE_ORDER,
+    CharArray,
+    CountedField,
+    CountOf,
+    ListOf,
+    MarCpgName,
+    MarName,
+    Tupled,
+    fixed_size,
+    unnamed,
+)
 
-_INTEGERS: Final = {
-    **{"B": "uint8", "H": "uint16", "L": "uint32", "Q": "uint64"},
-    **{"b": "int8", "h": "int16", "l": "int32", "q": "int64"},
+_NUMBER_NAMES: Final = {
+    "B": "uint8",
+    "H": "uint16",
+    "L": "uint32",
+    "Q": "uint64",
+    "b": "int8",
+    "h": "int16",
+    "l": "int32",
+    "q": "int64",
+    "e": "float16",
+    "f": "float32",
+    "d": "float64",
+    "?": "bool",
 }
-_PER_LINE: Final = 16
+_BYTES_PER_LINE: Final = 16
+
+
+# --- Definitions ---
 
 
 class DeclaredField(NamedTuple):
-    """A field in a declaration. Padding is a field without a name."""
+    """A field of a definition. Padding is a field without a name."""
 
     name: str
     start: int
-    """Its offset if all lists before it are empty."""
+    """The offset, not counting earlier fields of variable size."""
     lists: str
-    """The size of the lists before it, such as " + 4 * member_list_entries"."""
+    """The size of the earlier fields of variable size, such as " + 4 * member_list_entries"."""
     size: int | None
-    """None for a list."""
+    """The size in bytes, or None if it is variable."""
     field: c.Construct
 
     @property
     def offset(self) -> str:
-        """The offset as text, such as "60 + 4 * member_list_entries"."""
+        """The offset as a formula, such as "60 + 4 * member_list_entries"."""
         return f"{self.start}{self.lists}"
 
     @property
     def type(self) -> str:
-        """The type as text, such as "uint32", "char[255]" or "uint32[view_list_entries]". Padding is
-        "padding"."""
-        return type_name(self.field) if self.name else "padding"
+        """The name of the type, such as "uint32", "char[255]", "uint32[view_list_entries]" or "padding"."""
+        return type_name(self.field)
 
 
 def parts(declaration: c.Struct, prefix: str = "", start: int = 0) -> Iterator[DeclaredField]:
-    """Yield the fields of a declaration in order. Nested structures become single fields."""
+    """Yield the fields of a definition in order, with nested structs flattened."""
     lists = ""
-    for each in declaration.subcons:
-        field, name = unnamed(each), f"{prefix}{each.name}" if each.name else ""
-        nested = field.subcon if isinstance(field, Tupled) else field
-        size = None if isinstance(field, CountedField) else int(field.sizeof())
-        if isinstance(nested, c.Struct):
-            yield from parts(nested, f"{name}.", start)
-        else:
-            yield DeclaredField(name, start, lists, size, field)
-        start += size or 0
+    for name, field in _flatten(declaration, prefix):
+        size = fixed_size(field)
+        yield DeclaredField(name, start, lists, size, field)
         if size is None:
-            width = f"{field.width} * " if field.width > 1 else ""
-            lists += f" + {width}{field.count_field or '…'}"
+            lists += f" + {_size_formula(name, field)}"
+        else:
+            start += size
+
+
+def _flatten(declaration: c.Struct, prefix: str) -> Iterator[tuple[str, c.Construct]]:
+    for subcon in declaration.subcons:
+        field = unnamed(subcon)
+        name = f"{prefix}{subcon.name}" if subcon.name else ""
+        nested = field.subcon if isinstance(field, Tupled) else field
+        if isinstance(nested, c.Struct):
+            yield from _flatten(nested, f"{name}." if name else prefix)
+        else:
+            yield name, field
+
+
+def _size_formula(name: str, field: c.Construct) -> str:
+    if not isinstance(field, CountedField):
+        return f"sizeof({name or type_name(field)})"
+    count = field.count_field or "…"
+    if field.width == 1:
+        return count
+    return f"{field.width} * {count}"
 
 
 def table(declaration: c.Struct) -> Iterator[str]:
-    """Yield the lines of a table with all fields, their types, sizes and offsets."""
+    """Yield the lines of a table of the fields with their types, sizes and offsets."""
     rows = [("field", "type", "bytes", "offset")]
-    rows += [(part.name, part.type, str(part.size or ""), part.offset) for part in parts(declaration)]
+    for part in parts(declaration):
+        rows.append((part.name, part.type, str(part.size or ""), part.offset))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    for row in rows:
+        yield "  ".join(map(str.ljust, row, widths)).rstrip()
 
 
 def offset_of(declaration: c.Struct, name: str) -> int:
-    """Return where a field begins: see `Layout.offset`."""
+    """Return the offset of a field in bytes.
+
+    Raises:
+        ValueError: If there is no such field, or if it follows a field of variable size.
+    """
     for part in parts(declaration):
-        if f"{part.name}.".startswith(f"{name}."):
+        if part.name == name or part.name.startswith(f"{name}."):
             if part.lists:
-                raise ValueError(f"{name} begins at {part.offset}")
+                raise ValueError(f"{name} has no fixed offset; it starts at {part.offset}")
             return part.start
     names = ", ".join(part.name for part in parts(declaration) if part.name)
-    raise ValueError(f"there is no field {name!r}: the fields are {names}")
+    raise ValueError(f"unknown field {name!r}; the fields are {names}")
+
+
+def _is_padding(field: c.Construct) -> bool:
+    return isinstance(field, c.Padded) and field.subcon is c.Pass
 
 
 def type_name(field: c.Construct) -> str:
-    """Return the name of a field's type in the specification."""
+    """Return the name of a field's type, as the specification writes it."""
+    if _is_padding(field):
+        return "padding"
     match field:
         case c.FormatField():
-            return _INTEGERS[field.fmtstr[-1]]
+            return _number_name(field)
+        case CountOf():
+            return type_name(field.subcon)
         case CharArray():
             return f"char[{field.length}]"
         case MarName():
             return "mar_cpg_name_t" if isinstance(field, MarCpgName) else "mar_name_t"
         case Tupled():
-            return (
-                "{" + ", ".join(f"{part.type} {part.name}" for part in parts(field.subcon) if part.name) + "}"
-            )
-        case ListOf():
-            return f"{type_name(field.subcon)}[{field.count_field}]"
+            members = [f"{part.type} {part.name}" for part in parts(field.subcon) if part.name]
+            return "{" + ", ".join(members) + "}"
         case CountedField():
-            return f"bytes[{field.count_field}]" if field.count_field else "bytes up to size"
-        case c.Bytes():
-            return f"bytes[{field.length}]"
-    return type_name(field.subcon)
+            return _counted_name(field)
+    return _construct_name(field)
 
 
-# --- Messages -------------------------------------------------------------------------------------------
+def _number_name(field: c.FormatField) -> str:
+    byte_order, code = field.fmtstr
+    if field.length == 1 or byte_order in NATIVE_BYTE_ORDER:
+        return _NUMBER_NAMES[code]
+    return _NUMBER_NAMES[code] + ("be" if sys.byteorder == "little" else "le")
+
+
+def _counted_name(field: CountedField) -> str:
+    if isinstance(field, ListOf):
+        return f"{type_name(field.subcon)}[{field.count_field}]"
+    if field.count_field is None:
+        return "bytes up to size"
+    return f"bytes[{field.count_field}]"
+
+
+def _construct_name(field: c.Construct) -> str:
+    match field:
+        case c.Bytes(length=int(length)):
+            return f"bytes[{length}]"
+        case c.Array(count=int(count)):
+            return f"{type_name(unnamed(field.subcon))}[{count}]"
+        case c.Array() | c.GreedyRange():
+            return f"{type_name(unnamed(field.subcon))}[]"
+        case c.StringEncoded():
+            return "string"
+        case c.Subconstruct(subcon=c.FormatField() as number):
+            return f"{type(field).__name__}({_number_name(number)})"
+    return type(field).__name__
+
+
+# --- Messages ---
 
 
 class Piece(NamedTuple):
-    """A field in a message. Padding is a field without a name."""
+    """A field of an actual message. Padding is a field without a name."""
 
     name: str
-    """An item of a list has a name like "node_list[0].nodeid"."""
+    """The name of the field. Items of lists have names like "node_list[0].nodeid"."""
     start: int
     size: int
     value: Any
     used: int
-    """How many of its bytes have a meaning. Padding has none, and the rest of an array after a text has none
-    either."""
+    """The number of significant bytes. Padding and the bytes after the end of a string are not."""
+    field: c.Construct
+    """The type of the field."""
 
 
-def pieces(
-    declaration: c.Struct, data: bytes, prefix: str = "", start: int = 0
-) -> Generator[Piece, None, int]:
-    """Yield the fields of a message. Return where they end. Raises construct's errors for invalid bytes."""
-    counts: dict[str, int] = {}
-    for each in declaration.subcons:
-        field, name = unnamed(each), f"{prefix}{each.name}" if each.name else ""
-        count = getattr(field, "count_field", None)
-        value = field.parse(data[start:], **({count: counts[count]} if count else {}))
-        match field:
-            case c.Struct() | Tupled():
-                start = yield from pieces(getattr(field, "subcon", field), data, f"{name}.", start)
-            case ListOf(subcon=Tupled()) if value:
-                for number in range(len(value)):
-                    start = yield from pieces(field.subcon.subcon, data, f"{name}[{number}].", start)
-            case MarName():
-                length, padding, text = pieces(field.subcon, data, f"{name}.", start)
-                yield from (length, padding, text._replace(name=name, value=value, used=len(_encoded(value))))
-                start = text.start + text.size
-            case _:
-                size = len(value) * field.width if isinstance(field, CountedField) else int(field.sizeof())
-                used = len(_encoded(value)) + 1 if isinstance(field, CharArray) else size
-                yield Piece(name, start, size, value, used if name else 0)
-                start += size
-        if isinstance(field, CountOf):
-            counts[each.name] = value
-    return start
+def pieces(declaration: c.Struct, data: bytes) -> Iterator[Piece]:
+    """Yield the fields of a message in order. Raises `construct.ConstructError` if it does not parse."""
+    return _struct_pieces(declaration, io.BytesIO(data), root_context(parsing=True), "")
+
+
+def _struct_pieces(
+    declaration: c.Struct, stream: io.BytesIO, parent: Context, prefix: str
+) -> Iterator[Piece]:
+    context = nested_context(declaration, parent, stream)
+    for subcon in declaration.subcons:
+        name = f"{prefix}{subcon.name}" if subcon.name else ""
+        start = stream.tell()
+        try:
+            value = subcon._parsereport(stream, context, "(parsing)")
+        except c.StopFieldError:
+            return
+        if subcon.name:
+            context[subcon.name] = value
+        end = stream.tell()
+        field = unnamed(subcon)
+        piece = Piece(name, start, max(end - start, 0), value, max(end - start, 0), field)
+
+        stream.seek(start)
+        yield from _expand(piece, stream, context)
+        stream.seek(end)
+
+
+def _expand(piece: Piece, stream: io.BytesIO, context: Context) -> Iterator[Piece]:
+    """Yield the members of a compound field, or the field itself. `stream` is at the start of the field."""
+    field = piece.field
+    if isinstance(field, MarName):
+        length, padding, text = _struct_pieces(field.subcon, stream, context, f"{piece.name}.")
+        yield length
+        yield padding
+        yield text._replace(
+            name=piece.name, value=piece.value, used=_encoded_length(piece.value), field=field
+        )
+    elif isinstance(field, CharArray):
+        yield piece._replace(used=_encoded_length(piece.value) + 1)
+    elif _is_padding(field):
+        yield piece._replace(used=0)
+    elif members := _members(field):
+        yield from _struct_pieces(members, stream, context, f"{piece.name}.")
+    elif isinstance(field, ListOf | c.Array) and piece.value and (members := _members(field.subcon)):
+        for index in range(len(piece.value)):
+            context["_index"] = index
+            yield from _struct_pieces(members, stream, context, f"{piece.name}[{index}].")
+    else:
+        yield piece
+
+
+def _members(field: c.Construct) -> c.Struct | None:
+    if isinstance(field, Tupled):
+        return field.subcon
+    if type(field) in (c.Struct, FastStruct):
+        return field
+    return None
+
+
+def _encoded_length(text: str) -> int:
+    return len(text.encode("utf-8", "surrogateescape"))
 
 
 def dump(declaration: c.Struct, data: bytes) -> Iterator[str]:
-    """Yield the lines that describe a message, with offset, bytes, field and value."""
+    """Yield the lines of an annotated hex dump: the offset, bytes, name and value of each field."""
     for piece in pieces(declaration, data):
-        label = f"{piece.name} = {_shown(piece.value)}" if piece.name else "padding"
-        # Padding is shown, but not the random bytes that fill an array.
-        shown = piece.size if not piece.name and piece.size <= _PER_LINE else piece.used
+        shown = piece.used
+        if piece.name:
+            label = f"{piece.name} = {_format_value(piece.value)}"
+        else:
+            label = type_name(piece.field)
+            if piece.size <= _BYTES_PER_LINE:
+                shown = piece.size
         end = piece.start + shown
         if piece.name or shown:
-            yield from _hex(data[piece.start : end], piece.start, label)
-        if rest := piece.size - shown:
-            yield f"{end:04x}  … {rest} bytes that mean nothing"
+            yield from _hex_lines(data[piece.start : end], piece.start, label)
+        if shown < piece.size:
+            yield f"{end:04x}  … {piece.size - shown} unused bytes"
 
 
-def _hex(data: bytes, start: int, label: str) -> Iterator[str]:
-    """Yield lines of up to 16 bytes. After the first line, zeros are only counted."""
-    for is_zero, places in itertools.groupby(
-        range(0, max(len(data), 1), _PER_LINE),
-        lambda place: place > 0 and not any(data[place : place + _PER_LINE]),
-    ):
-        first, *others = places
-        if is_zero:
-            end = min([first, *others][-1] + _PER_LINE, len(data))
-            yield f"{start + first:04x}  … {end - first} zeros"
+def _hex_lines(data: bytes, start: int, label: str) -> Iterator[str]:
+    """Yield lines of up to 16 bytes. After the first line, consecutive lines of zeros are collapsed."""
+
+    def is_collapsed(offset: int) -> bool:
+        return offset > 0 and not any(data[offset : offset + _BYTES_PER_LINE])
+
+    for collapsed, group in itertools.groupby(range(0, max(len(data), 1), _BYTES_PER_LINE), is_collapsed):
+        offsets = list(group)
+        if collapsed:
+            end = min(offsets[-1] + _BYTES_PER_LINE, len(data))
+            yield f"{start + offsets[0]:04x}  … {end - offsets[0]} zeros"
             continue
-        for place in (first, *others):
-            row = data[place : place + _PER_LINE].hex(" ")
-            yield f"{start + place:04x}  {row:<{_PER_LINE * 3}} {label}".rstrip()
+        for offset in offsets:
+            row = data[offset : offset + _BYTES_PER_LINE].hex(" ")
+            yield f"{start + offset:04x}  {row:<{_BYTES_PER_LINE * 3}} {label}".rstrip()
             label = ""
 
 
-def _encoded(text: str) -> bytes:
-    return text.encode("utf-8", "surrogateescape")
-
-
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, bytes):
         return f"{len(value)} bytes"
     if isinstance(value, list):
-        return ", ".join(map(str, value)) or "none"
-    return f"{value:#x}" if isinstance(value, int) and value > 0xFFFF else repr(value)
+        return ", ".join(map(_format_item, value)) or "none"
+    if isinstance(value, int) and value > 0xFFFF:
+        return f"{value:#x}"
+    return _format_item(value)
+
+
+def _format_item(value: Any) -> str:
+    if isinstance(value, Mapping):
+        members = [f"{name}={_format_item(item)}" for name, item in value.items() if not name.startswith("_")]
+        return "{" + ", ".join(members) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_format_item, value)) + "]"
+    if isinstance(value, str):
+        return repr(str(value))  # An Enum's value is a subclass of str with a long repr.
+    return repr(value)

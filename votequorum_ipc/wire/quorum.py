@@ -1,7 +1,7 @@
-"""Every message of the `quorum` service. Source: corosync's include/corosync/ipc_quorum.h.
+"""The messages of the `quorum` service, from corosync's include/corosync/ipc_quorum.h.
 
-The C structs of its events end with padding. The lists begin before this padding, which then comes after the
-last list. `size` includes it.
+The C structs of the events have trailing padding. Their lists start before that padding, so on the wire it
+follows the last list, and `size` includes it.
 """
 
 import construct as c
@@ -10,29 +10,29 @@ from ..types import PROCESSOR_COUNT_MAX
 from .fields import RING_ID, CountOf, ListOf, padded
 from .layout import ServiceMessages
 
-_declare = ServiceMessages("quorum")
+MESSAGES = ServiceMessages("quorum")
 
 MODEL_V0 = 0
 MODEL_V1 = 1
 
-GETQUORATE = _declare.request("getquorate", 0, c_name="qb_ipc_request_header")
-GETQUORATE_RESPONSE = _declare.response("getquorate", 0, *padded("quorate" / c.Int32un))
+GETQUORATE = MESSAGES.request("getquorate", 0, c_name="qb_ipc_request_header")
+GETQUORATE_RESPONSE = MESSAGES.response("getquorate", 0, *padded("quorate" / c.Int32un))
 
-TRACKSTART = _declare.request("trackstart", 1, *padded("track_flags" / c.Int32un))
-TRACKSTART_RESPONSE = _declare.response("trackstart", 1, c_name="qb_ipc_response_header")
+TRACKSTART = MESSAGES.request("trackstart", 1, *padded("track_flags" / c.Int32un))
+TRACKSTART_RESPONSE = MESSAGES.response("trackstart", 1, c_name="qb_ipc_response_header")
 
-TRACKSTOP = _declare.request("trackstop", 2, c_name="qb_ipc_request_header")
-TRACKSTOP_RESPONSE = _declare.response("trackstop", 2, c_name="qb_ipc_response_header")
+TRACKSTOP = MESSAGES.request("trackstop", 2, c_name="qb_ipc_request_header")
+TRACKSTOP_RESPONSE = MESSAGES.response("trackstop", 2, c_name="qb_ipc_response_header")
 
-GETTYPE = _declare.request("gettype", 3, c_name="qb_ipc_request_header")
-GETTYPE_RESPONSE = _declare.response("gettype", 4, *padded("quorum_type" / c.Int32un))
+GETTYPE = MESSAGES.request("gettype", 3, c_name="qb_ipc_request_header")
+GETTYPE_RESPONSE = MESSAGES.response("gettype", 4, *padded("quorum_type" / c.Int32un))
 
-MODEL_GETTYPE = _declare.request("model_gettype", 4, *padded("model" / c.Int32un), since="3.1.0")
-MODEL_GETTYPE_RESPONSE = _declare.response(
+MODEL_GETTYPE = MESSAGES.request("model_gettype", 4, *padded("model" / c.Int32un), since="3.1.0")
+MODEL_GETTYPE_RESPONSE = MESSAGES.response(
     "model_gettype", 5, *padded("quorum_type" / c.Int32un), since="3.1.0"
 )
 
-NOTIFICATION = _declare.event(
+NOTIFICATION = MESSAGES.event(
     "notification",
     3,
     *padded("quorate" / c.Int32sn),
@@ -42,7 +42,7 @@ NOTIFICATION = _declare.event(
     c.Padding(4),
 )
 
-V1_QUORUM_NOTIFICATION = _declare.event(
+V1_QUORUM_NOTIFICATION = MESSAGES.event(
     "v1_quorum_notification",
     6,
     *padded("quorate" / c.Int32sn),
@@ -53,7 +53,7 @@ V1_QUORUM_NOTIFICATION = _declare.event(
     since="3.1.0",
 )
 
-V1_NODELIST_NOTIFICATION = _declare.event(
+V1_NODELIST_NOTIFICATION = MESSAGES.event(
     "v1_nodelist_notification",
     7,
     "ring_id" / RING_ID,

@@ -1,4 +1,4 @@
-"""libqb's own layouts: the messages that set a connection up, and its shared memory.
+"""libqb's own definitions: the connection handshake, and the structures in shared memory.
 
 Sources: libqb's lib/ipc_int.h (connection request and response), lib/ringbuffer_int.h (the header of a ring),
 lib/ringbuffer.c (chunks), lib/ipc_socket.c (the control block). Sizes are those of 64-bit Linux.
@@ -6,11 +6,15 @@ lib/ringbuffer.c (chunks), lib/ipc_socket.c (the control block). Sizes are those
 
 import construct as c
 
+from .fast_struct import FastStruct
 from .fields import CharArray, padded
-from .layout import RESPONSE_HEADER, request, response
+from .header import RESPONSE_HEADER
+from .layout import ServiceMessages
+
+MESSAGES = ServiceMessages("setup")
 
 PATH_MAX = 4096
-"""The longest path on Linux. libqb's structures have room for it."""
+"""The maximum length of a path on Linux, and the size of the paths in libqb's structures."""
 
 SEM_T_SIZE = 32
 """sizeof(sem_t) on 64-bit glibc and on 64-bit musl."""
@@ -25,33 +29,33 @@ TRANSPORT_SHM = 1
 RESPONSE = c.Struct(*RESPONSE_HEADER)
 """The header of every response and event."""
 
-CONNECTION_REQUEST = request(
-    "connection", AUTHENTICATE, "qb_ipc_connection_request", *padded("max_msg_size" / c.Int32un)
+CONNECTION_REQUEST = MESSAGES.request(
+    "connection", AUTHENTICATE, *padded("max_msg_size" / c.Int32un), c_name="qb_ipc_connection_request"
 )
 """The first message on the setup socket. The server uses this size or its own, whichever is larger."""
 
-CONNECTION_RESPONSE = response(
+CONNECTION_RESPONSE = MESSAGES.response(
     "connection",
     AUTHENTICATE,
-    "qb_ipc_connection_response",
     "connection_type" / c.Int32sn,
     "max_msg_size" / c.Int32un,
     "connection" / c.Int64un,
     "request" / CharArray(PATH_MAX),
     "response" / CharArray(PATH_MAX),
     "event" / CharArray(PATH_MAX),
+    c_name="qb_ipc_connection_response",
 )
 """The response to the connection request. Its `error` is 0 or a negative errno, not a `cs_error_t`. Clients
 ignore `connection`."""
 
-UCRED = c.Struct("pid" / c.Int32sn, "uid" / c.Int32un, "gid" / c.Int32un)
+UCRED = FastStruct("pid" / c.Int32sn, "uid" / c.Int32un, "gid" / c.Int32un)
 """`struct ucred` of unix(7), which the kernel attaches to both setup messages."""
 
 DISCONNECT = -3
-"""QB_IPC_MSG_DISCONNECT: a request with this id ends the connection."""
+"""QB_IPC_MSG_DISCONNECT: a request with this id closes the connection."""
 
-REFUSAL = response("refusal", 0, "qb_ipc_response_header", is_failure=True)
-"""The answer of every service to a request that it does not know."""
+REFUSAL = MESSAGES.response("refusal", 0, c_name="qb_ipc_response_header", is_failure=True)
+"""corosync's response to a request with an unknown id."""
 
 RING_HEADER = c.Struct(
     "write_pt" / c.Int32un,
@@ -64,8 +68,10 @@ RING_HEADER = c.Struct(
     "flow_control" / c.Int32sn,
     c.Padding(8),
 )
-"""`struct qb_ringbuffer_shared_s` and its user data, which are the content of the file `<stem>-header`. The
-pointers count words of 4 bytes. `flow_control` is the user data, and only the request ring uses it."""
+"""`struct qb_ringbuffer_shared_s` and its user data, the content of the file `<stem>-header`.
+
+The pointers are in 4-byte words. `flow_control` is the user data, which only the request ring uses.
+"""
 
 CHUNK_HEADER = c.Struct("size" / c.Int32un, "magic" / c.Int32un)
 """The two words before the data of a chunk: its size in bytes, and its state."""

@@ -1,4 +1,4 @@
-"""The bytes of a cmap value, which its type decides."""
+"""Encoding and decoding of cmap values."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 
 from ..errors import InvalidParam, MessageError
 from ..types import Value, ValueType
-from .field_types import decode_text, encode_text
+from .text import decode_text, encode_text
 
 NUMBERS: Final = {
     ValueType.INT8: struct.Struct("=b"),
@@ -25,30 +25,37 @@ NUMBERS: Final = {
 
 
 def decode_value(type_: int, raw: bytes) -> Value:
-    """Return the Python value of a cmap value. `type_` is a CMAP_VALUETYPE_*. Raises `MessageError`."""
+    """Decode a cmap value whose type is the CMAP_VALUETYPE_* constant `type_`.
+
+    Raises:
+        MessageError: If the type is unknown, or a number has the wrong size.
+    """
     try:
         kind = ValueType(type_)
     except ValueError:
-        raise MessageError(f"{type_} is unknown", field="cmap value.type") from None
+        raise MessageError(f"unknown type {type_}", field="cmap value.type") from None
     if kind is ValueType.BINARY:
         return raw
     if kind is ValueType.STRING:
         return decode_text(raw)
     number = NUMBERS[kind]
     if len(raw) != number.size:
-        raise MessageError(f"{len(raw)} bytes for a value of {number.size}", field="cmap value.value_len")
+        raise MessageError(f"expected {number.size} bytes, got {len(raw)}", field="cmap value.value_len")
     value: int | float = number.unpack(raw)[0]
     return value
 
 
 def encode_value(kind: ValueType, value: Value) -> bytes:
-    """Return the bytes of a cmap value. A string ends with a NUL. Raises `InvalidParam` for a value that the
-    type cannot hold."""
+    """Encode a cmap value. A string gets a terminating NUL, and a binary value may be any buffer.
+
+    Raises:
+        InvalidParam: If the type cannot hold the value.
+    """
     try:
-        if kind is ValueType.BINARY and isinstance(value, bytes):
-            return value
+        if kind is ValueType.BINARY:
+            return memoryview(value).tobytes()  # type: ignore[arg-type]
         if kind is ValueType.STRING and isinstance(value, str):
             return encode_text(value, "cmap value") + b"\0"
         return NUMBERS[kind].pack(value)
-    except (KeyError, struct.error) as error:
-        raise InvalidParam(f"{value!r} is not a cmap value of type {kind.name}") from error
+    except (KeyError, OverflowError, TypeError, struct.error) as error:
+        raise InvalidParam(f"invalid value for cmap type {kind.name}: {value!r}") from error

@@ -1,0 +1,181 @@
+"""`layout.construct` and a service's constructs, used as any other construct."""
+
+import array
+import dataclasses
+import io
+import pickle
+import struct
+import subprocess
+import sys
+
+import construct as c
+import pytest
+
+from protocol_specs.frames import layout_of, load
+from votequorum_ipc import InvalidParam, MessageError, wire
+from votequorum_ipc.wire import cmap, cpg, quorum, votequorum
+from votequorum_ipc.wire.layout import event, failure
+
+GETINFO = struct.pack("=i4xi4xI4x", 0, 24, 1)
+SETVOTES = struct.pack("=i4xi4xII", 2, 24, 3, 2)
+
+
+@pytest.fixture
+def shop():
+    return wire.ServiceMessages("shop")
+
+
+def test_build_fills_in_the_header_and_counts():
+    assert votequorum.GETINFO.construct.build({"nodeid": 1}) == GETINFO
+    built = quorum.NOTIFICATION.construct.build({"quorate": 1, "ring_seq": 9, "view_list": [4, 5]})
+    assert built == struct.pack("=i4xi4xi4xi4xQIII4x", 3, 56, 1, 1, 9, 2, 4, 5)
+
+
+def test_explicit_values_win_even_if_they_are_wrong():
+    values = {"id": 77, "size": 5, "error": 6, "quorate": 1, "ring_seq": 9, "view_list_entries": 1000}
+    built = quorum.NOTIFICATION.construct.build(values | {"view_list": [4]})
+    assert built == struct.pack("=i4xi4xi4xi4xQII4x", 77, 5, 6, 1, 9, 1000, 4)
+
+
+@pytest.mark.parametrize(
+    ("raw", "field"),
+    [
+        (SETVOTES, "id"),
+        (GETINFO[:20], "size"),
+        (GETINFO[:7], "size"),
+        (struct.pack("=i4xi4x16x", 0, 32), "size"),
+        (struct.pack("=i4xi4x8x", 0, -1), "size"),
+    ],
+)
+def test_parse_errors_are_both_message_errors_and_construct_errors(raw, field):
+    for definition in (votequorum.GETINFO.construct, votequorum.GETINFO.construct.compile()):
+        with pytest.raises(c.ConstructError) as caught:
+            definition.parse(raw)
+        assert isinstance(caught.value, MessageError)
+        assert caught.value.field.endswith(field)
+
+
+def test_select_tells_messages_apart():
+    either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
+    assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
+
+
+def test_a_message_of_open_length_ends_at_its_size():
+    response = cmap.GET_RESPONSE.encode(value_len=2, type=12, value=b"ab")
+    assert [each.value for each in c.GreedyRange(cmap.GET_RESPONSE.construct).parse(response * 3)] == [
+        b"ab"
+    ] * 3
+    stream = io.BytesIO(response + b"rest")
+    assert cmap.GET_RESPONSE.construct.parse_stream(stream).value == b"ab"
+    assert stream.read() == b"rest"
+
+
+def test_a_message_can_be_embedded_in_a_struct():
+    record = c.Struct("time" / c.Int8un, "message" / cpg.MCAST.construct, "end" / c.Const(b"!"))
+    built = record.build({"time": 5, "message": {"guarantee": 2, "message": b"hi"}})
+    assert built == b"\x05" + cpg.MCAST.encode(guarantee=2, message=b"hi") + b"!"
+    assert record.build(record.parse(built)) == built
+
+
+def test_parsed_lists_have_named_items():
+    raw = votequorum.QUORUM_NOTIFICATION.encode(quorate=1, context=0, node_list=[(7, 1)])
+    assert votequorum.QUORUM_NOTIFICATION.construct.parse(raw).node_list[0].nodeid == 7
+
+
+@pytest.mark.parametrize("service", wire.SERVICES)
+def test_one_construct_per_direction_parses_every_recorded_message(service):
+    messages = wire.service_messages(service)
+    recorded = [(frame, layout) for frame in load(service) if (layout := layout_of(service, frame))]
+    assert recorded
+    for frame, layout in recorded:
+        definition = messages.from_client if layout.kind is wire.Kind.REQUEST else messages.from_server
+        parsed = definition.parse(frame.data)
+        assert parsed._layout is layout
+        assert definition.parse(definition.build(parsed)) == parsed
+
+
+def test_a_refusal_parses_as_a_header():
+    refusal = struct.pack("=i4xi4xi4x", 0, 24, 7)
+    assert quorum.MESSAGES.from_server.parse(refusal) == {"id": 0, "size": 24, "error": 7, "body": b""}
+
+
+def test_an_unknown_id_is_an_error():
+    with pytest.raises(MessageError, match="unknown id 99"):
+        quorum.MESSAGES.from_client.parse(struct.pack("=i4xi4x", 99, 16))
+
+
+@pytest.mark.parametrize(
+    "payload", [array.array("I", [1, 2, 3, 4]), bytearray(b"abc"), memoryview(b"abcdef")[::2], [1, 2]]
+)
+def test_a_payload_is_counted_in_bytes(payload):
+    assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=payload)).message == bytes(payload)
+
+
+def test_decode_accepts_any_buffer():
+    assert votequorum.GETINFO.decode(array.array("I", GETINFO)).nodeid == 1
+
+
+def test_a_decoded_message_is_unpickled_in_another_process():
+    program = "import pickle, sys; print(pickle.load(sys.stdin.buffer))"
+    pickled = pickle.dumps(votequorum.SETVOTES.decode(SETVOTES))
+    done = subprocess.run([sys.executable, "-c", program], input=pickled, capture_output=True, check=True)
+    assert done.stdout == b"setvotes_request(votes=3, nodeid=2)\n"
+
+
+def test_a_layout_can_be_copied_with_another_id():
+    assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
+
+
+def test_events_and_failures_can_be_defined_without_a_service():
+    assert event("tick", 3, "tick").encode() == struct.pack("=i4xi4xi4x", 3, 24, 1)
+    assert failure("no", 4, "no").is_failure
+
+
+def test_a_service_of_ones_own_is_identified(shop):
+    order = shop.request("order", 0, "amount" / c.Int32ub)
+    receipt = shop.response("order", 0, "text" / c.GreedyBytes)
+    assert shop.layouts == (order, receipt)
+    assert wire.identify(shop, order.encode(amount=1)) is order
+    assert wire.identify(shop, receipt.encode(text=b""), from_server=True) is receipt
+    with pytest.raises(ValueError, match="already has a message 'order request'"):
+        shop.request("order", 1)
+
+
+def test_fields_that_supply_their_own_value_are_optional(shop):
+    count = "count" / c.Rebuild(c.Int8un, c.len_(c.this.numbers))
+    layout = shop.request("list", 1, "magic" / c.Const(b"M"), count, "numbers" / c.Int8un[c.this.count])
+    assert layout.encode(numbers=[5, 6]) == struct.pack("=i4xi4x", 1, 20) + b"M\x02\x05\x06"
+
+
+def test_a_field_that_depends_on_the_size_needs_it_explicitly(shop):
+    layout = shop.request("blob", 1, "data" / c.Bytes(c.this.size - 16))
+    assert layout.decode(layout.encode(size=18, data=b"ab")).data == b"ab"
+    with pytest.raises(InvalidParam, match=r"blob request\.data"):
+        layout.encode(data=b"ab")
+
+
+def test_errors_name_nested_fields_and_failing_adapters(shop):
+    inverse = c.ExprAdapter(c.Int8un, lambda obj, _: 1 / obj, lambda obj, _: int(1 / obj))
+    layout = shop.request("odd", 1, "point" / c.Struct("x" / c.OneOf(c.Int8un, [1])), "inverse" / inverse)
+    header = struct.pack("=i4xi4x", 1, 18)
+    for body, field in [(b"\x02\x01", "odd request.point.x"), (b"\x01\x00", "odd request.inverse")]:
+        with pytest.raises(MessageError) as caught:
+            layout.decode(header + body)
+        assert caught.value.field == field
+
+
+def test_dump_shows_constructs_own_types(shop):
+    layout = shop.request(
+        "order",
+        1,
+        "color" / c.Enum(c.Int8un, red=1),
+        "note" / c.CString("utf8"),
+        "points" / c.Struct("x" / c.Int16ub)[1],
+    )
+    lines = layout.dump(layout.encode(color="red", note="a\n", points=[{"x": 258}])).splitlines()
+    assert [" ".join(line.split()) for line in lines[4:]] == [
+        "0010 01 color = 'red'",
+        r"0011 61 0a 00 note = 'a\n'",
+        "0014 01 02 points[0].x = 258",
+    ]
+    assert layout.dump().splitlines()[-1].split() == ["points", "Struct[1]", "2", "17", "+", "sizeof(note)"]

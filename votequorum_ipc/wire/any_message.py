@@ -1,0 +1,82 @@
+"""The construct that parses any message that one side of a service sends."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Mapping, Sequence
+from typing import IO, Any, Final, Protocol
+
+import construct as c
+
+from .exceptions import BuildError, ParseError
+from .fast_struct import Context
+from .header import CS_OK, RESPONSE_HEADER
+from .message import MessageStruct, read_body, read_header
+
+_FAILED_RESPONSE: Final = c.Struct(*RESPONSE_HEADER, "body" / c.GreedyBytes)
+_RESPONSE_HEADER_SIZE: Final = c.Struct(*RESPONSE_HEADER).sizeof()
+
+
+class _Layout(Protocol):
+    """The attributes of `Layout` that this module uses."""
+
+    id: int
+    construct: MessageStruct
+
+
+class AnyMessage(c.Construct):  # type: ignore[misc]
+    """Selects a message's definition by the id in its header.
+
+    The parsed `Container` has the message's fields, and its `Layout` under the key `_layout`. Building
+    selects the definition by `_layout`, or else by `id`.
+
+    corosync leaves the body of a failed response uninitialized, or omits it. If such a body does not parse,
+    the result has the header's fields and the remaining bytes as `body`.
+    """
+
+    def __init__(self, layouts: Sequence[_Layout], *, from_server: bool) -> None:
+        super().__init__()
+        self._layouts = layouts
+        self._from_server = from_server
+
+    def _with_id(self, id_: object) -> list[_Layout]:
+        return [layout for layout in self._layouts if layout.id == id_]
+
+    def _parse(self, stream: IO[bytes], context: Context, path: str) -> c.Container:
+        header, id_, size = read_header(stream, path)
+        candidates = self._with_id(id_)
+        if not candidates:
+            raise ParseError(f"unknown id {id_}", f"{path} -> id")
+        limits = [layout.construct.max_size for layout in candidates]
+        max_size = None if None in limits else max(filter(None, limits))
+        data = header + read_body(stream, size, max_size, path)
+
+        errors = []
+        for layout in candidates:
+            try:
+                result = layout.construct._parsereport(io.BytesIO(data), context, path)
+            except c.ConstructError as error:
+                errors.append(error)
+            else:
+                result["_layout"] = layout
+                return result
+
+        if (
+            self._from_server
+            and size >= _RESPONSE_HEADER_SIZE
+            and "error" in candidates[0].construct.value_names
+        ):
+            result = _FAILED_RESPONSE.parse(data)
+            if result.error not in (0, CS_OK):
+                result["_layout"] = candidates[0]
+                return result
+        raise errors[0]
+
+    def _build(self, obj: Mapping[str, Any], stream: IO[bytes], context: Context, path: str) -> Any:
+        candidates = [obj["_layout"]] if "_layout" in obj else self._with_id(obj.get("id"))
+        if not candidates:
+            raise BuildError(f"unknown id {obj.get('id')!r}", f"{path} -> id")
+        definition = candidates[0].construct
+        if "body" in obj and "body" not in definition.value_names:
+            definition = _FAILED_RESPONSE
+        return definition._build(obj, stream, context, path)

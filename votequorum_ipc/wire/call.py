@@ -1,0 +1,34 @@
+"""An encoded request together with the layout of its response."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+
+if TYPE_CHECKING:
+    from ._typed import Message
+
+P = ParamSpec("P")
+ResponseT = TypeVar("ResponseT")
+
+
+class Call(Generic[ResponseT]):
+    """One call of a service. Type checkers verify `fields` against the request, and know the response's type.
+
+    Raises:
+        InvalidParam: If a value does not fit its field.
+    """
+
+    __slots__ = ("data", "fields", "request", "response")
+
+    def __init__(
+        self,
+        request: Message[P, Any],
+        response: Message[..., ResponseT],
+        /,
+        *args: P.args,
+        **fields: P.kwargs,
+    ) -> None:
+        self.request: Message[..., Any] = request
+        self.response = response
+        self.fields: dict[str, Any] = fields
+        self.data = request.encode(*args, **fields)

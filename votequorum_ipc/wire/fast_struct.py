@@ -1,0 +1,239 @@
+"""A `construct.Struct` that converts adjacent plain fields with a single `struct` call.
+
+construct makes several Python calls per field, which would take longer than the round trip to corosync.
+`FastStruct` replaces each run of plain fields with one `PlainRun`, and leaves every other field to construct.
+A field is plain only if its exact type is known here. When a run fails, its fields are converted again one
+at a time, so errors are construct's own.
+
+tests/wire/test_fast_struct.py compares it with `construct.Struct` on random definitions.
+"""
+
+from __future__ import annotations
+
+import io
+import itertools
+import struct
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import IO, Any, Final
+
+import construct as c
+
+from .exceptions import BuildError
+from .fields import (
+    BytesOf,
+    CharArray,
+    CountOf,
+    FixedField,
+    ListOf,
+    MarCpgName,
+    MarName,
+    RestOfMessage,
+    Tupled,
+    primitive_format,
+    unnamed,
+)
+
+Context = dict[str, Any]
+
+RUN_ERRORS: Final = (struct.error, c.ConstructError, KeyError, OverflowError, TypeError)
+"""What `PlainRun.pack` and `PlainRun.unpack` raise for invalid input."""
+
+_FIXED_FIELDS: Final = (CharArray, MarName, MarCpgName, Tupled)
+_COUNTED_FIELDS: Final = (BytesOf, ListOf, RestOfMessage)
+
+
+def _plain_format(field: c.Construct) -> str | None:
+    """Return the `struct` format of a plain field, or None if construct must handle the field."""
+    if field.parsed is not None:
+        return None
+    field_type = unnamed(field)
+    if type(field_type) in _FIXED_FIELDS:
+        code: str | None = f"{field_type.width}s"
+    elif type(field_type) is CountOf:
+        code = primitive_format(field_type.subcon)
+    else:
+        code = primitive_format(field_type)
+    if code is None:
+        return None
+    # Padding must be anonymous and everything else named, so that names and values correspond.
+    is_padding = code.endswith("x")
+    if is_padding == bool(field.name):
+        return None
+    return code
+
+
+def _exact_bytes(length: int) -> Callable[[Any, str], bytes]:
+    """Return a length check for `Bytes`, because `struct` would silently pad or truncate the value."""
+
+    def check(value: Any, path: str) -> bytes:
+        if type(value) is not bytes or len(value) != length:
+            raise BuildError(f"expected {length} bytes", path)
+        return value
+
+    return check
+
+
+class PlainRun(c.Construct):  # type: ignore[misc]
+    """Adjacent plain fields. It reads their values from the context and stores them there."""
+
+    def __init__(self, fields: Sequence[c.Construct]) -> None:
+        super().__init__()
+        self.flagbuildnone = True
+        self.fields = fields
+        self.names: list[str] = []
+        self._struct = struct.Struct("=" + "".join(_plain_format(field) or "" for field in fields))
+        self._decoders: list[tuple[int, Callable[[bytes, str], Any]]] = []
+        self._encoders: list[tuple[int, Callable[[Any, str], bytes]]] = []
+        self._counts: list[tuple[str, CountOf]] = []
+        for index, field in enumerate(field for field in fields if field.name):
+            self.names.append(field.name)
+            field_type = unnamed(field)
+            if isinstance(field_type, FixedField):
+                self._decoders.append((index, field_type.from_bytes))
+                self._encoders.append((index, field_type.to_bytes))
+            elif isinstance(field_type, c.Bytes):
+                self._encoders.append((index, _exact_bytes(field_type.length)))
+            elif isinstance(field_type, CountOf):
+                self._counts.append((field.name, field_type))
+
+    def unpack(self, data: bytes, offset: int = 0) -> Sequence[Any]:
+        """Return the values at `offset`, in the order of `names`."""
+        unpacked = self._struct.unpack_from(data, offset)
+        if not self._decoders:
+            return unpacked
+        values = list(unpacked)
+        for index, decode in self._decoders:
+            values[index] = decode(values[index], "")
+        return values
+
+    def pack(self, fields: Mapping[str, Any]) -> bytes:
+        """Return the bytes for a mapping that has a value for each of `names`."""
+        values = [fields[name] for name in self.names]
+        for index, encode in self._encoders:
+            values[index] = encode(values[index], "")
+        return self._struct.pack(*values)
+
+    def _parse(self, stream: IO[bytes], context: Context, path: str) -> None:
+        data = stream.read(self._struct.size)
+        try:
+            context.update(zip(self.names, self.unpack(data), strict=True))
+        except RUN_ERRORS:
+            parse_fields(self.fields, io.BytesIO(data), context, path)
+
+    def _build(self, obj: None, stream: IO[bytes], context: Context, path: str) -> None:
+        try:
+            for name, count_of in self._counts:
+                if context.get(name) is None:
+                    context[name] = count_of.count(context, path)
+            data = self.pack(context)
+        except RUN_ERRORS:
+            build_fields(self.fields, stream, context, path)
+        else:
+            c.stream_write(stream, data, len(data), path)
+
+
+def parse_fields(fields: Iterable[c.Construct], stream: IO[bytes], context: Context, path: str) -> None:
+    """Parse fields as `construct.Struct` does, and store their values in the context."""
+    for field in fields:
+        try:
+            value = field._parsereport(stream, context, path)
+        except c.StopFieldError:
+            return
+        except Exception as error:
+            _record_path(error, field, path)
+            raise
+        if field.name:
+            context[field.name] = value
+
+
+def build_fields(fields: Iterable[c.Construct], stream: IO[bytes], context: Context, path: str) -> None:
+    """Build fields as `construct.Struct` does, from the values in the context."""
+    for field in fields:
+        if field.flagbuildnone and field.name:
+            context.setdefault(field.name, None)
+        try:
+            value = context.get(field.name) if field.flagbuildnone else context[field.name]
+            built = field._build(value, stream, context, path)
+        except c.StopFieldError:
+            return
+        except Exception as error:
+            _record_path(error, field, path)
+            raise
+        if field.name:
+            context[field.name] = built
+
+
+def _record_path(error: Any, field: c.Construct, path: str) -> None:
+    """Give an exception from an adapter or a lambda the `path` attribute that construct's own have."""
+    if field.name and getattr(error, "path", None) is None:
+        error.path = f"{path} -> {field.name}"
+
+
+def nested_context(definition: c.Struct, parent: Context, stream: IO[bytes]) -> Context:
+    """Return the context that construct gives to the fields of a `Struct`."""
+    context: Context = c.Container(
+        _=parent,
+        _params=parent["_params"],
+        _parsing=parent["_parsing"],
+        _building=parent["_building"],
+        _sizing=parent["_sizing"],
+        _subcons=definition._subcons,
+        _io=stream,
+        _index=parent.get("_index"),
+    )
+    context["_root"] = parent.get("_root", context)
+    return context
+
+
+def root_context(*, parsing: bool) -> Context:
+    """Return the context with which `Construct.parse` or `Construct.build` starts."""
+    context: Context = c.Container(_parsing=parsing, _building=not parsing, _sizing=False)
+    context["_params"] = context
+    return context
+
+
+def group_plain_fields(fields: Iterable[c.Construct]) -> list[c.Construct]:
+    """Replace each run of plain fields with a `PlainRun`."""
+    steps: list[c.Construct] = []
+    for is_plain, group in itertools.groupby(fields, lambda field: _plain_format(field) is not None):
+        if is_plain:
+            steps.append(PlainRun(list(group)))
+        else:
+            steps.extend(group)
+    return steps
+
+
+def needs_container(step: c.Construct) -> bool:
+    """Return whether a step may evaluate `this` expressions, for which a plain dict is no valid context."""
+    if isinstance(step, PlainRun):
+        return False
+    return step.parsed is not None or type(unnamed(step)) not in _COUNTED_FIELDS
+
+
+class FastStruct(c.Struct):  # type: ignore[misc]
+    """A drop-in replacement for `construct.Struct`."""
+
+    def __init__(self, *subcons: c.Construct, **subconskw: c.Construct) -> None:
+        super().__init__(*subcons, **subconskw)
+        self._steps = group_plain_fields(self.subcons)
+
+    def _parse(self, stream: IO[bytes], context: Context, path: str) -> c.Container:
+        context = nested_context(self, context, stream)
+        parse_fields(self._steps, stream, context, path)
+        return self._container(context)
+
+    def _build(
+        self, obj: Mapping[str, Any] | None, stream: IO[bytes], context: Context, path: str
+    ) -> Context:
+        context = nested_context(self, context, stream)
+        context.update((obj or {}).items())
+        build_fields(self._steps, stream, context, path)
+        return context
+
+    def _container(self, context: Context) -> c.Container:
+        """Return the parsed fields. Those after a `StopIf` may be missing."""
+        result = c.Container(_io=context["_io"])
+        for name in self._subcons:
+            if name in context:
+                result[name] = context[name]
+        return result

@@ -1,0 +1,246 @@
+"""The construct for one complete message: a `Struct` that understands libqb's header.
+
+Input is not trusted. `size` is checked before the body is read, each count is checked against its limit
+before its items are read, and the fields must consume exactly `size` bytes.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Mapping, Sequence
+from typing import IO, Any, Final, NoReturn
+
+import construct as c
+
+from .exceptions import ParseError, TruncatedError
+from .fast_struct import (
+    RUN_ERRORS,
+    Context,
+    FastStruct,
+    PlainRun,
+    build_fields,
+    group_plain_fields,
+    needs_container,
+    nested_context,
+    parse_fields,
+    root_context,
+)
+from .fields import AS_TUPLES, CountedField, CountOf, fixed_size, unnamed
+from .header import ID_AND_SIZE, REQUEST_HEADER
+
+_HEADER_SIZE: Final = ID_AND_SIZE.size
+_HEADER_RUN: Final = PlainRun(REQUEST_HEADER)
+
+
+def read_header(stream: IO[bytes], path: str) -> tuple[bytes, int, int]:
+    """Read a request header, and return its bytes, `id` and `size`."""
+    header = stream.read(_HEADER_SIZE)
+    if len(header) < _HEADER_SIZE:
+        raise TruncatedError(f"expected at least {_HEADER_SIZE} bytes, got {len(header)}", f"{path} -> size")
+    id_, size = ID_AND_SIZE.unpack(header)
+    return header, id_, size
+
+
+def read_body(stream: IO[bytes], size: int, max_size: int | None, path: str) -> bytes:
+    """Read the rest of a message whose header has been read."""
+    if size < _HEADER_SIZE:
+        raise ParseError(f"expected at least {_HEADER_SIZE}, got {size}", f"{path} -> size")
+    if max_size is not None and size > max_size:
+        raise ParseError(f"expected at most {max_size}, got {size}", f"{path} -> size")
+    body = stream.read(size - _HEADER_SIZE)
+    if _HEADER_SIZE + len(body) < size:
+        raise TruncatedError(f"header says {size} bytes, got {_HEADER_SIZE + len(body)}", f"{path} -> size")
+    return body
+
+
+def _body_of(subcons: Sequence[c.Construct]) -> Sequence[c.Construct]:
+    """Return the fields after the request header."""
+    offsets = {}
+    offset = 0
+    for index, field in enumerate(subcons):
+        if field.name:
+            offsets[field.name] = offset
+        offset += fixed_size(field) or 0
+        if offset == _HEADER_SIZE and offsets == {"id": 0, "size": 8}:
+            return subcons[index + 1 :]
+    raise TypeError("a message must start with the fields of REQUEST_HEADER")
+
+
+class MessageStruct(FastStruct):
+    """The fields of a message, header included.
+
+    Parsing checks `id` and `size`, and consumes exactly one message. The fields see only that message, so
+    `GreedyBytes` stops at its end, and `Tell` and `Pointer` count from its start.
+
+    Building fills in `id`, `size`, counts and `defaults`. Explicit values take precedence, even wrong ones.
+
+    Attributes:
+        value_names: The named fields, except for `id`, `size` and counts.
+        min_size: The total size of the fields of fixed size.
+        max_size: The size when every list is at its limit, or None if there is no known limit.
+        is_fixed_size: Whether the size is independent of the data.
+    """
+
+    def __init__(self, id_: int, defaults: Mapping[str, Any], *subcons: c.Construct) -> None:
+        super().__init__(*subcons)
+        self._id = id_
+        self._defaults = defaults
+        body = _body_of(subcons)
+        self._steps = group_plain_fields(body)
+        self._needs_container = any(needs_container(step) for step in self._steps)
+
+        self.value_names: list[str] = []
+        for field in body:
+            if field.name and not isinstance(unnamed(field), CountOf):
+                self.value_names.append(field.name)
+
+        self.min_size = _HEADER_SIZE
+        variable_fields = []
+        for field in body:
+            size = fixed_size(field)
+            if size is None:
+                variable_fields.append(unnamed(field))
+            else:
+                self.min_size += size
+            if isinstance(unnamed(field), c.StopIf):
+                break
+        self.is_fixed_size = not variable_fields
+
+        self._lists: list[CountedField] = []
+        self.max_size: int | None = None
+        if all(isinstance(field, CountedField) for field in variable_fields):
+            self._lists = variable_fields
+            self.max_size = self.min_size + sum(field.most * field.width for field in self._lists)
+
+        # Most of corosync's messages are a single run, which needs neither a stream nor a context.
+        self._only_run: PlainRun | None = None
+        if self.is_fixed_size and not self._needs_container:
+            run = PlainRun(body)
+            if run.names == self.value_names:
+                self._only_run = run
+
+    # --- construct's interface ---
+
+    def _parse(self, stream: IO[bytes], context: Context, path: str) -> c.Container:
+        header, id_, size = read_header(stream, path)
+        self._check_id(id_, path)
+        data = header + read_body(stream, size, self.max_size, path)
+        self.check_header(data, path)
+        message = io.BytesIO(data)
+        context = nested_context(self, context, message)
+        self._parse_body(message, size, context, path)
+        return self._container(context)
+
+    def _build(
+        self, obj: Mapping[str, Any] | None, stream: IO[bytes], context: Context, path: str
+    ) -> Context:
+        message = io.BytesIO()
+        context = nested_context(self, context, message)
+        data = self._build_message(obj or {}, message, context, path)
+        c.stream_write(stream, data, len(data), path)
+        return context
+
+    def _emitparse(self, code: object) -> NoReturn:
+        # Makes `compile()` call this object, instead of generating the code of a Struct without checks.
+        raise NotImplementedError
+
+    def _emitbuild(self, code: object) -> NoReturn:
+        raise NotImplementedError
+
+    # --- Layout's interface: the same steps, without the Containers that `parse` and `build` create ---
+
+    def parse_values(self, data: bytes, path: str) -> Sequence[Any]:
+        """Parse exactly one message, and return the values of `value_names`."""
+        self.check_header(data, path)
+        if self._only_run is not None:
+            try:
+                return self._only_run.unpack(data, _HEADER_SIZE)
+            except RUN_ERRORS:
+                pass  # The general path below reports the field.
+        message = io.BytesIO(data)
+        context = self._own_context(message, parsing=True)
+        context[AS_TUPLES] = True
+        self._parse_body(message, len(data), context, path)
+        return list(map(context.get, self.value_names))
+
+    def build_bytes(self, values: Mapping[str, Any], path: str) -> bytes:
+        """Build a message, and return its bytes."""
+        if self._only_run is not None and len(values) == len(self.value_names):
+            try:
+                return ID_AND_SIZE.pack(self._id, self.min_size) + self._only_run.pack(values)
+            except RUN_ERRORS:
+                pass  # The general path below reports the field.
+        message = io.BytesIO()
+        return self._build_message(values, message, self._own_context(message, parsing=False), path)
+
+    def check_header(self, data: bytes, path: str) -> None:
+        """Raise `ParseError` unless the header and the length of `data` are those of this message."""
+        length = len(data)
+        if length < self.min_size:
+            raise TruncatedError(f"expected at least {self.min_size} bytes, got {length}", f"{path} -> size")
+        id_, size = ID_AND_SIZE.unpack_from(data)
+        if size != length:
+            raise ParseError(f"header says {size} bytes, got {length}", f"{path} -> size")
+        if id_ != self._id:
+            self._check_id(id_, path)
+        if self.is_fixed_size and size != self.min_size:
+            raise ParseError(f"expected {self.min_size}, got {size}", f"{path} -> size")
+
+    # --- shared by both ---
+
+    def _check_id(self, id_: int, path: str) -> None:
+        if id_ != self._id:
+            raise ParseError(f"expected {self._id}, got {id_}", f"{path} -> id")
+
+    def _own_context(self, message: IO[bytes], *, parsing: bool) -> Context:
+        if self._needs_container:
+            return nested_context(self, root_context(parsing=parsing), message)
+        return {"_subcons": self._subcons}
+
+    def _parse_body(self, message: io.BytesIO, size: int, context: Context, path: str) -> None:
+        context["id"] = self._id
+        context["size"] = size
+        message.seek(_HEADER_SIZE)
+        try:
+            parse_fields(self._steps, message, context, path)
+        except c.ConstructError:
+            self._check_counts(size, context, path)
+            raise
+        if message.tell() != size:
+            self._check_counts(size, context, path)
+            raise ParseError(
+                f"header says {size} bytes, but the fields end at {message.tell()}", f"{path} -> size"
+            )
+
+    def _check_counts(self, size: int, context: Context, path: str) -> None:
+        """Blame the counts if they disagree with `size`, rather than the field that ran out of bytes."""
+        counts = {}
+        expected = self.min_size
+        for field in self._lists:
+            if field.count_field is None or field.count_field not in context:
+                return
+            counts[field.count_field] = context[field.count_field]
+            expected += context[field.count_field] * field.width
+        if counts and expected != size:
+            names = [name for name in self._subcons if name in counts]
+            shown = ", ".join(str(counts[name]) for name in names)
+            reason = f"count of {shown} implies a size of {expected}, got {size}"
+            raise ParseError(reason, f"{path} -> {'/'.join(names)}") from None
+
+    def _build_message(
+        self, values: Mapping[str, Any], message: io.BytesIO, context: Context, path: str
+    ) -> bytes:
+        context.update(self._defaults)
+        context.update(values.items())
+        if context.get("id") is None:
+            context["id"] = self._id
+        if context.get("size") is None:
+            # While the size is unknown it stays None, so that a field that depends on it fails visibly.
+            context["size"] = self.min_size if self.is_fixed_size else None
+        message.write(bytes(_HEADER_SIZE))
+        build_fields(self._steps, message, context, path)
+        if context["size"] is None:
+            context["size"] = message.seek(0, io.SEEK_END)
+        message.seek(0)
+        _HEADER_RUN._build(None, message, context, path)
+        return message.getvalue()

@@ -1,0 +1,28 @@
+"""The named tuples that `Layout.decode` returns."""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections import namedtuple
+from typing import Any
+
+
+@functools.cache
+def record_type(title: str, fields: tuple[str, ...]) -> Any:
+    """Return the named tuple class for a message.
+
+    The class is not an attribute of any module, so its instances are pickled as a call to this function.
+    """
+    name = re.sub(r"\W|^(?=\d)", "_", title)
+    record = namedtuple(name, fields, rename=True)  # type: ignore[misc]
+
+    def reduce(self: tuple[Any, ...]) -> tuple[Any, ...]:
+        return _restore, (title, fields, tuple(self))
+
+    record.__reduce__ = reduce  # type: ignore[assignment, method-assign]
+    return record
+
+
+def _restore(title: str, fields: tuple[str, ...], values: tuple[Any, ...]) -> Any:
+    return record_type(title, fields)(*values)
