@@ -26,13 +26,13 @@ REFERENCE = (3, 1, 7)
 FIGURES = ("node_expected_votes", "quorum", "flags")
 
 LEFT_TO_THE_MACHINE = {
-    "No valid name found": "whether machines are called like",
+    "No valid name found": "whether the host names match",
     "failed to parse": "what these names resolve to",
     "An IPV6 network requires": "what these names resolve to",
     "appears twice": "what these names resolve to",
     "is not found in /etc/": "whether these users and groups exist",
     "Can't open logfile": "whether these files can be written",
-    "are now bound to localhost": "has its addresses on an interface",
+    "are now bound to localhost": "addresses are configured on an interface",
 }
 """corosync's reasons, and what the reader says instead."""
 

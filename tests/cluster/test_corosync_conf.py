@@ -7,6 +7,7 @@ starting, with the line and what to write instead.
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,7 +16,7 @@ from tests.real.cluster import three_nodes
 from tests.real.config import Config, Device, Node
 from votequorum_ipc import Cmap
 from votequorum_ipc.cluster import ConfigurationError, TieBreaker
-from votequorum_ipc.cluster.corosync_conf import AS_SIMULATED, CorosyncConf, parse_corosync_conf
+from votequorum_ipc.cluster.corosync_conf import AS_SIMULATED, CorosyncConf, parse_corosync_conf, totem
 from votequorum_ipc.testing import simulated_cluster
 
 TOTEM = "totem {\n version: 2\n}\n"
@@ -100,6 +101,21 @@ def test_the_users_who_may_connect_are_listed_as_written() -> None:
     assert (conf.uids, conf.gids) == (("33", "hacluster"), ("haclient",))
 
 
+def test_the_algorithm_of_the_device_is_available() -> None:
+    text = with_options("device {", "model: net", "votes: 1", "net {", "algorithm: lms", "}", "}")
+    assert parse_corosync_conf(text).device_algorithm == "lms"
+    assert parse_corosync_conf(CONF).device_algorithm is None
+
+
+def test_the_work_grows_linearly_with_the_number_of_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    parse = Mock(wraps=totem.parse_address)
+    monkeypatch.setattr(totem, "parse_address", parse)
+    nodes = "".join(f"node {{\nnodeid: {n}\nring0_addr: 192.0.2.{n}\n}}\n" for n in range(1, 101))
+    conf = parse_corosync_conf(f"{TOTEM}nodelist {{\n{nodes}}}\n{QUORUM}")
+    assert len(conf.cluster.nodes) == 100
+    assert 100 <= parse.call_count <= 300
+
+
 def test_a_device_without_a_model_is_ignored_and_a_tie_breaker_is_off_by_default() -> None:
     conf = parse_corosync_conf(with_options("auto_tie_breaker_node: 1", "device {", "votes: 1", "}"))
     assert conf.cluster.device is None
@@ -111,7 +127,8 @@ def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
     conf = parse_corosync_conf(with_options("auto_tie_breaker: 1", "auto_tie_breaker_node: low"))
     assert conf.cluster.auto_tie_breaker is TieBreaker.NONE
     [warning] = conf.warnings
-    assert warning.startswith("quorum.auto_tie_breaker_node is 'low', which is neither lowest")
+    assert warning.startswith("quorum.auto_tie_breaker_node must be lowest, highest or a list of node ids")
+    assert "got 'low'" in warning
 
 
 # -- what is refused, and what to write instead ------------------------------------------------------------
@@ -125,7 +142,7 @@ def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
             CONF.replace("quorum {", "quorum { # votes"),
             14,
             "Extra characters after opening bracket",
-            "lines of",
+            "next line",
         ),
         (CONF + "}\n", 17, "Unexpected closing brace", "remove it"),
         (CONF.removesuffix("}\n"), 15, "Missing closing brace", "close the section quorum"),
@@ -141,7 +158,7 @@ def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
             CONF.replace("0.2.2", "0.2.2 # the second"),
             11,
             "failed to parse node address",
-            "comment on a line of",
+            "comment on its own line",
         ),
         (CONF.replace("0.2.2", "0.2.2\udcb2"), 11, "failed to parse node address", "the byte 0xB2"),
         (CONF.replace("version", "# version"), None, "only parse version 2", "version: 2"),
@@ -177,11 +194,12 @@ def test_a_file_is_refused_with_its_line_corosyncs_reason_and_a_remedy(
 @pytest.mark.parametrize(
     ("content", "cause"),
     [
-        (CONF.encode("utf-16"), "NUL bytes"),
+        (CONF.encode("utf-16"), "is UTF-16"),
+        (CONF.encode("utf-32"), "is UTF-32"),
         (CONF.encode("utf-16-le"), "NUL bytes"),
         (CONF.encode("utf-16-be"), "NUL bytes"),
         (CONF.encode("utf-8-sig"), "byte order mark"),
-        (CONF.replace("\n", "\r").encode(), "carriage returns alone"),
+        (CONF.replace("\n", "\r").encode(), "CR line endings"),
         (CONF.replace(" provider", "\u00a0provider").encode(), "no-break space (U+00A0)"),
         (CONF.replace(" provider", "\u00a0provider").encode("latin-1"), "0xA0, which is not UTF-8"),
         (CONF.replace("nodeid: 2", "nodeid: \uff12").encode(), "fullwidth digit two"),
@@ -228,7 +246,7 @@ def test_a_second_node_list_replaces_the_first_nodes() -> None:
     conf = parse_corosync_conf(CONF + "nodelist {\n node {\n  nodeid: 3\n }\n}\n")
     assert conf.cluster.nodeids == (3, 2)
     assert only_warning(conf).startswith(
-        "line 17: corosync numbers the nodes of a second nodelist from 0 again"
+        "line 17: the nodes of a second nodelist overwrite those of the first"
     )
 
 
@@ -239,7 +257,7 @@ def test_a_node_without_an_address_can_never_join(totem: str) -> None:
     text = CONF.replace("version: 2", totem).replace("ring0_addr: 192.0.2.2", "name: two")
     conf = parse_corosync_conf(text)
     assert (conf.cluster.nodeids, conf.absent) == ((1, 2), (2,))
-    assert only_warning(conf).startswith("node two can never join, and its votes are expected")
+    assert only_warning(conf).startswith("node two can never join, but its votes are still expected")
 
 
 def test_udpu_derives_node_ids_from_addresses() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from votequorum_ipc.cluster import ConfigurationError
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
-from votequorum_ipc.cluster.corosync_conf.releases import MAIN, USUAL, release
+from votequorum_ipc.cluster.corosync_conf.releases import MAIN, REFERENCE, release
 
 KEY = "key: " + 130 * "k"
 
@@ -67,9 +67,9 @@ def test_a_file_says_what_it_needs_before_an_upgrade(totem: str, said: str) -> N
 
 def test_a_key_that_came_later_has_no_effect_before() -> None:
     [warning] = parse_corosync_conf(conf("ip_dscp: 46")).warnings
-    assert "came with corosync 3.1.10" in warning
+    assert "requires corosync 3.1.10" in warning
     assert parse_corosync_conf(conf("ip_dscp: 46"), MAIN).warnings == ()
 
 
 def test_versions_after_the_last_release_are_read_as_main() -> None:
-    assert (release("3.1.7"), release("3.1.11"), release("4.0")) == (USUAL, MAIN, MAIN)
+    assert (release("3.1.7"), release("3.1.11"), release("4.0")) == (REFERENCE, MAIN, MAIN)

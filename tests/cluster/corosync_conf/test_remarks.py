@@ -57,7 +57,7 @@ def test_an_error_before_the_section_that_is_not_closed_keeps_its_remedy() -> No
 def test_a_comment_behind_a_value_that_corosync_refuses_is_the_cause(key: str, value: str) -> None:
     before = key.partition("\n")[0] if "\n" in key else key + value
     text = conf(3).replace(before, f"{key}{value}  # note")
-    with pytest.raises(ConfigurationError, match=f"on a line of its own: corosync reads '{value}  # note'"):
+    with pytest.raises(ConfigurationError, match=f"on its own line; corosync reads '{value}  # note'"):
         parse_corosync_conf(text)
 
 

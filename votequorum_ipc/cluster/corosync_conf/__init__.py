@@ -1,12 +1,15 @@
-"""Reads a corosync.conf as corosync does: the cluster that it describes, or why corosync does not start.
+"""A corosync.conf parser that accepts and rejects the same files as corosync.
 
-    conf = parse_corosync_conf(Path("/etc/corosync/corosync.conf").read_bytes())
-    conf.cluster  # a ClusterConfig
-    conf.warnings  # what the file hardly means
+```python
+conf = parse_corosync_conf(Path("/etc/corosync/corosync.conf").read_bytes())
+conf.cluster  # a ClusterConfig
+conf.warnings  # likely mistakes
+```
 
-Strategy: corosync's own steps, in its order. `lines` cuts a file into lines and sections, and `keys` makes
-cmap's keys of them. Then `reading`, `totem` and votequorum (`cluster.rules`) say what they refuse. `remarks`
-finds what corosync accepts and is hardly meant.
+The parser performs the same steps as corosync, in the same order, so that it reports the same error. `lines`
+splits the file into sections and settings, and `keys` converts those to cmap keys. `reading`, `totem` and
+`cluster.rules` then validate the keys. `remarks` finds settings that corosync accepts but that are probably
+mistakes.
 """
 
 from .reading import AS_SIMULATED, CorosyncConf, parse_corosync_conf, running_conf

@@ -1,6 +1,6 @@
-"""Addresses as corosync reads them, without resolving names.
+"""Parses addresses like corosync, but without resolving host names.
 
-Source: `totemip_parse` in exec/totemip.c of corosync 3.1.7, which asks getaddrinfo.
+Follows `totemip_parse` in exec/totemip.c of corosync 3.1.7, which calls getaddrinfo.
 """
 
 from __future__ import annotations
@@ -11,42 +11,49 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-_HOST: Final = re.compile(r"[\w.-]+")
-"""What may be a host name, in DNS or in /etc/hosts."""
+_HOST_NAME: Final = re.compile(r"[\w.-]+")
+"""Anything that could be a host name in DNS or in /etc/hosts."""
 
 _NUMBER: Final = re.compile(r"[0-9]+|0[xX][0-9a-fA-F]*")
 
+_ADDRESS_SIZES: Final = {"ipv4": 4, "ipv6": 16}
+
 
 class TotemAddress(NamedTuple):
-    """An address as it was written. `raw` has its bytes, and is empty for a host name."""
-
     text: str
+    """The address as written in the file."""
     raw: bytes
+    """The packed IP address. Empty for a host name."""
 
     @property
     def is_multicast(self) -> bool:
-        """Whether it is a multicast address."""
-        return self.raw[:1] == b"\xff" if len(self.raw) == 16 else b"\xe0" <= self.raw[:1] < b"\xf0"
+        if len(self.raw) == _ADDRESS_SIZES["ipv6"]:
+            return self.raw[:1] == b"\xff"
+        return b"\xe0" <= self.raw[:1] < b"\xf0"
 
 
-@lru_cache(maxsize=1024)  # each node reads all of them
-def read_address(text: str, ip_version: str = "") -> TotemAddress | None:
-    """Read an address; None if the text cannot be one. `ip_version` is that of the totem section."""
-    if raw := _numeric(text):
-        wanted = {"ipv4": 4, "ipv6": 16}.get(ip_version, len(raw))
-        return TotemAddress(text, raw) if len(raw) == wanted else None
-    last = text.removesuffix(".").rpartition(".")[2]
-    if _HOST.fullmatch(text) and not _NUMBER.fullmatch(last):
+@lru_cache(maxsize=1024)  # Several rules parse the same addresses.
+def parse_address(text: str, ip_version: str = "") -> TotemAddress | None:
+    """Parse an IP address or a host name. Return None if it is invalid for `ip_version`."""
+    raw = _pack(text)
+    if raw:
+        if len(raw) != _ADDRESS_SIZES.get(ip_version, len(raw)):
+            return None
+        return TotemAddress(text, raw)
+    # A numeric last label indicates a mistyped IPv4 address.
+    last_label = text.removesuffix(".").rpartition(".")[2]
+    if _HOST_NAME.fullmatch(text) and not _NUMBER.fullmatch(last_label):
         return TotemAddress(text, b"")
     return None
 
 
-def _numeric(text: str) -> bytes:
+def _pack(text: str) -> bytes:
+    """Return the packed form of a numeric address, or b"" if `text` is not one."""
     if re.search(r"\s", text):
         return b""
-    # Both fail with a ValueError for bytes that are not UTF-8.
+    # Both functions raise ValueError for input that is not valid UTF-8.
     with suppress(OSError, ValueError):
-        # Like getaddrinfo, and unlike `ipaddress`, it takes 10.1 and the octal 010.0.0.1.
+        # Like getaddrinfo, and unlike the ipaddress module, this accepts 10.1 and the octal 010.0.0.1.
         return socket.inet_aton(text)
     with suppress(OSError, ValueError):
         return socket.inet_pton(socket.AF_INET6, text.partition("%")[0])

@@ -1,6 +1,6 @@
-"""What to write instead of a line that corosync refuses, for common mistakes.
+"""Suggested fixes for common mistakes in a corosync.conf.
 
-Nothing here decides whether a file is right.
+These functions only produce advice. They do not decide whether a file is valid.
 """
 
 from __future__ import annotations
@@ -9,70 +9,84 @@ import codecs
 import unicodedata
 from typing import Final
 
-_SMALL: Final = 8
-"""With more unusual characters than this, the text is in another script, and none of them is named."""
+_MAX_UNUSUAL_CHARACTERS: Final = 8
+"""Text with more non-ASCII characters is probably in another script, and listing them would not help."""
+
+# UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
+_BYTE_ORDER_MARKS: Final = (
+    (codecs.BOM_UTF32_LE, "UTF-32"),
+    (codecs.BOM_UTF32_BE, "UTF-32"),
+    (codecs.BOM_UTF16_LE, "UTF-16"),
+    (codecs.BOM_UTF16_BE, "UTF-16"),
+    (codecs.BOM_UTF8, "UTF-8"),
+)
 
 
-def about_encoding(content: bytes) -> str:
-    """Explain what is wrong with the encoding of a file; "" if nothing is."""
-    if content.startswith(codecs.BOM_UTF8):
-        return "the file begins with a byte order mark: save it as plain UTF-8, without one"
+def encoding_hint(content: bytes) -> str:
+    """Return advice if the file has a wrong encoding or wrong line endings, and "" otherwise."""
+    for mark, encoding in _BYTE_ORDER_MARKS:
+        if content.startswith(mark):
+            return f"the file is {encoding} with a byte order mark; save it as UTF-8 without one"
     if b"\0" in content:
-        return "the file has NUL bytes: if it is a corosync.conf, it is UTF-16, so save it as plain UTF-8"
+        return "the file contains NUL bytes, so it is probably UTF-16; save it as UTF-8"
     if b"\r" in content and b"\n" not in content:
-        return "the file's lines end with carriage returns alone: save it with Unix line ends"
+        return "the file uses CR line endings; save it with Unix line endings"
     return ""
 
 
-def about_line(line: str) -> str:
-    """Explain a line that neither opens or closes a section nor sets a key."""
+def line_hint(line: str) -> str:
+    """Return advice for a line with a syntax error."""
     if "{" in line:
-        return "end the line after the '{', and put what follows on lines of its own"
+        return "end the line after the '{' and move the rest to the next line"
     if line == "}":
         return "remove it, or add the line that opens its section"
     if "}" in line:
-        return "put the '}' on a line of its own"
+        return "put the '}' on its own line"
     if "=" in line:
-        return f"write '{line.replace('=', ':', 1)}'"
+        return f"use '{line.replace('=', ':', 1)}'"
     if line.startswith(("//", ";", "/*", "--")):
-        return "begin the comment with '#'"
-    return _without_odd(line) or "write 'key: value', or 'section {' with the brace on the same line"
+        return "comments must start with '#'"
+    return _character_hint(line) or "expected 'key: value', or 'section {' with the brace on the same line"
 
 
-def about_name(name: str) -> str:
-    """Explain why cmap does not accept this key."""
-    if remedy := _without_odd(name):
-        return remedy
+def name_hint(name: str) -> str:
+    """Return advice for a key name that cmap rejects."""
+    hint = _character_hint(name)
+    if hint:
+        return hint
     if "#" in name:
-        return "put the comment on a line of its own, which begins with '#'"
+        return "put the comment on its own line, starting with '#'"
     if " " in name or "\t" in name:
-        return "a name has no blanks: is a line end missing?"
-    return "a name has 3 to 255 letters, digits and . _ - / : with its sections"
+        return "names must not contain whitespace; is a line break missing?"
+    return "a name, including its sections, must consist of 3 to 255 letters, digits and . _ - / :"
 
 
-def about_value(value: str) -> str:
-    """Explain an invalid value; "" if nothing about it looks unusual."""
+def value_hint(value: str) -> str:
+    """Return advice if a value contains a common mistake, and "" otherwise."""
     if "#" in value:
-        return f"put the comment on a line of its own: corosync reads '{value}' as the value"
+        return f"put the comment on its own line; corosync reads '{value}' as the value"
     if "}" in value:
-        return "put the '}' on a line of its own"
-    if value[:1] in ("'", '"'):
-        return "leave the quotation marks out: corosync takes them as part of the value"
+        return "put the '}' on its own line"
+    if value.startswith(("'", '"')):
+        return "remove the quotes; corosync treats them as part of the value"
     if value.endswith((";", ",")):
         return f"remove the '{value[-1]}'"
-    return _without_odd(value)
+    return _character_hint(value)
 
 
-def _without_odd(text: str) -> str:
-    """Advise to remove characters that are invisible or look like others; "" if there are none."""
-    odd = [one for one in dict.fromkeys(text) if not " " <= one <= "~" and one != "\t"]
-    if not odd or len(odd) > _SMALL:
+def _character_hint(text: str) -> str:
+    """Return advice to remove invisible or look-alike characters, or "" if there are none."""
+    unusual = []
+    for character in dict.fromkeys(text):
+        if not (" " <= character <= "~" or character == "\t"):
+            unusual.append(f"the {_character_name(character)}")
+    if not unusual or len(unusual) > _MAX_UNUSUAL_CHARACTERS:
         return ""
-    return "remove " + " and ".join(f"the {_called(one)}" for one in odd)
+    return "remove " + " and ".join(unusual)
 
 
-def _called(character: str) -> str:
-    name = unicodedata.name(character, "").lower()
-    if "\udc80" <= character <= "\udcff":
+def _character_name(character: str) -> str:
+    if "\udc80" <= character <= "\udcff":  # produced by the surrogateescape error handler
         return f"byte 0x{ord(character) - 0xDC00:02X}, which is not UTF-8"
-    return f"{name or 'character'} (U+{ord(character):04X})"
+    name = unicodedata.name(character, "character").lower()
+    return f"{name} (U+{ord(character):04X})"

@@ -1,44 +1,46 @@
-"""The lines of a corosync.conf: each opens a section, closes one, or sets a key.
+"""The line-level syntax of corosync.conf.
 
-Strategy: bytes are cut into lines as `fgets` does. If a line has a `{`, it opens a section. Otherwise, a `:`
-sets a key, and else a `}` closes a section. So `name: a {` opens a section, and a comment after a value is
-part of the value. Source: `parse_section` in exec/coroparse.c of corosync 3.1.7.
+A line that contains `{` opens a section. Otherwise, a line that contains `:` sets a key, and a `}` closes the
+current section. As a result, `name: a {` opens a section, and a comment after a value is part of the value.
+
+Follows `parse_section` in exec/coroparse.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
 
+import io
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from ..config import ConfigurationError
-from .hints import about_line
-from .releases import NO_BREAK_SPACE, USUAL, Release
+from .hints import line_hint
+from .releases import NO_BREAK_SPACE, REFERENCE, Release
 
-_LONGEST: Final = 511
-"""`fgets` reads one byte less than the size of its buffer."""
+_MAX_LINE_LENGTH: Final = 511
+"""Maximum length of a line, including the newline. corosync calls `fgets` with a 512-byte buffer."""
 
-_LONGEST_NAME: Final = 255
-"""The most bytes of a key with its sections (ICMAP_KEYNAME_MAXLEN)."""
+_MAX_KEY_LENGTH: Final = 255
+"""ICMAP_KEYNAME_MAXLEN: the limit for the full path of a key, in bytes."""
 
-_BLANKS: Final = " \t"
+_WHITESPACE: Final = " \t"
 
 
 class Opening(NamedTuple):
-    """`section {`; `section` is the whole path, such as "nodelist.node"."""
+    """A `section {` line. `section` is the full path, such as "nodelist.node"."""
 
     line: int
     section: str
 
 
 class Closing(NamedTuple):
-    """`}`, which closes `section`."""
+    """A `}` line that closes `section`."""
 
     line: int
     section: str
 
 
 class Setting(NamedTuple):
-    """`key: value`. `section` is "" outside of all sections."""
+    """A `key: value` line. `section` is "" at the top level."""
 
     line: int
     section: str
@@ -47,63 +49,64 @@ class Setting(NamedTuple):
 
     @property
     def path(self) -> str:
-        """The key with its sections. cmap has the same name for most keys."""
+        """The full path of the key. For most keys, this is also the name in cmap."""
         return _join(self.section, self.key)
 
 
-def read_lines(content: bytes, release: Release = USUAL) -> Iterator[Opening | Closing | Setting]:
-    """Yield what each line does. Raises `ConfigurationError` at the first one that corosync refuses."""
+def read_lines(content: bytes, release: Release = REFERENCE) -> Iterator[Opening | Closing | Setting]:
+    """Parse each line that is not blank or a comment. Raises `ConfigurationError` on a syntax error."""
     if release >= NO_BREAK_SPACE:
         content = content.replace(b"\xa0", b" ")
     sections = [""]
     number = 0
-    for number, raw in enumerate(_lines(content), 1):
-        line = raw.decode(errors="surrogateescape").strip(_BLANKS)
+    for number, raw in enumerate(_split_lines(content), 1):
+        line = raw.decode(errors="surrogateescape").strip(_WHITESPACE)
         if not line or line.startswith("#"):
             continue
         try:
-            event = _read(number, line, sections[-1])
+            event = _parse_line(number, line, sections[-1])
         except ValueError as error:
-            raise ConfigurationError(str(error), line=number, remedy=about_line(line)) from None
+            raise ConfigurationError(str(error), line=number, remedy=line_hint(line)) from None
         if isinstance(event, Opening):
             sections.append(event.section)
         elif isinstance(event, Closing):
             sections.pop()
         yield event
     if len(sections) > 1:
-        remedy = f"close the section {sections[-1]} with a '}}' on a line of its own"
+        remedy = f"close the section {sections[-1]} with a '}}' on its own line"
         raise ConfigurationError("Missing closing brace", line=number, remedy=remedy)
 
 
-def _lines(content: bytes) -> Iterator[bytes]:
-    """Split a file into lines as `fgets` does. A NUL ends the text of a line, as everywhere in C."""
-    at, number = 0, 0
-    while at < len(content):
+def _split_lines(content: bytes) -> Iterator[bytes]:
+    """Split a file into lines like `fgets`. As in C, a NUL byte hides the rest of the line."""
+    stream = io.BytesIO(content)
+    number = 0
+    while chunk := stream.readline(_MAX_LINE_LENGTH):
         number += 1
-        end = min(content.find(b"\n", at) + 1 or len(content), at + _LONGEST)
-        line = content[at:end].partition(b"\0")[0]
-        at_end_of_file = end < at + _LONGEST and not content.endswith(b"\n", at, end)
-        if line and not line.endswith(b"\n") and not at_end_of_file:
-            remedy = f"write lines of at most {_LONGEST - 1} bytes"
+        at_eof = len(chunk) < _MAX_LINE_LENGTH and not chunk.endswith(b"\n")
+        line = chunk.partition(b"\0")[0]
+        if line and not line.endswith(b"\n") and not at_eof:
+            remedy = f"lines must not exceed {_MAX_LINE_LENGTH - 1} bytes"
             raise ConfigurationError("Line too long", line=number, remedy=remedy)
         yield line.removesuffix(b"\n").removesuffix(b"\r")
-        at = end
 
 
-def _read(number: int, line: str, section: str) -> Opening | Closing | Setting:
-    """Read one line. Raises `ValueError` with corosync's reason."""
-    name, opening, rest = line.partition("{")
-    if opening:
-        if not (name := _name(name)):
+def _parse_line(number: int, line: str, section: str) -> Opening | Closing | Setting:
+    """Parse one line within `section`. Raises `ValueError` with corosync's error message."""
+    name, brace, rest = line.partition("{")
+    if brace:
+        name = _strip_name(name)
+        if not name:
             raise ValueError("Missing section name before opening bracket '{'")
-        if rest.strip(_BLANKS):
+        if rest.strip(_WHITESPACE):
             raise ValueError("Extra characters after opening bracket '{'")
         _check_length(section, name, "Start of section makes total cmap path too long")
         return Opening(number, _join(section, name))
     key, colon, value = line.partition(":")
     if colon:
-        _check_length(section, key := _name(key), "New key makes total cmap path too long")
-        return Setting(number, section, key, value.strip(_BLANKS))
+        key = _strip_name(key)
+        _check_length(section, key, "New key makes total cmap path too long")
+        return Setting(number, section, key, value.strip(_WHITESPACE))
     if "}" not in line:
         raise ValueError("Line is not opening or closing section or key value")
     if line != "}":
@@ -113,16 +116,18 @@ def _read(number: int, line: str, section: str) -> Opening | Closing | Setting:
     return Closing(number, section)
 
 
-def _name(name: str) -> str:
-    """Remove blanks, and colons and braces at the end. The first byte always stays."""
-    name = name.lstrip(_BLANKS)
-    return name[:1] + name[1:].rstrip(_BLANKS + ":{")
+def _strip_name(name: str) -> str:
+    """Strip whitespace, and trailing colons and braces. Like corosync, always keep the first character."""
+    name = name.lstrip(_WHITESPACE)
+    return name[:1] + name[1:].rstrip(_WHITESPACE + ":{")
 
 
 def _check_length(section: str, name: str, reason: str) -> None:
-    if len(f"{section}.{name}".encode(errors="surrogateescape")) >= _LONGEST_NAME:
+    if len(f"{section}.{name}".encode(errors="surrogateescape")) >= _MAX_KEY_LENGTH:
         raise ValueError(reason)
 
 
 def _join(section: str, name: str) -> str:
-    return f"{section}.{name}" if section else name
+    if not section:
+        return name
+    return f"{section}.{name}"

@@ -1,87 +1,115 @@
-"""The node list of a file, with the ids that corosync derives."""
+"""The node list of a file, including the node ids that corosync derives from addresses."""
 
 from __future__ import annotations
 
+import enum
 import re
 from dataclasses import dataclass, field
 from typing import Final
 
 from ..config import ConfigurationError
-from .addresses import read_address
-from .keys import FileKey, FileKeys, string_of
+from .addresses import parse_address
+from .keys import FileKey, FileKeys, get_string
 
-_NODE_KEY: Final = re.compile(r"nodelist\.node\.([0-9]+)\.(.+)")
-_ADDRESS_KEY: Final = re.compile(r"ring([0-9]+)_addr")
+_NODE_KEY: Final = re.compile(r"nodelist\.node\.(?P<number>[0-9]+)\.(?P<key>.+)")
+_ADDRESS_KEY: Final = re.compile(r"ring(?P<link>[0-9]+)_addr")
 
 NOT_DERIVED: Final = -1
-"""The id of a node from whose address corosync cannot derive one."""
+"""Placeholder id for a node whose id corosync cannot derive from its address."""
+
+
+class Identification(enum.IntEnum):
+    """How a host finds its own entry in the node list, from most to least reliable."""
+
+    ADDRESS = enum.auto()
+    NAME = enum.auto()
+    NONE = enum.auto()
 
 
 @dataclass
 class ListedNode:
+    """A `node` section of the node list."""
+
     number: int
-    """Its number in cmap."""
+    """The N in the cmap prefix `nodelist.node.N`."""
     keys: FileKeys = field(default_factory=dict)
     links: dict[int, FileKey] = field(default_factory=dict)
-    """Its address for each link."""
+    """The node's addresses, by link number."""
     nodeid: int | None = 0
-    """0 if it has no id. None if corosync derives the id from an address that only a name server knows."""
-    refusal: ConfigurationError | None = None
-    """Why corosync does not start on this node."""
+    """0 if the node has no id. None if corosync derives the id from a host name, which requires DNS."""
+    startup_error: ConfigurationError | None = None
+    """The reason why this node cannot join the cluster, if any."""
 
     @property
     def first(self) -> FileKey:
-        """The first line about the node."""
+        """The node's first setting in the file."""
         return min(self.keys.values(), key=lambda entry: entry.line)
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """The address for each link, in order; "" if the node has none."""
-        texts = {number: str(entry.value) for number, entry in self.links.items()}
-        return tuple(texts.get(number, "") for number in range(max(texts, default=-1) + 1))
+        """The addresses indexed by link number, with "" for gaps."""
+        addresses = [""] * (max(self.links, default=-1) + 1)
+        for number, entry in self.links.items():
+            addresses[number] = str(entry.value)
+        return tuple(addresses)
 
     @property
-    def found_by(self) -> str:
-        """How a machine recognises its own entry: by "address", by "name", or "" if it cannot."""
-        if 0 in self.links and read_address(str(self.links[0].value)):
-            return "address"
-        return "name" if "name" in self.keys else ""
+    def identified_by(self) -> Identification:
+        if 0 in self.links and parse_address(str(self.links[0].value)):
+            return Identification.ADDRESS
+        if "name" in self.keys:
+            return Identification.NAME
+        return Identification.NONE
 
     @property
-    def names(self) -> list[str]:
-        """The addresses that are host names."""
-        addresses = (read_address(str(entry.value)) for entry in self.links.values())
-        return [address.text for address in addresses if address and not address.raw]
+    def host_names(self) -> list[str]:
+        """The addresses that are host names rather than IP addresses."""
+        names = []
+        for entry in self.links.values():
+            address = parse_address(str(entry.value))
+            if address and not address.raw:
+                names.append(address.text)
+        return names
 
     def __str__(self) -> str:
-        known = (self.keys.get(key) for key in ("name", "ring0_addr", "nodeid"))
-        return next((f"node {entry.value}" for entry in known if entry), "the node")
+        for key in ("name", "ring0_addr", "nodeid"):
+            if key in self.keys:
+                return f"node {self.keys[key].value}"
+        return "the node"
 
 
 def read_nodes(entries: FileKeys) -> list[ListedNode]:
-    """Return the nodes, sorted by number."""
+    """Return the nodes in the order of their cmap numbers."""
     nodes: dict[int, ListedNode] = {}
     for name, entry in entries.items():
-        if found := _NODE_KEY.fullmatch(name):
-            node = nodes.setdefault(int(found[1]), ListedNode(int(found[1])))
-            node.keys[found[2]] = entry
-            if link := _ADDRESS_KEY.fullmatch(found[2]):
-                node.links[int(link[1])] = entry
-    derives = string_of(entries, "totem.transport") in ("udp", "udpu")
+        match = _NODE_KEY.fullmatch(name)
+        if not match:
+            continue
+        number = int(match["number"])
+        if number not in nodes:
+            nodes[number] = ListedNode(number)
+        nodes[number].keys[match["key"]] = entry
+        address_match = _ADDRESS_KEY.fullmatch(match["key"])
+        if address_match:
+            nodes[number].links[int(address_match["link"])] = entry
+
+    derives_ids = get_string(entries, "totem.transport") in ("udp", "udpu")
     for node in nodes.values():
-        nodeid = node.keys.get("nodeid")
-        node.nodeid = int(nodeid.value) if nodeid else 0
-        if derives and not node.nodeid and 0 in node.links:
-            node.nodeid = _derived(str(node.links[0].value), entries)
-    return [node for _, node in sorted(nodes.items())]
+        if "nodeid" in node.keys:
+            node.nodeid = int(node.keys["nodeid"].value)
+        if derives_ids and not node.nodeid and 0 in node.links:
+            node.nodeid = _derive_nodeid(str(node.links[0].value), entries)
+    return [nodes[number] for number in sorted(nodes)]
 
 
-def _derived(address: str, entries: FileKeys) -> int | None:
-    """Return the id that corosync derives from a node's first address; `NOT_DERIVED` if it cannot."""
-    read = read_address(address, "ipv4")
-    if read is None:
+def _derive_nodeid(text: str, entries: FileKeys) -> int | None:
+    """Return the id that corosync derives from a ring0_addr. See `ListedNode.nodeid` and `NOT_DERIVED`."""
+    address = parse_address(text, "ipv4")
+    if address is None:
         return NOT_DERIVED
-    nodeid = int.from_bytes(read.raw)
-    if string_of(entries, "totem.clear_node_high_bit") == "yes":
+    if not address.raw:
+        return None
+    nodeid = int.from_bytes(address.raw)
+    if get_string(entries, "totem.clear_node_high_bit") == "yes":
         nodeid &= 0x7FFFFFFF
-    return nodeid if read.raw else None
+    return nodeid

@@ -1,77 +1,29 @@
-"""Reads the content of a file: the cluster, and remarks on the file."""
+"""The entry points of the parser, and the validation of everything outside the totem section."""
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final, get_args
 
 from ...types import TransportName, TypedValue, Value, ValueType
 from ..config import PROVIDER, ClusterConfig, ConfigurationError, NodeConfig
 from ..options import quorum_settings
 from ..rules import effective_rules
-from .hints import about_encoding
-from .keys import NUMBER, Content, FileKey, FileKeys, number_of, objection, string_of
+from .hints import encoding_hint
+from .keys import NUMBER, FileKey, FileKeys, ParsedFile, config_error, get_number, get_string
 from .nodes import ListedNode, read_nodes
-from .releases import MAIN, USUAL, Release
-from .remarks import about_error, about_quorum, not_looked_at, remarks
-from .sections import LOGGER, LOGGING, KeyTypes, Words, is_known
+from .releases import MAIN, REFERENCE, Release
+from .remarks import file_warnings, host_dependencies, quorum_warnings, root_cause
+from .sections import LOGGER, LOGGING, Choice, KeyTypes, is_known
 from .totem import check_totem, crypto
 
-
-@dataclass(frozen=True)
-class CorosyncConf:
-    """The content of a file: the cluster, the transport of its clients, who may connect, and remarks."""
-
-    cluster: ClusterConfig
-    ipc_type: TransportName | None
-    """`system.qb_ipc_type`; None if it is not set or "native"."""
-    uids: tuple[str, ...] = ()
-    """`uidgid.uid`: names or numbers, as written."""
-    gids: tuple[str, ...] = ()
-    ignored: tuple[str, ...] = ()
-    """Keys whose values do not affect a simulated cluster, each once, in the order of the file. Those of
-    `AS_SIMULATED` and those about logging are not listed."""
-    warnings: tuple[str, ...] = ()
-    """Likely mistakes in the file, in sentences, such as keys without effect."""
-    absent: tuple[int, ...] = ()
-    """The ids of nodes on which corosync does not start with this file. Their votes are still expected."""
-    not_looked_at: tuple[str, ...] = ()
-    """What else can keep corosync from starting, depending on the machine, in sentences."""
-
-    text: bytes = field(default=b"", repr=False, compare=False)
-    """The file itself; empty for a running cluster."""
-    release: Release = USUAL
-    """The release of corosync that reads the file."""
-
-    @property
-    def before_upgrade(self) -> str:
-        """What to change before corosync is upgraded to a release after 3.1.10; "" if nothing."""
-        if not self.text:
-            return ""
-        try:
-            parse_corosync_conf(self.text, MAIN)
-        except ConfigurationError as error:
-            return f"corosync will not start with this file: {error}"
-        entries = Content(MAIN).read(self.text).entries
-        if crypto(entries, self.release) == crypto(entries, MAIN):
-            return ""
-        return (
-            "corosync will encrypt unless told otherwise, and does not hear nodes that do not: write "
-            "crypto_cipher: aes256 and crypto_hash: sha256, and give all nodes the same key"
-        )
-
-    @property
-    def keys(self) -> dict[str, Value]:
-        """The keys that the file sets in cmap."""
-        return {name: value for name, (_, value) in self.cluster.file_keys.items()}
-
-
 AS_SIMULATED: Final = {("totem.version", "2"), ("totem.transport", "knet")}
-"""Keys that need no support, because a simulated cluster has these values anyway."""
+"""Settings that match the fixed behavior of a simulated cluster."""
 
-_SIMULATED: Final = (
+_SIMULATED_PREFIXES: Final = (
     "quorum.",
     "nodelist.",
     "uidgid.",
@@ -79,133 +31,208 @@ _SIMULATED: Final = (
     "system.qb_ipc_type",
     "totem.cluster_name",
 )
-"""Prefixes of the keys that a simulated cluster uses, or that only affect logging."""
+"""Prefixes of the keys that a simulated cluster honors, or that only affect logging."""
 
-_SUBSYS: Final = re.compile(r"logging\.logger_subsys\.([^.]+)\.subsys")
-_LONGEST_SUBSYS: Final = 63
+_SUBSYS_KEY: Final = re.compile(r"logging\.logger_subsys\.([^.]+)\.subsys")
+_MAX_SUBSYS_LENGTH: Final = 63
 
 
-def parse_corosync_conf(text: str | bytes, release: Release = USUAL) -> CorosyncConf:
-    """Read the content of a file.
+@dataclass(frozen=True)
+class CorosyncConf:
+    """A parsed corosync.conf."""
 
-    Pass its bytes if you can, since corosync also looks at line ends and encodings. `release` is the corosync
-    that reads the file: see `releases`. Raises `ConfigurationError` if corosync would not start with the
-    file, with the line if it is known.
+    cluster: ClusterConfig
+    ipc_type: TransportName | None
+    """The value of `system.qb_ipc_type`, or None if it is unset or "native"."""
+    uids: tuple[str, ...] = ()
+    """The values of `uidgid.uid` as written: user names or numbers."""
+    gids: tuple[str, ...] = ()
+    """The values of `uidgid.gid` as written: group names or numbers."""
+    ignored: tuple[str, ...] = ()
+    """The keys that a simulated cluster ignores, in file order, except logging keys and `AS_SIMULATED`."""
+    warnings: tuple[str, ...] = ()
+    """Messages about likely mistakes, such as keys that have no effect."""
+    absent: tuple[int, ...] = ()
+    """The ids of nodes on which corosync does not start with this file. Their votes are still expected."""
+    not_looked_at: tuple[str, ...] = ()
+    """Host-specific conditions that were not checked and that can prevent corosync from starting."""
+
+    text: bytes = field(default=b"", repr=False, compare=False)
+    """The content of the file. Empty if the configuration was read from a running cluster."""
+    release: Release = REFERENCE
+    """The corosync release whose rules were applied."""
+
+    @property
+    def before_upgrade(self) -> str:
+        """The change that is required before upgrading beyond corosync 3.1.10, or "" if there is none."""
+        if not self.text:
+            return ""
+        try:
+            parsed, _, _ = _parse_and_validate(self.text, MAIN)
+        except ConfigurationError as error:
+            return f"corosync will not start with this file: {error}"
+        if crypto(parsed.entries, self.release) == crypto(parsed.entries, MAIN):
+            return ""
+        return (
+            "corosync will encrypt by default and cannot communicate with nodes that do not; set "
+            "crypto_cipher: aes256 and crypto_hash: sha256, and give all nodes the same key"
+        )
+
+    @property
+    def keys(self) -> dict[str, Value]:
+        """The cmap keys that the file sets."""
+        return {name: value for name, (_, value) in self.cluster.file_keys.items()}
+
+    @property
+    def device_algorithm(self) -> str | None:
+        """The value of `quorum.device.net.algorithm`, or None if it is unset."""
+        entry = self.cluster.file_keys.get("quorum.device.net.algorithm")
+        if entry is None:
+            return None
+        return str(entry.value)
+
+
+def parse_corosync_conf(text: str | bytes, release: Release = REFERENCE) -> CorosyncConf:
+    """Parse and validate the content of a corosync.conf.
+
+    Args:
+        text: The content. Prefer bytes, because line endings and the encoding matter to corosync.
+        release: The corosync version whose rules apply, such as `(3, 1, 9)`.
+
+    Raises:
+        ConfigurationError: If corosync would not start with this file.
     """
-    raw = text if isinstance(text, bytes) else text.encode(errors="surrogateescape")
-    content = Content(release)
-    try:
-        return replace(_read(content.read(raw)), text=raw, release=release)
-    except ConfigurationError as error:
-        error.remedy = about_encoding(raw) or about_error(error, content) or error.remedy
-        raise
-
-
-def _read(content: Content) -> CorosyncConf:
-    entries = content.entries
-    _check_logging(entries)
-    nodes = read_nodes(entries)
-    check_totem(entries, nodes, content.release)
-    _check_priority(entries)
-    _check_provider(entries)
-    cluster = _cluster(entries, nodes)
-    _check_rules(entries, cluster)
-    ipc_type = string_of(entries, "system.qb_ipc_type")
+    if isinstance(text, str):
+        text = text.encode(errors="surrogateescape")
+    parsed, nodes, cluster = _parse_and_validate(text, release)
+    absent = []
+    for node, node_config in zip(nodes, cluster.nodes, strict=True):
+        if node.startup_error:
+            absent.append(node_config.nodeid)
     return CorosyncConf(
         cluster=cluster,
-        ipc_type=next((name for name in get_args(TransportName) if name == ipc_type), None),
-        uids=_all(content, "uidgid.uid"),
-        gids=_all(content, "uidgid.gid"),
-        ignored=tuple(dict.fromkeys(_ignored(content))),
-        warnings=tuple(remarks(content, nodes, cluster)),
-        absent=tuple(one.nodeid for node, one in zip(nodes, cluster.nodes, strict=True) if node.refusal),
-        not_looked_at=tuple(not_looked_at(content, nodes)),
+        ipc_type=_ipc_type(parsed.entries),
+        uids=_values_of(parsed, "uidgid.uid"),
+        gids=_values_of(parsed, "uidgid.gid"),
+        ignored=tuple(dict.fromkeys(_ignored_by_simulator(parsed))),
+        warnings=tuple(file_warnings(parsed, nodes, cluster)),
+        absent=tuple(absent),
+        not_looked_at=tuple(host_dependencies(parsed, nodes)),
+        text=text,
+        release=release,
     )
 
 
 def running_conf(keys: Mapping[str, Value]) -> CorosyncConf:
-    """Read the configuration of a running corosync from its cmap."""
+    """Return the configuration of a running corosync, given its cmap keys."""
     entries = {name: FileKey(value, 0) for name, value in keys.items() if isinstance(value, (int, str))}
-    cluster = _cluster(entries, read_nodes(entries))
-    return CorosyncConf(cluster=cluster, ipc_type=None, warnings=tuple(about_quorum(entries, cluster)))
+    cluster = _cluster_config(entries, read_nodes(entries))
+    return CorosyncConf(cluster=cluster, ipc_type=None, warnings=tuple(quorum_warnings(entries, cluster)))
 
 
-def _cluster(entries: FileKeys, nodes: Sequence[ListedNode]) -> ClusterConfig:
-    taken = {node.nodeid for node in nodes}
-    free = (number for number in range(1, 2 * len(nodes) + 1) if number not in taken)
-    nodeids = {node.number: node.nodeid or next(free) for node in nodes}
-    # corosync also puts the ids that it derives into cmap.
-    derived = {
-        f"nodelist.node.{at}.nodeid": FileKey(nodeid, 0, ValueType.UINT32) for at, nodeid in nodeids.items()
-    }
-    keys = {name: TypedValue(entry.type, entry.value) for name, entry in (entries | derived).items()}
+def _parse_and_validate(text: bytes, release: Release) -> tuple[ParsedFile, list[ListedNode], ClusterConfig]:
+    parsed = ParsedFile(release)
+    try:
+        entries = parsed.read(text).entries
+        _check_logging(entries)
+        nodes = read_nodes(entries)
+        check_totem(entries, nodes, release)
+        _check_priority(entries)
+        _check_provider(entries)
+        cluster = _cluster_config(entries, nodes)
+        _check_votequorum(entries, cluster)
+    except ConfigurationError as error:
+        error.remedy = encoding_hint(text) or root_cause(error, parsed) or error.remedy
+        raise
+    return parsed, nodes, cluster
+
+
+def _cluster_config(entries: FileKeys, nodes: Sequence[ListedNode]) -> ClusterConfig:
+    keys = {name: TypedValue(entry.type, entry.value) for name, entry in entries.items()}
+    used_ids = {node.nodeid for node in nodes}
+    unused_ids = (nodeid for nodeid in itertools.count(1) if nodeid not in used_ids)
+    node_configs = []
+    for node in nodes:
+        nodeid = node.nodeid or next(unused_ids)
+        # corosync stores derived ids in cmap too.
+        keys[f"nodelist.node.{node.number}.nodeid"] = TypedValue(ValueType.UINT32, nodeid)
+        node_config = NodeConfig(
+            nodeid=nodeid,
+            votes=get_number(node.keys, "quorum_votes", 1),
+            name=get_string(node.keys, "name") or "",
+            addresses=node.addresses,
+        )
+        node_configs.append(node_config)
+    values = {name: typed.value for name, typed in keys.items()}
     return ClusterConfig(
-        nodes=tuple(
-            NodeConfig(
-                nodeid=nodeids[node.number],
-                votes=number_of(node.keys, "quorum_votes", 1),
-                name=string_of(node.keys, "name") or "",
-                addresses=node.addresses,
-            )
-            for node in nodes
-        ),
-        cluster_name=string_of(entries, "totem.cluster_name") or "",
+        nodes=tuple(node_configs),
+        cluster_name=get_string(entries, "totem.cluster_name") or "",
         file_keys=keys,
-        **quorum_settings({name: value for name, (_, value) in keys.items()}),
+        **quorum_settings(values),
     )
 
 
-def _check_rules(entries: FileKeys, cluster: ClusterConfig) -> None:
-    """Raise `ConfigurationError` if votequorum refuses the configuration, with the line."""
+def _check_votequorum(entries: FileKeys, cluster: ClusterConfig) -> None:
+    """Apply votequorum's rules, and add the line number to any error."""
     try:
         effective_rules(cluster)
     except ConfigurationError as error:
-        error.line = entries[error.key].line if error.key in entries else None
+        if error.key in entries:
+            error.line = entries[error.key].line
         raise
 
 
 def _check_logging(entries: FileKeys) -> None:
-    """Check the logging section, as exec/logconfig.c does after the whole file was read."""
-    _check_loggers(entries, "logging.", LOGGING)
+    """Validate the logging section, as exec/logconfig.c does after the whole file has been read."""
+    _check_logger(entries, "logging.", LOGGING)
     for name in sorted(entries):
-        if found := _SUBSYS.fullmatch(name):
-            if len(found[1]) > _LONGEST_SUBSYS:
-                reason = "unable to create new logging subsystem"
-                raise objection(entries, reason, "write a shorter subsys", name)
-            _check_loggers(entries, name.removesuffix("subsys"), LOGGER)
+        match = _SUBSYS_KEY.fullmatch(name)
+        if not match:
+            continue
+        if len(match[1]) > _MAX_SUBSYS_LENGTH:
+            raise config_error(entries, "unable to create new logging subsystem", "shorten subsys", name)
+        _check_logger(entries, name.removesuffix("subsys"), LOGGER)
 
 
-def _check_loggers(entries: FileKeys, prefix: str, keys: KeyTypes) -> None:
+def _check_logger(entries: FileKeys, prefix: str, keys: KeyTypes) -> None:
     for key, kind in keys.items():
-        value = string_of(entries, prefix + key)
-        if value is not None and isinstance(kind, Words) and not kind.accept(value):
-            raise objection(entries, kind.reason, f"write {kind}", prefix + key)
+        value = get_string(entries, prefix + key)
+        if value is not None and isinstance(kind, Choice) and not kind.accepts(value):
+            raise config_error(entries, kind.reason, f"use {kind}", prefix + key)
 
 
 def _check_priority(entries: FileKeys) -> None:
-    priority = string_of(entries, "system.priority")
+    priority = get_string(entries, "system.priority")
     if priority not in (None, "", "max", "min") and not NUMBER.fullmatch(priority):
         reason = f"Priority value {priority} is invalid"
-        raise objection(entries, reason, "write max, min or a number", "system.priority")
+        raise config_error(entries, reason, "use max, min or a number", "system.priority")
 
 
 def _check_provider(entries: FileKeys) -> None:
-    provider = string_of(entries, "quorum.provider")
-    if provider not in (None, PROVIDER):
-        known = provider == "corosync_ykd"
-        reason = "corosync_ykd has no votes, and is not checked here" if known else "Invalid quorum provider"
-        raise objection(entries, reason, f"write provider: {PROVIDER}", "quorum.provider")
+    provider = get_string(entries, "quorum.provider")
+    if provider in (None, PROVIDER):
+        return
+    reason = "Invalid quorum provider"
+    if provider == "corosync_ykd":
+        reason = "corosync_ykd is not supported, because it uses no votes"
+    raise config_error(entries, reason, f"use provider: {PROVIDER}", "quorum.provider")
 
 
-def _all(content: Content, path: str) -> tuple[str, ...]:
-    return tuple(setting.value for setting in content.settings if setting.path == path)
+def _ipc_type(entries: FileKeys) -> TransportName | None:
+    transports: tuple[TransportName, ...] = get_args(TransportName)
+    for transport in transports:
+        if transport == get_string(entries, "system.qb_ipc_type"):
+            return transport
+    return None
 
 
-def _ignored(content: Content) -> Iterator[str]:
-    for setting in content.settings:
-        if (
-            not setting.path.startswith(_SIMULATED)
-            and (setting.path, setting.value) not in AS_SIMULATED
-            and is_known(setting.section, setting.key)
-        ):
+def _values_of(parsed: ParsedFile, path: str) -> tuple[str, ...]:
+    return tuple(setting.value for setting in parsed.settings if setting.path == path)
+
+
+def _ignored_by_simulator(parsed: ParsedFile) -> Iterator[str]:
+    for setting in parsed.settings:
+        if setting.path.startswith(_SIMULATED_PREFIXES) or (setting.path, setting.value) in AS_SIMULATED:
+            continue
+        if is_known(setting.section, setting.key):
             yield setting.path

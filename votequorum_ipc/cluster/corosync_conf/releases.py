@@ -1,6 +1,6 @@
-"""How releases of corosync read a file differently. In everything else, all read it like 3.1.7.
+"""The corosync releases that changed how a file is parsed. Otherwise, all releases behave like 3.1.7.
 
-Source: exec/coroparse.c and exec/totemconfig.c of 3.1.7, 3.1.10 and the main branch of August 2026.
+Based on exec/coroparse.c and exec/totemconfig.c of 3.1.7, 3.1.10 and the main branch as of August 2026.
 """
 
 from __future__ import annotations
@@ -8,27 +8,31 @@ from __future__ import annotations
 from typing import Final
 
 Release = tuple[int, ...]
-"""A version, such as (3, 1, 7)."""
+"""A version number, such as (3, 1, 7)."""
 
-USUAL: Final[Release] = (3, 1, 7)
-"""The release whose rules apply if no other is given."""
+REFERENCE: Final[Release] = (3, 1, 7)
+"""The release whose rules apply by default."""
+
+_LATEST: Final[Release] = (3, 1, 10)
 
 MAIN: Final[Release] = (3, 2)
-"""Every release after 3.1.10, and corosync's main branch."""
+"""Stands for corosync's main branch and every release after 3.1.10."""
 
 NO_BREAK_SPACE: Final[Release] = (3, 1, 8)
-"""The first release that treats the byte 0xA0 as a blank."""
+"""The first release that treats the byte 0xA0 as whitespace."""
 
 FLAT_SECTIONS: Final[Release] = (3, 1, 10)
-"""The first release that knows `totem.ip_dscp`, and refuses sections inside uidgid and member."""
+"""The first release that supports `totem.ip_dscp` and rejects subsections of uidgid and member."""
 
 ENCRYPTED: Final[Release] = MAIN
-"""The first release that needs encryption and knet by default. Whoever builds it can turn that off."""
+"""The first release that requires knet and encryption, unless this is disabled at build time."""
 
 
 def release(text: str) -> Release:
-    """Return the release for a text such as "3.1.9" or "main". Raises `ValueError` for other texts."""
+    """Parse a version such as "3.1.9" or "main". Raises `ValueError` if it is invalid."""
     if text == "main":
         return MAIN
-    numbers = tuple(map(int, text.split(".")))
-    return MAIN if numbers > (3, 1, 10) else numbers
+    version = tuple(map(int, text.split(".")))
+    if version > _LATEST:
+        return MAIN
+    return version

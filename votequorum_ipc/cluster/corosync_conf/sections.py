@@ -1,8 +1,7 @@
-"""The sections of a corosync.conf, and the keys that corosync reads in each.
+"""The sections and keys that corosync recognizes, with the type or the allowed values of each key.
 
-Strategy: a table. A key has a type in cmap, or a list of the only words that it takes. Source:
-`main_config_parser_cb` in exec/coroparse.c and exec/logconfig.c of corosync 3.1.7, corosync.conf(5) and
-corosync-qdevice(8).
+Based on `main_config_parser_cb` in exec/coroparse.c and on exec/logconfig.c of corosync 3.1.7, and on
+corosync.conf(5) and corosync-qdevice(8).
 """
 
 from __future__ import annotations
@@ -15,183 +14,268 @@ from ...types import TransportName, ValueType
 from ..config import DEVICE_OPTIONS, QUORUM_OPTIONS
 from .releases import FLAT_SECTIONS, Release
 
+_MAX_LISTED_CHOICES: Final = 20
 
-class Words(NamedTuple):
-    """A text that must be one of these words. `reason` is what corosync says otherwise."""
 
-    words: tuple[str, ...]
+class Choice(NamedTuple):
+    """The type of a string key that only allows certain values."""
+
+    values: tuple[str, ...]
     reason: str
-    any_case: bool = False
+    """corosync's error message for any other value."""
+    ignore_case: bool = False
     since: Release = ()
-    """The first release that checks the value."""
+    """The first release that knows and validates the key."""
 
-    def accept(self, value: str) -> bool:
-        """Whether corosync takes this value."""
-        return (value.lower() if self.any_case else value) in self.words
+    def accepts(self, value: str) -> bool:
+        if self.ignore_case:
+            value = value.lower()
+        return value in self.values
 
     def __str__(self) -> str:
-        if len(self.words) > _MANY:
-            return f"{self.words[0]}, {self.words[1]} or the like"
-        return f"{', '.join(self.words[:-1])} or {self.words[-1]}"
+        if len(self.values) > _MAX_LISTED_CHOICES:
+            return f"a value such as {self.values[0]} or {self.values[1]}"
+        return f"{', '.join(self.values[:-1])} or {self.values[-1]}"
 
 
-KeyTypes = Mapping[str, ValueType | Words]
+KeyTypes = Mapping[str, ValueType | Choice]
 
-_TEXT: Final = ValueType.STRING
-_MANY: Final = 20
-_YES: Final = ("yes", "no")
+_YES_NO: Final = ("yes", "no")
 
 
-def _all(type_: ValueType, names: str) -> KeyTypes:
-    return dict.fromkeys(names.split(), type_)
+def _dscp_values() -> tuple[str, ...]:
+    """Return the DSCP class names, and each code point in decimal, hexadecimal and octal."""
+    values = ["ef", "af41"]  # Listed first because error messages use them as examples.
+    for selector in range(8):
+        values.append(f"cs{selector}")
+    for traffic_class in range(1, 5):
+        for drop_precedence in range(1, 4):
+            values.append(f"af{traffic_class}{drop_precedence}")
+    for code_point in range(64):
+        values += [f"{code_point}", f"{code_point:#x}", f"0{code_point:o}"]
+    return tuple(values)
 
-
-_DSCP: Final = (
-    *(f"cs{number}" for number in range(8)),
-    *(f"af{number}{drop}" for number in range(1, 5) for drop in range(1, 4)),
-)
-"""The names of traffic classes, except ef."""
 
 _TOTEM: Final[KeyTypes] = {
-    **_all(
-        ValueType.UINT32,
-        "version nodeid threads token token_coefficient token_retransmit token_warning hold "
-        "token_retransmits_before_loss_const join send_join consensus merge downcheck fail_recv_const "
-        "seqno_unchanged_const heartbeat_failures_allowed max_network_delay window_size max_messages "
-        "miss_count_const knet_pmtud_interval knet_mtu knet_compression_threshold netmtu "
-        "rrp_token_expired_timeout rrp_problem_count_timeout rrp_problem_count_threshold "
-        "rrp_problem_count_mcast_threshold rrp_autorecovery_check_timeout",
-    ),
+    "version": ValueType.UINT32,
+    "nodeid": ValueType.UINT32,
+    "threads": ValueType.UINT32,
+    "token": ValueType.UINT32,
+    "token_coefficient": ValueType.UINT32,
+    "token_retransmit": ValueType.UINT32,
+    "token_warning": ValueType.UINT32,
+    "hold": ValueType.UINT32,
+    "token_retransmits_before_loss_const": ValueType.UINT32,
+    "join": ValueType.UINT32,
+    "send_join": ValueType.UINT32,
+    "consensus": ValueType.UINT32,
+    "merge": ValueType.UINT32,
+    "downcheck": ValueType.UINT32,
+    "fail_recv_const": ValueType.UINT32,
+    "seqno_unchanged_const": ValueType.UINT32,
+    "heartbeat_failures_allowed": ValueType.UINT32,
+    "max_network_delay": ValueType.UINT32,
+    "window_size": ValueType.UINT32,
+    "max_messages": ValueType.UINT32,
+    "miss_count_const": ValueType.UINT32,
+    "knet_pmtud_interval": ValueType.UINT32,
+    "knet_mtu": ValueType.UINT32,
+    "knet_compression_threshold": ValueType.UINT32,
+    "netmtu": ValueType.UINT32,
+    "rrp_token_expired_timeout": ValueType.UINT32,
+    "rrp_problem_count_timeout": ValueType.UINT32,
+    "rrp_problem_count_threshold": ValueType.UINT32,
+    "rrp_problem_count_mcast_threshold": ValueType.UINT32,
+    "rrp_autorecovery_check_timeout": ValueType.UINT32,
     "knet_compression_level": ValueType.INT32,
     "config_version": ValueType.UINT64,
-    "ip_version": Words(("ipv4", "ipv6", "ipv6-4", "ipv4-6"), "Invalid ip_version type"),
-    "crypto_model": Words(("nss", "openssl"), "Invalid crypto model"),
-    "crypto_cipher": Words(("none", "aes256", "aes192", "aes128"), "Invalid cipher type"),
-    "crypto_hash": Words(("none", "md5", "sha1", "sha256", "sha384", "sha512"), "Invalid hash type"),
-    "ip_dscp": Words(
-        (
-            "ef",
-            "af41",
-            *_DSCP,
-            *(text for value in range(64) for text in (f"{value}", f"{value:#x}", f"0{value:o}")),
-        ),
+    "ip_version": Choice(("ipv4", "ipv6", "ipv6-4", "ipv4-6"), "Invalid ip_version type"),
+    "crypto_model": Choice(("nss", "openssl"), "Invalid crypto model"),
+    "crypto_cipher": Choice(("none", "aes256", "aes192", "aes128"), "Invalid cipher type"),
+    "crypto_hash": Choice(("none", "md5", "sha1", "sha256", "sha384", "sha512"), "Invalid hash type"),
+    "ip_dscp": Choice(
+        _dscp_values(),
         "totem.ip_dscp is expected to be number (0..63) or symbolical dscp value",
         since=FLAT_SECTIONS,
     ),
-    "knet_compression_model": Words(
+    "knet_compression_model": Choice(
         ("zlib", "lz4", "lz4hc", "lzo2", "lzma", "bzip2", "zstd"), "Invalid compression model"
     ),
-    **_all(
-        _TEXT,
-        # pcs writes cluster_uuid, and reads it again.
-        "cluster_uuid clear_node_high_bit secauth keyfile key link_mode transport cluster_name "
-        "block_unlisted_ips cancel_token_hold_on_retransmit",
-    ),
+    "cluster_uuid": ValueType.STRING,  # only used by pcs
+    "clear_node_high_bit": ValueType.STRING,
+    "secauth": ValueType.STRING,
+    "keyfile": ValueType.STRING,
+    "key": ValueType.STRING,
+    "link_mode": ValueType.STRING,
+    "transport": ValueType.STRING,
+    "cluster_name": ValueType.STRING,
+    "block_unlisted_ips": ValueType.STRING,
+    "cancel_token_hold_on_retransmit": ValueType.STRING,
 }
 
 _INTERFACE: Final[KeyTypes] = {
-    **_all(ValueType.UINT8, "linknumber ttl knet_link_priority"),
+    "linknumber": ValueType.UINT8,
+    "ttl": ValueType.UINT8,
+    "knet_link_priority": ValueType.UINT8,
     "mcastport": ValueType.UINT16,
-    **_all(ValueType.UINT32, "knet_ping_interval knet_ping_timeout knet_ping_precision knet_pong_count"),
-    **_all(_TEXT, "bindnetaddr mcastaddr broadcast knet_transport"),
+    "knet_ping_interval": ValueType.UINT32,
+    "knet_ping_timeout": ValueType.UINT32,
+    "knet_ping_precision": ValueType.UINT32,
+    "knet_pong_count": ValueType.UINT32,
+    "bindnetaddr": ValueType.STRING,
+    "mcastaddr": ValueType.STRING,
+    "broadcast": ValueType.STRING,
+    "knet_transport": ValueType.STRING,
 }
 
-_DESTINATION: Final = ("yes", "on", "no", "off")
-_SWITCH: Final = ("on", "off")
+_BOOLEAN: Final = ("yes", "on", "no", "off")
+_ON_OFF: Final = ("on", "off")
 _PRIORITIES: Final = ("alert", "crit", "debug", "emerg", "err", "error", "info", "notice", "warning")
 _FACILITIES: Final = (
-    *("auth", "authpriv", "cron", "daemon", "ftp", "kern", "lpr", "mail", "news", "syslog", "user", "uucp"),
-    *(f"local{number}" for number in range(8)),
+    "auth",
+    "authpriv",
+    "cron",
+    "daemon",
+    "ftp",
+    "kern",
+    "lpr",
+    "mail",
+    "news",
+    "syslog",
+    "user",
+    "uucp",
+    "local0",
+    "local1",
+    "local2",
+    "local3",
+    "local4",
+    "local5",
+    "local6",
+    "local7",
 )
 
 LOGGER: Final[KeyTypes] = {
-    **{
-        name: Words(_DESTINATION, f"unknown value for {name}")
-        for name in ("to_stderr", "to_syslog", "to_file", "to_logfile")
-    },
-    "syslog_facility": Words(_FACILITIES, "unknown syslog facility specified"),
-    "syslog_level": Words(_PRIORITIES, "unknown syslog level specified", any_case=True),
-    "syslog_priority": Words(_PRIORITIES, "unknown syslog priority specified", any_case=True),
-    "logfile_priority": Words(_PRIORITIES, "unknown logfile priority specified", any_case=True),
-    "debug": Words(("trace", *_SWITCH), "unknown value for debug"),
-    "logfile": _TEXT,
+    "to_stderr": Choice(_BOOLEAN, "unknown value for to_stderr"),
+    "to_syslog": Choice(_BOOLEAN, "unknown value for to_syslog"),
+    "to_file": Choice(_BOOLEAN, "unknown value for to_file"),
+    "to_logfile": Choice(_BOOLEAN, "unknown value for to_logfile"),
+    "syslog_facility": Choice(_FACILITIES, "unknown syslog facility specified"),
+    "syslog_level": Choice(_PRIORITIES, "unknown syslog level specified", ignore_case=True),
+    "syslog_priority": Choice(_PRIORITIES, "unknown syslog priority specified", ignore_case=True),
+    "logfile_priority": Choice(_PRIORITIES, "unknown logfile priority specified", ignore_case=True),
+    "debug": Choice(("trace", *_ON_OFF), "unknown value for debug"),
+    "logfile": ValueType.STRING,
 }
-"""The keys in the logging section, and in each `logger_subsys` inside it."""
+"""The keys that are valid both in the logging section and in its `logger_subsys` subsections."""
 
 LOGGING: Final[KeyTypes] = {
-    "fileline": Words(_SWITCH, "unknown value for fileline"),
-    "function_name": Words(_SWITCH, "unknown value for function_name"),
-    "timestamp": Words(("on", "hires", "off"), "unknown value for timestamp"),
-    "blackbox": Words(_SWITCH, "unknown value for blackbox"),
+    "fileline": Choice(_ON_OFF, "unknown value for fileline"),
+    "function_name": Choice(_ON_OFF, "unknown value for function_name"),
+    "timestamp": Choice(("on", "hires", "off"), "unknown value for timestamp"),
+    "blackbox": Choice(_ON_OFF, "unknown value for blackbox"),
     **LOGGER,
 }
 
 _SYSTEM: Final[KeyTypes] = {
-    "qb_ipc_type": Words(("native", *get_args(TransportName)), "Invalid system.qb_ipc_type"),
-    "sched_rr": Words(_YES, "Invalid system.sched_rr value"),
-    "move_to_root_cgroup": Words((*_YES, "auto"), "Invalid system.move_to_root_cgroup"),
-    "allow_knet_handle_fallback": Words(_YES, "Invalid system.allow_knet_handle_fallback"),
-    **_all(_TEXT, "priority state_dir"),
+    "qb_ipc_type": Choice(("native", *get_args(TransportName)), "Invalid system.qb_ipc_type"),
+    "sched_rr": Choice(_YES_NO, "Invalid system.sched_rr value"),
+    "move_to_root_cgroup": Choice((*_YES_NO, "auto"), "Invalid system.move_to_root_cgroup"),
+    "allow_knet_handle_fallback": Choice(_YES_NO, "Invalid system.allow_knet_handle_fallback"),
+    "priority": ValueType.STRING,
+    "state_dir": ValueType.STRING,
 }
 
 KNOWN_KEYS: Final[Mapping[str, KeyTypes]] = {
     "totem": _TOTEM,
     "totem.interface": _INTERFACE,
-    "totem.interface.member": {"memberaddr": _TEXT},
+    "totem.interface.member": {"memberaddr": ValueType.STRING},
     "quorum": {
         **{option.name: option.type for option in QUORUM_OPTIONS},
-        **_all(ValueType.UINT32, "votes leaving_timeout"),
-        "auto_tie_breaker_node": _TEXT,
+        "votes": ValueType.UINT32,
+        "leaving_timeout": ValueType.UINT32,
+        "auto_tie_breaker_node": ValueType.STRING,
     },
     "quorum.device": {
         **{option.name: option.type for option in DEVICE_OPTIONS},
         "master_wins": ValueType.UINT8,
     },
-    "quorum.device.net": _all(
-        _TEXT,
-        "host port tls algorithm tie_breaker connect_timeout force_ip_version "
-        "keep_active_partition_tie_breaker",
-    ),
-    "quorum.device.heuristics": _all(_TEXT, "mode interval timeout sync_timeout"),
+    "quorum.device.net": {
+        "host": ValueType.STRING,
+        "port": ValueType.STRING,
+        "tls": ValueType.STRING,
+        "algorithm": ValueType.STRING,
+        "tie_breaker": ValueType.STRING,
+        "connect_timeout": ValueType.STRING,
+        "force_ip_version": ValueType.STRING,
+        "keep_active_partition_tie_breaker": ValueType.STRING,
+    },
+    "quorum.device.heuristics": {
+        "mode": ValueType.STRING,
+        "interval": ValueType.STRING,
+        "timeout": ValueType.STRING,
+        "sync_timeout": ValueType.STRING,
+    },
     "nodelist": {},
-    "nodelist.node": {**_all(ValueType.UINT32, "nodeid quorum_votes"), "name": _TEXT},
+    "nodelist.node": {"nodeid": ValueType.UINT32, "quorum_votes": ValueType.UINT32, "name": ValueType.STRING},
     "logging": LOGGING,
-    "logging.logger_subsys": {"subsys": _TEXT, **LOGGER},
-    "logging.logging_daemon": {"subsys": _TEXT, "name": _TEXT, **LOGGER},
+    "logging.logger_subsys": {"subsys": ValueType.STRING, **LOGGER},
+    "logging.logging_daemon": {"subsys": ValueType.STRING, "name": ValueType.STRING, **LOGGER},
     "system": _SYSTEM,
-    "uidgid": _all(_TEXT, "uid gid"),
-    "pload": _all(ValueType.UINT32, "count size"),
-    "resources": {"watchdog_timeout": ValueType.UINT32, "watchdog_device": _TEXT},
+    "uidgid": {"uid": ValueType.STRING, "gid": ValueType.STRING},
+    "pload": {"count": ValueType.UINT32, "size": ValueType.UINT32},
+    "resources": {"watchdog_timeout": ValueType.UINT32, "watchdog_device": ValueType.STRING},
     "resources.system": {"poll_period": ValueType.UINT64},
-    "resources.system.memory_used": {"poll_period": ValueType.UINT64, **_all(_TEXT, "max recovery")},
-    "resources.system.load_15min": {"poll_period": ValueType.UINT64, **_all(_TEXT, "max recovery")},
+    "resources.system.memory_used": {
+        "poll_period": ValueType.UINT64,
+        "max": ValueType.STRING,
+        "recovery": ValueType.STRING,
+    },
+    "resources.system.load_15min": {
+        "poll_period": ValueType.UINT64,
+        "max": ValueType.STRING,
+        "recovery": ValueType.STRING,
+    },
     "resources.process": {"poll_period": ValueType.UINT64},
-    "resources.process.memory_used": {"poll_period": ValueType.UINT64, **_all(_TEXT, "max recovery")},
-    "nozzle": _all(_TEXT, "name ipaddr ipprefix macaddr"),
+    "resources.process.memory_used": {
+        "poll_period": ValueType.UINT64,
+        "max": ValueType.STRING,
+        "recovery": ValueType.STRING,
+    },
+    "nozzle": {
+        "name": ValueType.STRING,
+        "ipaddr": ValueType.STRING,
+        "ipprefix": ValueType.STRING,
+        "macaddr": ValueType.STRING,
+    },
 }
-"""The keys of each section, by its path. `_PATTERNS` has some more."""
+"""The keys of each section, by section path. Keys with variable names are in `_KEY_PATTERNS`."""
 
-_PATTERNS: Final = {
+_KEY_PATTERNS: Final = {
     "nodelist.node": re.compile(r"ring[0-7]_addr"),
     "quorum.device.heuristics": re.compile(r"exec_.+"),
 }
 
 
 def is_section(section: str) -> bool:
-    """Whether corosync or corosync-qdevice reads this section. "" means outside of all sections."""
-    # Each model of a device has a section of its own.
+    """Return whether corosync or corosync-qdevice reads this section. "" is the top level."""
+    # Each quorum device model defines its own subsection.
     return not section or section in KNOWN_KEYS or section.startswith("quorum.device.")
 
 
 def is_known(section: str, key: str) -> bool:
-    """Whether corosync reads this key in this section."""
+    """Return whether corosync or corosync-qdevice reads this key in this section."""
     if section not in KNOWN_KEYS:
-        return bool(section) and is_section(section)
-    pattern = _PATTERNS.get(section)
-    return key in KNOWN_KEYS[section] or bool(pattern and pattern.fullmatch(key))
+        # Accept any key in the subsection of a device model that we do not know.
+        return section.startswith("quorum.device.")
+    if key in KNOWN_KEYS[section]:
+        return True
+    pattern = _KEY_PATTERNS.get(section)
+    return pattern is not None and pattern.fullmatch(key) is not None
 
 
 def first_release(section: str, key: str) -> Release:
-    """Return the first release that knows a key; () if all do, or if the key is unknown."""
+    """Return the first release that supports a key, or () if all do or the key is unknown."""
     kind = KNOWN_KEYS.get(section, {}).get(key)
-    return kind.since if isinstance(kind, Words) else ()
+    if isinstance(kind, Choice):
+        return kind.since
+    return ()

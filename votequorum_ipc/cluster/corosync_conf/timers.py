@@ -1,6 +1,6 @@
-"""totem's timeouts. If a file leaves some out, they follow from the others, and each has a minimum.
+"""Validation of the totem timeouts. Timeouts that the file omits are derived from the others.
 
-Source: `totem_volatile_config_read` and `totem_volatile_config_validate` in exec/totemconfig.c of corosync
+Follows `totem_volatile_config_read` and `totem_volatile_config_validate` in exec/totemconfig.c of corosync
 3.1.7.
 """
 
@@ -9,49 +9,66 @@ from __future__ import annotations
 from typing import Final
 
 from ..config import ConfigurationError
-from .keys import FileKeys, number_of, objection
+from .keys import FileKeys, config_error, get_number
 
-_LEAST: Final = 30
-_LEAST_HOLD: Final = 14
-"""Milliseconds, for both."""
+_MIN_TIMEOUT_MS: Final = 30
+_MIN_HOLD_MS: Final = 14
 
 
 def check_timers(entries: FileKeys, node_count: int) -> None:
     """Raise `ConfigurationError` for the first timeout that is too short."""
 
-    def value(key: str, usual: int) -> int:
-        return number_of(entries, f"totem.{key}", 0) or usual
+    def value(key: str, default: int) -> int:
+        # corosync treats 0 as "use the default".
+        return get_number(entries, f"totem.{key}", 0) or default
 
     token = value("token", 3000)
     if node_count > 2:
-        token += (node_count - 2) * number_of(entries, "totem.token_coefficient", 650)
-    times = value("token_retransmits_before_loss_const", 4)
-    retransmit = value("token_retransmit", int(token / (times + 0.2)))
+        token += (node_count - 2) * get_number(entries, "totem.token_coefficient", 650)
+    retransmit_count = value("token_retransmits_before_loss_const", 4)
+    retransmit = value("token_retransmit", int(token / (retransmit_count + 0.2)))
+    hold = value("hold", int(retransmit * 0.8 - 10))
     join = value("join", 50)
     consensus = value("consensus", int(1.2 * token))
-    if (warning := number_of(entries, "totem.token_warning", 0)) > 100:
-        reason = f"The token warning parameter ({warning}%) must be between 0 (disabled) and 100."
-        raise _refusal(entries, "token_warning", reason)
-    for key, name, found, least in (
-        ("max_network_delay", "max_network_delay", value("max_network_delay", 50), _LEAST),
-        ("token", "token timeout", token, _LEAST),
-        ("token_retransmit", "token retransmit timeout", retransmit, _LEAST),
-        ("hold", "token hold timeout", value("hold", int(retransmit * 0.8 - 10)), _LEAST_HOLD),
-        ("join", "join timeout", join, _LEAST),
-        ("consensus", "consensus timeout", consensus, max(_LEAST, join)),
-        ("merge", "merge timeout", value("merge", 200), _LEAST),
-        ("downcheck", "downcheck timeout", value("downcheck", 1000), _LEAST),
-    ):
-        if found < least:
-            other = "join timeout " if least > _LEAST else ""
-            reason = f"The {name} parameter ({found} ms) may not be less than {other}({least} ms)."
-            if key == "token_retransmit" and "totem.token_retransmit" not in entries:
-                reason = "Not appropriate token or token_retransmits_before_loss_const value set"
-                key = "token" if "totem.token" in entries else "token_retransmits_before_loss_const"
-            raise _refusal(entries, key, reason)
+
+    warning_percent = get_number(entries, "totem.token_warning", 0)
+    if warning_percent > 100:
+        reason = f"The token warning parameter ({warning_percent}%) must be between 0 (disabled) and 100."
+        raise _timer_error(entries, "token_warning", reason)
+
+    # Each row has the key, its name in corosync's message, the effective value and the minimum.
+    limits = [
+        ("max_network_delay", "max_network_delay", value("max_network_delay", 50), _MIN_TIMEOUT_MS),
+        ("token", "token timeout", token, _MIN_TIMEOUT_MS),
+        ("token_retransmit", "token retransmit timeout", retransmit, _MIN_TIMEOUT_MS),
+        ("hold", "token hold timeout", hold, _MIN_HOLD_MS),
+        ("join", "join timeout", join, _MIN_TIMEOUT_MS),
+        ("consensus", "consensus timeout", consensus, max(_MIN_TIMEOUT_MS, join)),
+        ("merge", "merge timeout", value("merge", 200), _MIN_TIMEOUT_MS),
+        ("downcheck", "downcheck timeout", value("downcheck", 1000), _MIN_TIMEOUT_MS),
+    ]
+    for key, name, milliseconds, minimum in limits:
+        if milliseconds < minimum:
+            raise _too_short(entries, key, name, milliseconds, minimum)
 
 
-def _refusal(entries: FileKeys, key: str, reason: str) -> ConfigurationError:
-    is_set = f"totem.{key}" in entries
-    remedy = f"remove {key}: corosync has a default" if is_set else "remove the timeouts that are short"
-    return objection(entries, reason, remedy, f"totem.{key}")
+def _too_short(entries: FileKeys, key: str, name: str, milliseconds: int, minimum: int) -> ConfigurationError:
+    if key == "token_retransmit" and "totem.token_retransmit" not in entries:
+        # The value was derived, so blame one of its inputs.
+        reason = "Not appropriate token or token_retransmits_before_loss_const value set"
+        if "totem.token" in entries:
+            return _timer_error(entries, "token", reason)
+        return _timer_error(entries, "token_retransmits_before_loss_const", reason)
+    limit = f"({minimum} ms)"
+    if minimum > _MIN_TIMEOUT_MS:
+        limit = f"join timeout {limit}"
+    return _timer_error(
+        entries, key, f"The {name} parameter ({milliseconds} ms) may not be less than {limit}."
+    )
+
+
+def _timer_error(entries: FileKeys, key: str, reason: str) -> ConfigurationError:
+    remedy = "increase or remove the short timeouts"
+    if f"totem.{key}" in entries:
+        remedy = f"remove {key} to use the default"
+    return config_error(entries, reason, remedy, f"totem.{key}")
