@@ -1,26 +1,31 @@
-# make test     install everything a fresh machine needs, then lint, type-check and test
-# make demo     calls, events, a message and what quorum is, in half a minute; needs Python and, once, a package index
-# make soak     HISTORIES=10000 simulated histories of clients and of locks, about forty minutes; then clients on a
-#               three-node cluster with faults of every kind, for MINUTES=60
-# make system-calls    each system call of the client fails once, in each plausible way; about ten minutes
-# make age-of-truth    how long a node that is cut off still reports quorum; about forty minutes
-# make campaigns       whether fuzzing corosync finds again what it has found before; some ten minutes
-# make mutants  change the deciding modules in small ways that the tests must notice; MODULES=... SAMPLE=25 SEED=0
-# make live-picture    draw the picture of monitor --live in docs/live.md; half a minute
-# make lint     ruff and mypy only
-# make pages    read the documentation as Sphinx does; warnings are errors
-# make bench    measure what docs/performance.md shows, and write its table; a minute
-# make docs     the site in build/docs/ and the man pages in build/man/; warnings are errors
-# make man      the man pages alone; a wheel built afterwards has them
-# make format   let ruff rewrite the sources
-# make model-check   the searches too long for make test, long walks that must find no split brain, and 2,000
-#               scenarios of the cluster model against corosync's own code; about five minutes
-# make compat   the tests on other releases, Pythons and processors, an hour or more; CELLS="debian-13 ..."
-# make deb      build the Debian package in dist/, check it and try it in chroots of Debian 13
-# make pyz      the command with all that it needs in one file, dist/votequorum-ipc.pyz
-# make dist     build the wheel and the sdist in dist/, and test them installed
-# make lowest   a quick part of the tests, with the lowest versions that pyproject.toml allows
-# make clean    remove the virtual environment and caches
+# make demo          show calls, events, a quorum device and a frame on a simulated cluster
+# make test          install what is needed, then lint, type-check and run all tests; about five minutes
+# make quick         run the library's own tests; about 30 seconds
+# make lint          run ruff, mypy and import-linter
+# make format        fix and format the sources with ruff
+# make docs          build the site in build/docs/ and the man pages in build/man/
+# make pages         check the documentation with Sphinx, without writing the site
+# make man           build only the man pages; a wheel built afterwards includes them
+# make bench         measure the figures of docs/performance.md and update its tables
+# make live-picture  redraw the screenshot in docs/live.md
+# make clean         remove the virtual environments and caches
+#
+# Longer test runs:
+#
+# make lowest        a subset of the tests, with the lowest versions that pyproject.toml allows
+# make model-check   the tests marked `thorough`, and 2,000 scenarios of the quorum model against corosync
+# make soak          HISTORIES=10000 simulated histories (40 minutes), then MINUTES=60 of faults on real nodes
+# make system-calls  inject an error into each system call of the client; about ten minutes
+# make age-of-truth  measure how long a partitioned node still reports quorum; about 40 minutes
+# make campaigns     check that fuzzing rediscovers the known findings in corosync; about ten minutes
+# make mutants       mutation testing; MODULES=... SAMPLE=25 SEED=0
+# make compat        the tests on other releases, Pythons and architectures; CELLS="debian-13 ..."
+#
+# Packages:
+#
+# make dist          build the wheel and the sdist in dist/, and test them installed
+# make deb           build the Debian package in dist/, and test it in Debian 13 chroots
+# make pyz           build the command and its dependencies as one file, dist/votequorum-ipc.pyz
 
 PYTHON ?= python3
 VENV := .venv
@@ -40,12 +45,21 @@ MAKEFLAGS += --jobs=3
 # If it were passed on, each worker and each program that a test starts would compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
 
+PYTEST := tools/with-namespaces $(BIN)/python -m pytest --numprocesses $(WORKERS) --dist worksteal
+ifdef MINIMAL_PYTHON
+PYTEST := PYTHONPATH=$(CURDIR)/tools/minimal-python $(PYTEST)
+endif
+
+QUICK_TESTS := tests/wire tests/ring tests/blocking tests/test_cfg.py tests/test_cmap.py tests/test_cpg.py \
+	tests/test_errors.py tests/test_handle.py tests/test_retry.py tests/ipc/test_connection.py \
+	tests/ipc/test_daemon_ends.py tests/against_corosync/test_calls.py tests/node/test_watch_ways.py
+
 # These use most of each dependency in the least time.
 LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connection.py tests/ring/test_buffer.py \
 	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_words.py tests/daemon/test_server.py \
 	tests/test_retry.py
 
-.PHONY: demo test tests lowest live-picture soak system-calls age-of-truth campaigns mutants lint pages bench format clean deps \
+.PHONY: demo test tests quick lowest live-picture soak system-calls age-of-truth campaigns mutants lint pages bench format clean deps \
 	model-check compat docs man deb dist pyz
 
 test: tests lint pages
@@ -53,10 +67,13 @@ test: tests lint pages
 tests: $(VENV)/.installed deps
 	@# In a fresh checkout each worker would compile all modules.
 	@test -d tests/__pycache__ || $(BIN)/python -m pytest --collect-only -qq > /dev/null || true
-	$(BIN)/python -m pytest --numprocesses $(WORKERS) --dist worksteal $(PYTEST_ARGS)
+	$(PYTEST) $(PYTEST_ARGS)
+
+quick: $(VENV)/.installed-test
+	$(PYTEST) --quiet $(QUICK_TESTS) $(PYTEST_ARGS)
 
 lowest: $(VENV)-lowest/.installed deps
-	$(VENV)-lowest/bin/python -m pytest --numprocesses $(WORKERS) $(LOWEST_TESTS) $(PYTEST_ARGS)
+	tools/with-namespaces $(VENV)-lowest/bin/python -m pytest --numprocesses $(WORKERS) $(LOWEST_TESTS) $(PYTEST_ARGS)
 
 demo: $(VENV)/.installed-cli
 	@$(BIN)/votequorum-ipc demo
@@ -83,7 +100,7 @@ mutants: $(VENV)/.installed deps
 live-picture: $(VENV)/.installed
 	$(BIN)/python tools/live_picture.py docs/live.svg
 
-lint: $(VENV)/.installed deps
+lint: $(VENV)/.installed
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
@@ -109,7 +126,7 @@ format: $(VENV)/.installed
 	$(BIN)/ruff format .
 
 model-check: $(VENV)/.installed deps
-	$(BIN)/python -m pytest --numprocesses $(WORKERS) --thorough -m "thorough or hypothesis"
+	$(PYTEST) --thorough -m "thorough or hypothesis"
 	$(BIN)/python -m tests.check.walks
 	$(BIN)/python -m tests.against_corosync.model_check $(MODEL_CHECK_ARGS)
 
@@ -145,6 +162,10 @@ $(VENV)/.installed-cli: $(VENV)/.python pyproject.toml
 
 $(VENV)/.installed: $(VENV)/.python pyproject.toml
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev]'
+	@touch $@ $(VENV)/.installed-cli $(VENV)/.installed-test
+
+$(VENV)/.installed-test: $(VENV)/.python pyproject.toml
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[test]'
 	@touch $@ $(VENV)/.installed-cli
 
 $(VENV)-lowest/.installed: pyproject.toml tools/lowest-versions

@@ -20,13 +20,16 @@ REQUIRE_COROSYNC=1.
 
 from __future__ import annotations
 
+import tests.dependencies  # noqa: F401
+
+# isort: split
 import contextlib
 import gc
 import os
 import signal
 from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
-from typing import Literal, NoReturn
+from typing import Literal
 
 import pytest
 from hypothesis import settings
@@ -38,16 +41,10 @@ from tests.real.daemon import Daemon, one_node
 from tests.real.host import Host
 from tests.real.pool import DaemonPool
 from tests.real.switch import SwitchError
+from tests.skipping import cannot, require_real_root, write_summary
 
 StartDaemon = Callable[[Config], Daemon]
 StartCluster = Callable[[Config], Cluster]
-
-
-def cannot(reason: str) -> NoReturn:
-    """Skip with a reason; fail instead if REQUIRE_COROSYNC=1."""
-    if os.environ.get("REQUIRE_COROSYNC") == "1":
-        pytest.fail(f"REQUIRE_COROSYNC=1, but {reason}", pytrace=False)
-    pytest.skip(reason)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -56,6 +53,16 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.register_profile("exploring", deadline=None, max_examples=200)
     settings.load_profile("exploring" if config.getoption("--thorough") else "quick")
     _take_usual_signals()
+    installation.put_on_path()
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("real_root"):
+        require_real_root()
+
+
+def pytest_terminal_summary(terminalreporter) -> None:
+    write_summary(terminalreporter)
 
 
 def _take_usual_signals() -> None:
@@ -122,7 +129,6 @@ def pytest_pyfunc_call() -> Generator[None, object, object]:
 @pytest.fixture(scope="session")
 def real_corosync() -> None:
     """Real daemons can be started here, and leftovers of earlier runs are removed."""
-    installation.put_on_path()
     if reason := requirements.missing():
         cannot(reason)
     leftovers.reap()

@@ -63,6 +63,20 @@ def test_the_sdist_has_every_file_of_the_checkout(archives: Path, tracked: set[s
     assert tracked - packed == set()
 
 
+def test_the_sdist_has_no_stray_files(tmp_path: Path) -> None:
+    for name in ("pyproject.toml", "hatch_build.py", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, tmp_path)
+    for name in ("votequorum_ipc/__init__.py", "my-env/lib/module.py", "notes.txt"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("pass\n")
+    command = [sys.executable, "-m", "hatchling", "build", "--target", "sdist"]
+    subprocess.run(command, cwd=tmp_path, capture_output=True, check=True)
+    with tarfile.open(next(tmp_path.glob("dist/*.tar.gz"))) as sdist:
+        packed = {name.partition("/")[2] for name in sdist.getnames()}
+    assert "votequorum_ipc/__init__.py" in packed
+    assert not {"my-env/lib/module.py", "notes.txt"} & packed
+
+
 def test_the_wheel_has_the_package_and_no_tests(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as packed:
         names = packed.namelist()

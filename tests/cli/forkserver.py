@@ -34,6 +34,7 @@ from typing import IO, Any, NoReturn, Self
 from tests.real.host import ROOT, Host
 from tests.real.leftovers import remove_files
 from tests.real.namespace import CLONE_NEWNET
+from tests.skipping import require_real_root
 
 _CLONE_NEWNS = 0x00020000  # linux/sched.h
 _LARGEST_ORDER = 1 << 17
@@ -129,6 +130,8 @@ class ForkServer:
         With `has_terminal` it belongs to the terminal that is its standard input.
         `streams` are its standard input, output and error: files, descriptors or `subprocess.PIPE`.
         """
+        if uid:
+            require_real_root()
         order = {
             "arguments": [*arguments],
             "environment": dict(environment),
@@ -228,15 +231,20 @@ def _is_the_command(streams: list[int], answer: int) -> bool:
     for descriptor in streams:
         os.close(descriptor)
     os.write(answer, f"{pid}\n".encode())
-    waited = select.poll()
-    waited.register(os.pidfd_open(pid), select.POLLIN)
-    waited.register(answer, 0)
-    if any(descriptor == answer for descriptor, _ in waited.poll()):  # nobody will read the answer
-        os.kill(pid, signal.SIGKILL)
+    threading.Thread(target=_kill_when_abandoned, args=(pid, answer), daemon=True).start()
     _, status = os.waitpid(pid, 0)
     with contextlib.suppress(BrokenPipeError):
         os.write(answer, b"%d" % os.waitstatus_to_exitcode(status))
     os._exit(0)
+
+
+def _kill_when_abandoned(pid: int, answer: int) -> None:
+    """Kill the command when the test closes the pipe on which it would read the exit status."""
+    hangup = select.poll()
+    hangup.register(answer, 0)
+    hangup.poll()
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGKILL)
 
 
 def _carry_out(order: Mapping[str, Any]) -> None:

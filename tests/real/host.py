@@ -22,7 +22,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from ..skipping import require_real_root
 from .namespace import NetworkNamespace
+from .pidfd import pidfd_open, pidfd_send_signal
 from .waiting import DEADLINE, eventually
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,7 +38,7 @@ class Process:
         self.pid = pid
         self._fd = -1
         with contextlib.suppress(ProcessLookupError):
-            self._fd = os.pidfd_open(pid)
+            self._fd = pidfd_open(pid)
 
     @property
     def alive(self) -> bool:
@@ -51,7 +53,7 @@ class Process:
         """Send a signal; that the process is already dead is not an error."""
         if self._fd >= 0:
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._fd, number)
+                pidfd_send_signal(self._fd, number)
 
     def wait(self, within: float = DEADLINE) -> None:
         """Block until the process is dead and reaped."""
@@ -113,6 +115,8 @@ class Host:
 
     def command(self, argv: Sequence[str], *, uid: int = 0, gid: int = 0) -> list[str]:
         """`argv` wrapped so that it runs on the host, for `run` and other ways to start it."""
+        if uid or gid:
+            require_real_root()
         enter = ["nsenter", f"--target={self.pid}", "--net", "--mount", f"--wd={Path.cwd()}", "--"]
         user = ["setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", "--"] if uid or gid else []
         return [*enter, *user, *argv]

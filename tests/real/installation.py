@@ -33,6 +33,7 @@ def program() -> str:
     return os.environ.get("COROSYNC") or "corosync"
 
 
+@functools.cache
 def put_on_path() -> None:
     """Put the programs and libraries of the chosen installation first on the paths of child processes.
 

@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from . import leftovers
+from .pidfd import pidfd_open, pidfd_send_signal
 
 PR_SET_PDEATHSIG = 1  # linux/prctl.h
 CLONE_NEWTIME, CLONE_NEWNS, CLONE_NEWNET = 0x80, 0x20000, 0x40000000  # linux/sched.h
@@ -61,7 +62,7 @@ def _keep(clock_ahead: int) -> None:
             _forget_the_dead(started)
             pid = _start(**json.loads(line))
             with contextlib.suppress(ProcessLookupError):  # dead already
-                started[pid] = os.pidfd_open(pid)
+                started[pid] = pidfd_open(pid)
             _answer({"pid": pid})
     finally:
         _end(started)
@@ -126,7 +127,7 @@ def _forget_the_dead(started: dict[int, int]) -> None:
 def _end(started: dict[int, int]) -> None:
     for pidfd in started.values():
         with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+            pidfd_send_signal(pidfd, signal.SIGKILL)
     # As there are no zombies, this waits for the last child and then fails with ECHILD.
     with contextlib.suppress(ChildProcessError):
         os.waitpid(-1, 0)

@@ -15,6 +15,11 @@ from . import installation
 from .cref.library import load
 from .host import Host
 from .leftovers import SHARED_MEMORY
+from .pidfd import pidfd_open
+
+_NO_NAMESPACES = (
+    "corosync needs namespaces: run `make test` with user namespaces enabled, or as root with CAP_SYS_ADMIN"
+)
 
 _PROGRAMS = {
     installation.program(): "corosync",
@@ -28,18 +33,28 @@ _PROGRAMS = {
 
 def missing() -> str | None:
     """Why no real corosync can be started here; None if it can."""
+    installation.put_on_path()
+    return _program() or _library() or _privileges() or _kernel() or _shared_memory() or _host()
+
+
+def _privileges() -> str | None:
     if os.geteuid() != 0:
-        return (
-            "real corosync daemons need root, for namespaces and for the daemon itself; this is uid "
-            + str(os.geteuid())
-        )
-    return _program() or _library() or _shared_memory() or _host()
+        return _NO_NAMESPACES
+    return None
+
+
+def _kernel() -> str | None:
+    try:
+        os.close(pidfd_open(os.getpid()))
+    except OSError as error:
+        return f"supervising a real corosync needs pidfd_open (Linux 5.3): {error.strerror}"
+    return None
 
 
 def _program() -> str | None:
     for program, package in _PROGRAMS.items():
         if not shutil.which(program):
-            return f"{program} is not installed (Debian's package {package})"
+            return f"{program} is not installed (apt install {package})"
     return None
 
 
@@ -48,7 +63,7 @@ def _library() -> str | None:
         try:
             load(name)
         except OSError as error:
-            return f"the C library to compare with is not installed (Debian's package lib{name}-dev): {error}"
+            return f"the C library to compare with is not installed (apt install lib{name}-dev): {error}"
     return None
 
 
@@ -63,7 +78,5 @@ def _host() -> str | None:
         try:
             Host(Path(directory)).close()
         except (OSError, RuntimeError) as error:
-            return (
-                f"no network and mount namespaces can be made here (a container without privileges?): {error}"
-            )
+            return f"{_NO_NAMESPACES} ({error})"
     return None

@@ -1,0 +1,53 @@
+"""Skipping tests that this machine cannot run, and one summary of what was skipped.
+
+Helper programs such as the fork server import this module too, so pytest is imported only to skip.
+"""
+
+import collections
+import functools
+import os
+from pathlib import Path
+from typing import NoReturn
+
+NOBODY = 65534
+
+
+def cannot(reason: str) -> NoReturn:
+    """Skip with a reason, or fail if REQUIRE_COROSYNC=1."""
+    import pytest
+
+    if os.environ.get("REQUIRE_COROSYNC") == "1":
+        pytest.fail(f"REQUIRE_COROSYNC=1, but {reason}", pytrace=False)
+    pytest.skip(reason)
+
+
+@functools.cache
+def is_real_root() -> bool:
+    """Whether this is root with other users to switch to, unlike root of a rootless user namespace."""
+    if os.geteuid() != 0:
+        return False
+    for line in Path("/proc/self/uid_map").read_text().splitlines():
+        first, _, count = map(int, line.split())
+        if first <= NOBODY < first + count:
+            return True
+    return False
+
+
+def require_real_root() -> None:
+    """Skip the current test unless it can switch users. The marker `real_root` does the same."""
+    if not is_real_root():
+        import pytest
+
+        pytest.skip("switching users and changing limits takes real root: run the tests as root")
+
+
+def write_summary(reporter) -> None:
+    """Print each reason for skipping once, with the number of tests."""
+    reasons = collections.Counter()
+    for report in reporter.stats.get("skipped", []):
+        _, _, reason = report.longrepr
+        reasons[reason.removeprefix("Skipped: ")] += 1
+    if reasons:
+        reporter.section("skipped tests")
+    for reason, count in reasons.most_common():
+        reporter.line(f"{count:>5}  {reason}")
