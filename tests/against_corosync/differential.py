@@ -150,7 +150,7 @@ class ModelRun(Generic[AnyCluster]):
             self._poll(nodeid, device, cast_vote=False)
         # vqsim, and never corosync, synchronises once more on the same rings.
         for membership in self.cluster._memberships():
-            self.cluster._synchronise(membership)
+            self.cluster._synchronize(membership)
         self._finish_synchronising()
         if device is not None and on and not device.started:
             device.started = device.polling = True

@@ -72,16 +72,16 @@ class Following(Cluster):
     def up(self, *nodeids: int) -> Outputs:
         for nodeid in nodeids:
             self._start(nodeid)
-        return self._take()
+        return self._take_outputs()
 
     def follow(self, ring: Ring) -> None:
         """Form a ring as observed."""
         self._order = ring.speakers
         self._form_ring(ring.members)
         self._order = ()
-        self._take()
+        self._take_outputs()
 
-    def _reshape(self) -> None:
+    def _update_rings(self) -> None:
         pass
 
     def _collect(self, membership: Membership, nodeids: Collection[int]) -> None:

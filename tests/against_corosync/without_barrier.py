@@ -50,9 +50,9 @@ class WithoutBarrier(Cluster):
         segment = self._segment[nodeid]
         self._form_ring(tuple(other for other in self.nodes if self._segment[other] == segment))
         self._starting = None
-        return self._take()
+        return self._take_outputs()
 
-    def _synchronise(self, membership: Membership) -> None:
+    def _synchronize(self, membership: Membership) -> None:
         self._sync_init(membership)
         self._undecided.update(membership.members)
         turns = list(membership.members)
@@ -86,7 +86,7 @@ class WithoutBarrier(Cluster):
             if not node.waits_for_device:
                 self._undecided.discard(nodeid)
                 node.activate_votequorum()
-        membership.synchronising = not self._undecided.isdisjoint(membership.members)
+        membership.synchronizing = not self._undecided.isdisjoint(membership.members)
 
     def fingerprint(self) -> str:
         """Everything that distinguishes one state from another."""

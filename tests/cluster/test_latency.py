@@ -191,9 +191,10 @@ def test_nodes_of_a_ring_hear_everything_in_one_order(steps: list[tuple[Any, ...
     heard: dict[tuple[object, int], list[object]] = {}
     deliver = NodeModel.deliver
 
-    def listen(self: NodeModel, message: Any, sender: int) -> None:
-        heard.setdefault((self.ring_id, self.nodeid), []).append(message)
-        deliver(self, message, sender)
+    def listen(self: NodeModel, packets: Any) -> None:
+        for packet in packets:
+            heard.setdefault((self.ring_id, self.nodeid), []).extend(packet.messages)
+        deliver(self, packets)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(NodeModel, "deliver", listen)

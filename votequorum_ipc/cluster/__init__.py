@@ -1,5 +1,4 @@
-"""votequorum's rules for a cluster of nodes, as a pure model: no I/O, no clock, no randomness except from a
-seed.
+"""A pure model of votequorum in a cluster. It does no I/O, uses virtual time, and is deterministic.
 
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(1, 2, 3)
@@ -7,72 +6,110 @@ seed.
     cluster.request(conn, TrackStart(TrackFlags.CHANGES, context=7))
     cluster.partition({1}, {2, 3})  # -> [(conn, NodelistNotification(...)), (conn, QuorumNotification(...))]
 
-`config` has the options, `corosync_conf` reads them from a file, and `rules` says what votequorum makes of
-them. `cluster` joins nodes into rings, `under_way` carries their messages, `node` is one process, and `votes`
-decides. `multicasts`, `answers` and `vsf_quorum` handle what other nodes and clients send. The reference is
-corosync 3.1.7.
+`config` defines the options, `corosync_conf` reads them from a file, and `rules` interprets them as
+votequorum does. `cluster` joins nodes into rings, `membership` carries their multicasts, and `detection`
+times their failures. `node` is one process, and `votes` calculates its quorum. `multicasts`, `requests`,
+`vsf_quorum` and `groups` handle messages from other nodes and from clients. The reference is corosync 3.1.7.
 
-These look wrong, but corosync does them, and so does the model:
+The model reproduces these quirks of corosync:
 
-- a node whose id exceeds all known ones is listed before the last one, not after it;
-- a quorum device is listed with state 0, and outlives the connection that registered it;
-- a device's votes are expected from the start, registered or not;
-- with expected_votes_tracking, the configured expected_votes are ignored;
-- last_man_standing asks for the lowest node even where another breaks ties;
-- the quorum service's trackstop is OK without a trackstart;
-- the quorum is kept in 8 bits, so that 600 votes need 45 instead of 301;
-- master_wins stays on for a node after its device is unregistered.
+- A node whose id exceeds all known ids is listed before the last node, not after it.
+- A quorum device is listed with state 0, and outlives the connection that registered it.
+- A device's votes are expected from the start, even if it is not registered.
+- With expected_votes_tracking, the configured expected_votes are ignored.
+- last_man_standing checks for the lowest node even if another node breaks ties.
+- The quorum service's trackstop succeeds without a preceding trackstart.
+- The quorum is truncated to 8 bits, so 600 votes require 45 instead of 301.
+- master_wins stays enabled on a node after its device is unregistered.
 
-Defects of corosync 3.1.7 that the model does not imitate:
+It does not reproduce these bugs of corosync 3.1.7:
 
-- sums of votes wrap at 32 bits, so that setexpected accepts 4294967295;
-- expected_votes_tracking writes to a descriptor that it has closed: nothing is stored, or another file is
-  overwritten (here `Disk` keeps the value, as votequorum(5) says);
-- a device name of 255 bytes without a NUL makes corosync abort, or read on (here INVALID_PARAM);
-- news of a device from a node that was never heard of makes it abort (here ignored), and so would
-  wait_for_all in a node that is quorate;
-- the fields of an answer that reports an error are whatever was on the stack (here None).
+- Sums of votes wrap at 32 bits, so setexpected accepts 4294967295.
+- expected_votes_tracking writes to a closed file descriptor, which stores nothing or overwrites another file.
+  The model keeps the value in `Disk`, as votequorum(5) describes.
+- A 255-byte device name without a NUL causes an abort or an over-read. The model returns INVALID_PARAM.
+- A device message from an unknown node causes an abort, and so would wait_for_all on a quorate node. The
+  model ignores the message.
+- The fields of an error response contain uninitialized data. In the model the value is None.
 
-docs/embedded-daemon.md says how a simulated cluster differs from a real one.
+docs/embedded-daemon.md lists the differences between a simulated cluster and a real one.
 """
 
-from ..types import TieBreaker as TieBreaker
-from ..types import TypedValue as TypedValue
-from ..types import parse_tie_breaker as parse_tie_breaker
-from .cluster import RING_SEQ_STEP as RING_SEQ_STEP
-from .cluster import Cluster as Cluster
-from .cluster import Outputs as Outputs
-from .config import ClusterConfig as ClusterConfig
-from .config import ConfigurationError as ConfigurationError
-from .config import DeviceConfig as DeviceConfig
-from .config import NodeConfig as NodeConfig
-from .config import configuration as configuration
-from .membership import Latency as Latency
-from .messages import Conn as Conn
-from .messages import ConnectionClosed as ConnectionClosed
-from .messages import GetInfo as GetInfo
-from .messages import GetQuorate as GetQuorate
-from .messages import GetType as GetType
-from .messages import ModelGetType as ModelGetType
-from .messages import Output as Output
-from .messages import QdeviceMasterWins as QdeviceMasterWins
-from .messages import QdevicePoll as QdevicePoll
-from .messages import QdeviceRegister as QdeviceRegister
-from .messages import QdeviceUnregister as QdeviceUnregister
-from .messages import QdeviceUpdate as QdeviceUpdate
-from .messages import Request as Request
-from .messages import Response as Response
-from .messages import ServiceKind as Service  # noqa: F401 - its earlier name
-from .messages import ServiceKind as ServiceKind
-from .messages import SetExpected as SetExpected
-from .messages import SetVotes as SetVotes
-from .messages import TrackStart as TrackStart
-from .messages import TrackStop as TrackStop
-from .node import NodeModel as Node  # noqa: F401 - its earlier name
-from .node import NodeModel as NodeModel
-from .rules import Rules as Rules
-from .rules import effective_rules as effective_rules
-from .state import Disk as Disk
+from ..types import TieBreaker, TypedValue, parse_tie_breaker
+from .cluster import RING_SEQ_STEP, Cluster, Outputs
+from .config import ClusterConfig, ConfigurationError, DeviceConfig, NodeConfig, configuration
+from .membership import Latency
+from .messages import (
+    Conn,
+    ConnectionClosed,
+    GetInfo,
+    GetQuorate,
+    GetType,
+    ModelGetType,
+    Output,
+    QdeviceGetExtraInfo,
+    QdeviceMasterWins,
+    QdevicePoll,
+    QdeviceRegister,
+    QdeviceSetExtraInfo,
+    QdeviceUnregister,
+    QdeviceUpdate,
+    Request,
+    Response,
+    ServiceKind,
+    SetExpected,
+    SetVotes,
+    TrackStart,
+    TrackStop,
+    UnknownRequest,
+)
+from .node import NodeModel
+from .rules import Rules, effective_rules
+from .state import Disk
 
+# Aliases for backward compatibility.
+Node = NodeModel
 RuntimeValue = TypedValue
-"""Its earlier name."""
+Service = ServiceKind
+
+__all__ = [
+    "RING_SEQ_STEP",
+    "Cluster",
+    "ClusterConfig",
+    "ConfigurationError",
+    "Conn",
+    "ConnectionClosed",
+    "DeviceConfig",
+    "Disk",
+    "GetInfo",
+    "GetQuorate",
+    "GetType",
+    "Latency",
+    "ModelGetType",
+    "NodeConfig",
+    "NodeModel",
+    "Output",
+    "Outputs",
+    "QdeviceGetExtraInfo",
+    "QdeviceMasterWins",
+    "QdevicePoll",
+    "QdeviceRegister",
+    "QdeviceSetExtraInfo",
+    "QdeviceUnregister",
+    "QdeviceUpdate",
+    "Request",
+    "Response",
+    "Rules",
+    "RuntimeValue",
+    "ServiceKind",
+    "SetExpected",
+    "SetVotes",
+    "TieBreaker",
+    "TrackStart",
+    "TrackStop",
+    "TypedValue",
+    "UnknownRequest",
+    "configuration",
+    "effective_rules",
+    "parse_tie_breaker",
+]

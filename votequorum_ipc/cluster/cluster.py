@@ -1,13 +1,17 @@
-"""The cluster: nodes, the network between them, virtual time, and the clients' connections.
+"""The cluster model: nodes, the network between them, virtual time, and client connections.
 
-Each method carries out an input completely: rings form, and all nodes of a partition get the multicasts in
-the same order. It returns everything that clients got, in order. There are two exceptions. A membership
-change may wait for a quorum device, until the device polls or `advance` passes its sync timeout. And with a
-`Latency`, multicasts take time as in corosync, until `advance` or `settle` delivers them.
+Each method processes one input to completion: rings form, and all nodes of a partition receive the multicasts
+in the same order. The method returns everything that was sent to clients. Three things take virtual time:
 
-The id of a ring has its lowest node id, and a sequence that is four more than any that its nodes have seen. A
-node that starts continues from its stored sequence. It is alone in its first ring, as with knet, whose links
-come up after the node. Source: exec/totemsrp.c and exec/sync.c of corosync 3.1.7.
+- A membership change waits for a quorum device to poll, or for its sync timeout to expire.
+- With a `Latency`, multicasts stay in flight until `advance` or `settle` delivers them.
+- With `detection_delay`, nodes take as long as corosync to notice a failure (see `detection`).
+
+A ring id consists of the lowest member's id and a sequence number that exceeds the highest one seen by any
+member by four. A starting node continues from its stored sequence number. Its first ring contains only
+itself, as with knet, whose links come up after the node does.
+
+Source: exec/totemsrp.c and exec/sync.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -18,7 +22,9 @@ from math import inf
 from ..errors import Library
 from ..types import RingId
 from .config import ClusterConfig
+from .detection import FailureDetector
 from .effects import NANOSECONDS, Clock, Timer
+from .groups import Process
 from .membership import Delivery, Latency, Membership, Packet
 from .messages import Conn, ConnectionClosed, Output, Request, ServiceKind
 from .node import NodeModel
@@ -26,66 +32,89 @@ from .rules import check_ranges, effective_rules
 from .state import Disk
 
 RING_SEQ_STEP = 4
-"""The sequence of a new ring exceeds the highest one that its nodes have seen by this much."""
+"""The increment between the sequence numbers of successive rings."""
 
-_SERVICES_BEFORE = 3
-"""Services that synchronise before votequorum: cmap, cpg and quorum."""
+_SERVICES_BEFORE_VOTEQUORUM = 3
+"""The number of services that synchronize before votequorum: cmap, cpg and quorum."""
 
-_LEAVING_LEGS = 10
-"""How long a node takes to shut down, in legs of a multicast. The others have heard of it by then."""
+_SHUTDOWN_LEGS = 10
+"""The duration of a clean shutdown, in multicast legs. This is long enough for the announcement to arrive."""
 
 Outputs = list[tuple[Conn, Output]]
-"""What clients got, in order."""
+"""The responses and events sent to clients, in order."""
 
 
 def usually_speaks_first(members: tuple[int, ...]) -> int:
-    """Return the position of the member that usually speaks first in a new ring. The others follow by id.
+    """Return the index of the member that typically sends first when votequorum synchronizes a new ring.
 
-    Members speak in the order of their ids, as the token goes round. For each service that synchronises, the
-    turn to begin moves back by one member. Real rings of up to 6 nodes did so, and most larger ones
-    (`tests/against_corosync/test_on_real.py`).
+    The others follow in id order, as the token circulates. Each service that synchronizes earlier moves the
+    starting point back by one member. This matched all observed rings of up to 6 nodes and most larger ones
+    (see `tests/against_corosync/test_on_real.py`).
     """
-    return -_SERVICES_BEFORE % len(members)
+    return -_SERVICES_BEFORE_VOTEQUORUM % len(members)
 
 
 class Cluster:
-    """A cluster of nodes on one network. At time 0, all are down.
+    """A model of a cluster on one network. Initially all nodes are down and the time is 0.
 
-    `disks` has what each node has stored, by node id. It outlives the node's processes, and a test may change
-    it while the node is down. Without a `latency`, multicasts arrive at once, which is kinder than corosync.
-    Raises `ConfigurationError` if corosync would not start.
+    Methods that take node ids raise `ValueError` for an id that is not configured.
+
+    Args:
+        config: The configuration of all nodes.
+        latency: The delay of multicasts. By default they arrive immediately, unlike in corosync.
+        detection_delay: If True, a crash, hang or partition is detected only after the token and consensus
+            timeouts, and a connection opened during a membership change gets the previous quorum decision.
+
+    Attributes:
+        disks: Each node's persistent state, by node id. A test may modify it while the node is down.
+        speaks_first: Overrides `usually_speaks_first` for the rings with the given members. With a
+            `latency`, the delays determine the order instead.
+
+    Raises:
+        ConfigurationError: If corosync would not start with `config`.
     """
 
-    def __init__(self, config: ClusterConfig, latency: Latency | None = None) -> None:
+    def __init__(
+        self, config: ClusterConfig, latency: Latency | None = None, *, detection_delay: bool = False
+    ) -> None:
         self.rules = effective_rules(config)
         self.config = config
         self.latency = latency
+        self.detection_delay = detection_delay
         self.disks = {nodeid: Disk() for nodeid in config.nodeids}
+        self.speaks_first: dict[tuple[int, ...], int] = {}
+        self._startup_rules = self.rules
         self._nodes: dict[int, NodeModel] = {}
         self._segment = dict.fromkeys(config.nodeids, 0)
-        self.speaks_first: dict[tuple[int, ...], int] = {}
-        """The position of the member that speaks first, for rings where it is not `usually_speaks_first`.
-        Rings are given by their members. With a latency, the order follows from the latency."""
         self._membership: dict[int, Membership] = {}
         self._clock = Clock()
+        self._detector = FailureDetector(self._clock)
+        if detection_delay:
+            self._detector.configure(config)
+        # Maps each node that is shutting down to the time at which it stops.
         self._leaving: dict[int, int] = {}
-        """The nodes that are shutting down, and when each will be gone."""
-        self._packets = 0
-        self._connects = 0
+        # Maps each paused node to the time at which it was paused.
+        self._paused: dict[int, int] = {}
+        self._packet_count = 0
+        self._connection_count = 0
         self._outputs: Outputs = []
 
     @property
     def now(self) -> float:
-        """Virtual seconds since the cluster was made."""
+        """The virtual time since the cluster was created, in seconds."""
         return self._clock.now / NANOSECONDS
 
     @property
     def nodes(self) -> dict[int, NodeModel]:
-        """The nodes that are up, sorted by id, without those that are shutting down. For reading only."""
+        """The nodes that are up and not shutting down, sorted by id. They must not be modified."""
         return {nodeid: node for nodeid, node in sorted(self._nodes.items()) if nodeid not in self._leaving}
 
     def node(self, nodeid: int) -> NodeModel:
-        """Return a node that is up, for reading only. Raises `Library` if it is down."""
+        """Return a node, which must not be modified.
+
+        Raises:
+            Library: If the node is down.
+        """
         node = self._nodes.get(nodeid)
         if node is None or nodeid in self._leaving:
             self._check_ids([nodeid])
@@ -93,91 +122,145 @@ class Cluster:
         return node
 
     def is_synchronising(self, nodeid: int) -> bool:
-        """Whether a membership change of this node still waits for a quorum device or for multicasts."""
+        """Return whether a node's membership change is still waiting for multicasts or a quorum device."""
         self.node(nodeid)
-        return self._membership[nodeid].synchronising
+        return self._membership[nodeid].synchronizing
+
+    def is_paused(self, nodeid: int) -> bool:
+        """Return whether a node is paused."""
+        return nodeid in self._paused
 
     def partitions(self) -> list[tuple[int, ...]]:
-        """Return the members of each partition, sorted, with nodes that are shutting down."""
+        """Return the sorted members of each ring, including nodes that are shutting down.
+
+        Rings can overlap while a node is paused or has not yet detected a failure.
+        """
         return [membership.members for membership in self._memberships()]
 
-    # -- nodes and network ---------------------------------------------------------------------------
+    # Nodes and network
 
     def up(self, *nodeids: int) -> Outputs:
-        """Start nodes; those that are up already stay as they are."""
+        """Start nodes. Nodes that are already up are ignored."""
         self._check_ids(nodeids)
         for nodeid in sorted(set(nodeids) & self._leaving.keys()):
-            self._stop(nodeid)
+            self._complete_shutdown(nodeid)
         for nodeid in sorted(set(nodeids) - self._nodes.keys()):
             self._start(nodeid)
             self._form_ring((nodeid,))
-        self._reshape()
-        return self._take()
+        self._update_rings()
+        return self._take_outputs()
 
     def kill(self, *nodeids: int) -> Outputs:
-        """Crash nodes; those that are down already stay down."""
+        """Crash nodes. Nodes that are already down are ignored."""
         self._check_ids(nodeids)
         for nodeid in sorted(set(nodeids) & self._nodes.keys()):
             self._stop(nodeid)
-        self._reshape()
-        return self._take()
+        self._update_rings()
+        return self._take_outputs()
 
     def leave(self, *nodeids: int) -> Outputs:
-        """Shut nodes down in order; those that are down already stay down. With a latency they are gone a
-        moment after the others have heard of it."""
+        """Shut nodes down cleanly. Nodes that are already down are ignored, and paused ones resume first.
+
+        With a latency, the nodes stop shortly after the others have received the announcement.
+        """
         self._check_ids(nodeids)
-        leaving = sorted((set(nodeids) & self._nodes.keys()) - self._leaving.keys())
+        leaving = sorted(set(nodeids) & self.nodes.keys())
+        self._resume(leaving)
         for nodeid in leaving:
             self._close_connections(nodeid)
             self._nodes[nodeid].announce_leaving()
             self._settle(self._membership[nodeid])
         for nodeid in leaving:
             if self.latency is None:
-                self._stop(nodeid)
+                self._complete_shutdown(nodeid)
             else:
-                self._leaving[nodeid] = self._clock.now + _LEAVING_LEGS * self.latency.leg(nodeid)
-        self._reshape()
-        return self._take()
+                self._leaving[nodeid] = self._clock.now + _SHUTDOWN_LEGS * self.latency.leg(nodeid)
+        self._update_rings()
+        return self._take_outputs()
+
+    def pause(self, *nodeids: int) -> Outputs:
+        """Freeze nodes, as SIGSTOP does. Nodes that are down or already paused are ignored.
+
+        A paused node keeps its connections but handles no requests, multicasts or timers. The other nodes
+        treat it as failed.
+        """
+        self._check_ids(nodeids)
+        for nodeid in set(nodeids) & self.nodes.keys():
+            self._paused.setdefault(nodeid, self._clock.now)
+        self._update_rings()
+        return self._take_outputs()
+
+    def resume(self, *nodeids: int) -> Outputs:
+        """Unfreeze nodes, as SIGCONT does. Nodes that are not paused are ignored."""
+        self._check_ids(nodeids)
+        self._resume(nodeids)
+        return self._take_outputs()
 
     def partition(self, *groups: Collection[int]) -> Outputs:
-        """Cut the network: nodes hear those of their own group only. Nodes in no group form one more. Nodes
-        that are down belong to groups too; it matters when they start."""
+        """Partition the network so that nodes can only reach the nodes in their own group.
+
+        Nodes that are not listed form one more group. A node that is down joins its group when it starts.
+
+        Raises:
+            ValueError: If a node is listed twice.
+        """
         self.check_groups(*groups)
         self._segment = dict.fromkeys(self.config.nodeids, len(groups))
         for number, group in enumerate(groups):
             self._segment.update(dict.fromkeys(group, number))
-        self._reshape()
-        return self._take()
+        self._update_rings()
+        return self._take_outputs()
 
     def check_groups(self, *groups: Collection[int]) -> None:
-        """Raise `ValueError` if `partition` would refuse these groups."""
-        named = [nodeid for group in groups for nodeid in group]
-        self._check_ids(named)
-        if len(set(named)) != len(named):
-            raise ValueError("a node is in two groups")
+        """Raise `ValueError` if `partition` would reject these groups."""
+        seen: set[int] = set()
+        for group in groups:
+            self._check_ids(group)
+            for nodeid in group:
+                if nodeid in seen:
+                    raise ValueError(f"node {nodeid} is in two groups")
+                seen.add(nodeid)
 
     def heal(self) -> Outputs:
-        """Repair the network: every node hears every other."""
+        """Remove all partitions."""
         return self.partition()
 
     def reform(self, *nodeids: int) -> Outputs:
-        """Let the partitions of these nodes lose their token, and form new rings with the same members."""
-        for members in sorted({self._membership[self.node(nodeid).nodeid].members for nodeid in nodeids}):
+        """Simulate a token loss: the rings of these nodes form again with the same members.
+
+        A ring that is already missing a member is not affected.
+
+        Raises:
+            Library: If one of the nodes is down.
+        """
+        rings = set()
+        for nodeid in nodeids:
+            self.node(nodeid)
+            membership = self._membership[nodeid]
+            if not membership.stalled:
+                rings.add(membership.members)
+        for members in sorted(rings):
             self._form_ring(members)
-        return self._take()
+        return self._take_outputs()
 
     def reload(self, config: ClusterConfig) -> Outputs:
-        """Let every node that is up read a changed configuration (`corosync-cfgtool -R`).
+        """Reload the configuration on every running node, like `corosync-cfgtool -R`.
 
-        New nodes start with `up`. Raises `ValueError` if a node that is up is missing, or if the provider
-        changes, which takes a restart. Raises `ConfigurationError` for numbers that corosync cannot hold.
+        Nodes that the new configuration adds must be started with `up`.
+
+        Raises:
+            ValueError: If `config` omits a running node or changes the quorum provider.
+            ConfigurationError: If a number is out of range.
         """
-        if missing := self._nodes.keys() - set(config.nodeids):
-            raise ValueError(f"these nodes are up and not in the new configuration: {sorted(missing)}")
+        missing = self._nodes.keys() - set(config.nodeids)
+        if missing:
+            raise ValueError(f"running nodes are missing from the new configuration: {sorted(missing)}")
         if config.provider != self.config.provider:
-            raise ValueError("a reload does not change the quorum provider")
+            raise ValueError("the quorum provider cannot be changed by a reload")
         check_ranges(config)
         self.config = config
+        if self.detection_delay:
+            self._detector.configure(config)
         for nodeid in config.nodeids:
             self.disks.setdefault(nodeid, Disk())
             self._segment.setdefault(nodeid, 0)
@@ -185,13 +268,13 @@ class Cluster:
             node.reload(config)
         for membership in self._memberships():
             self._settle(membership)
-        return self._take()
+        return self._take_outputs()
 
     def reconfigure(self, nodeid: int, config: ClusterConfig) -> Outputs:
-        """Let one running node read its own configuration, as after a write to its cmap.
+        """Change the configuration of one running node until the next `reload`, as a write to its cmap does.
 
-        Raises `ConfigurationError` for numbers that corosync cannot hold. The node keeps this configuration
-        until the next `reload`.
+        Raises:
+            ConfigurationError: If a number is out of range.
         """
         node = self.node(nodeid)
         check_ranges(config)
@@ -199,79 +282,115 @@ class Cluster:
         return self._finish(nodeid)
 
     def cancel_wait_for_all(self, nodeid: int) -> Outputs:
-        """Cancel wait_for_all for a node's partition, as cmap's cancel_wait_for_all does."""
+        """Cancel wait_for_all in a node's partition, like the cmap key `quorum.cancel_wait_for_all`."""
         self.node(nodeid).cancel_wait_for_all()
         return self._finish(nodeid)
 
-    # -- time ----------------------------------------------------------------------------------------
+    # Time
 
     def next_deadline(self) -> float | None:
-        """Return the virtual time in seconds when something happens next; None if nothing will."""
+        """Return the virtual time of the next scheduled event in seconds, or None if there is none."""
         instant = self._next_instant()
-        return None if instant == inf else instant / NANOSECONDS
+        if instant == inf:
+            return None
+        return instant / NANOSECONDS
 
     def advance(self, seconds: float) -> Outputs:
-        """Let time pass. Everything happens at the moment when it is due."""
+        """Advance virtual time, processing each scheduled event at its due time.
+
+        Raises:
+            ValueError: If `seconds` is negative.
+        """
         if seconds < 0:
-            raise ValueError("time does not run backwards")
-        end = self._clock.now + round(seconds * NANOSECONDS)
-        while (instant := self._next_instant()) <= end:
-            self._happen_at(instant)
-        self._clock.now = end
-        return self._take()
+            raise ValueError(f"seconds must not be negative, got {seconds}")
+        self._run_until(self._clock.now + round(seconds * NANOSECONDS))
+        return self._take_outputs()
 
     @property
     def is_settled(self) -> bool:
-        """Whether no multicast is under way and no node is shutting down. Timers may still run."""
-        return not self._leaving and not any(membership.under_way for membership in self._memberships())
+        """Whether no multicast, shutdown or failure detection is pending. Other timers may be running."""
+        if self._leaving or self._next_detection() != inf:
+            return False
+        return not any(membership.in_flight and not membership.stalled for membership in self._memberships())
 
     def settle(self) -> Outputs:
-        """Let time pass until the cluster `is_settled`. Without a latency it already is."""
+        """Advance virtual time until the cluster `is_settled`."""
         while not self.is_settled:
-            self._happen_at(self._next_instant())
-        return self._take()
+            self._step(self._next_instant())
+        return self._take_outputs()
+
+    def _run_until(self, end: int) -> None:
+        while (instant := self._next_instant()) <= end:
+            self._step(instant)
+        self._clock.now = end
 
     def _next_instant(self) -> float:
-        arrivals = (membership.next_due() for membership in self._memberships())
-        instants = [*arrivals, *self._leaving.values(), *(timer[0] for timer in self._timers())]
-        return max(min(instants, default=inf), self._clock.now)
+        instants = [self._next_detection(), *self._leaving.values()]
+        for membership in self._memberships():
+            instants.append(membership.next_due())
+        for deadline, _, _ in self._timers():
+            instants.append(deadline)
+        return max(min(instants), self._clock.now)
 
-    def _happen_at(self, instant: float) -> None:
-        """Let what is due now happen: multicasts arrive, else nodes are gone, else one timer goes off."""
+    def _next_detection(self) -> float:
+        earliest = inf
+        for nodeid in self._detector.waiting:
+            if nodeid not in self._paused:
+                earliest = min(earliest, self._detector.deadline(nodeid))
+        return earliest
+
+    def _step(self, instant: float) -> None:
+        """Process the first kind of event that is due: deliveries, shutdowns, a timer, or a detection."""
         self._clock.now = int(instant)
-        if arriving := [each for each in self._memberships() if each.next_due() <= instant]:
+        arriving = [membership for membership in self._memberships() if membership.next_due() <= instant]
+        if arriving:
             for membership in arriving:
                 self._settle(membership)
-        elif gone := [nodeid for nodeid, end in sorted(self._leaving.items()) if end <= instant]:
-            for nodeid in gone:
-                self._stop(nodeid)
-            self._reshape()
-        else:
-            _, nodeid, timer = min(self._timers())
+            return
+
+        stopping = [nodeid for nodeid, end in sorted(self._leaving.items()) if end <= instant]
+        if stopping:
+            for nodeid in stopping:
+                self._complete_shutdown(nodeid)
+            self._update_rings()
+            return
+
+        expired = [timer for timer in self._timers() if timer[0] <= instant]
+        if expired:
+            _, nodeid, timer = min(expired)
             self._nodes[nodeid].fire(timer)
             self._settle(self._membership[nodeid])
+            return
+
+        self._update_rings()
 
     def _timers(self) -> list[tuple[int, int, Timer]]:
-        return [
-            (deadline, nodeid, timer)
-            for nodeid, node in self._nodes.items()
-            for timer, deadline in node.effects.deadlines.items()
-        ]
+        """Return (deadline, node id, timer) for each timer of the nodes that are not paused."""
+        timers = []
+        for nodeid, node in self._nodes.items():
+            if node.effects.deadlines and nodeid not in self._paused:
+                for timer, deadline in node.effects.deadlines.items():
+                    timers.append((deadline, nodeid, timer))
+        return timers
 
-    # -- clients -------------------------------------------------------------------------------------
+    # Clients
 
     def connect(self, nodeid: int, service: ServiceKind) -> Conn:
-        """Connect a client to a node's service. Raises `Library` if the node is down or lacks the service."""
+        """Connect a client to a node's service.
+
+        Raises:
+            Library: If the node is down or does not run the service.
+        """
         node = self.node(nodeid)
         if service == ServiceKind.VOTEQUORUM and not self.config.provider:
-            raise Library("there is no votequorum: no quorum provider is configured")
-        self._connects += 1
-        conn = Conn(nodeid, ServiceKind(service), self._connects)
-        node.connect(conn)
+            raise Library("votequorum is not available: no quorum provider is configured")
+        self._connection_count += 1
+        conn = Conn(nodeid, ServiceKind(service), self._connection_count)
+        node.connect(conn, serve_during_sync=self.detection_delay)
         return conn
 
     def disconnect(self, conn: Conn) -> Outputs:
-        """Disconnect a client. Does nothing if its node is gone already."""
+        """Disconnect a client. Does nothing if the connection is already closed."""
         node = self._nodes.get(conn.nodeid)
         if node is None or conn not in node.conns:
             return []
@@ -279,32 +398,65 @@ class Cluster:
         return self._finish(conn.nodeid)
 
     def request(self, conn: Conn, request: Request) -> Outputs:
-        """Handle a client's request. Raises `Library` if the connection is closed. The response may come
-        later: clients of the quorum service wait while the membership synchronises."""
+        """Handle a client's request.
+
+        The response is deferred while the node is paused. Services other than votequorum also defer it
+        during a membership change.
+
+        Raises:
+            Library: If the connection is closed.
+        """
         node = self.node(conn.nodeid)
         if conn not in node.conns:
             raise Library("the connection is closed")
-        node.request(conn, request)
+        if conn.nodeid in self._paused:
+            node.defer(conn, request)
+        else:
+            node.request(conn, request)
         return self._finish(conn.nodeid)
+
+    # Starting and stopping nodes
 
     def _check_ids(self, nodeids: Iterable[int]) -> None:
         unknown = set(nodeids) - set(self.config.nodeids)
         if unknown:
             raise ValueError(f"no such node: {', '.join(map(str, sorted(unknown)))}")
 
-    def _memberships(self) -> list[Membership]:
-        distinct = dict.fromkeys(self._membership.values())
-        return sorted(distinct, key=lambda membership: membership.members)
-
     def _start(self, nodeid: int) -> None:
-        self.disks[nodeid].ring_seq += 1
-        self._nodes[nodeid] = NodeModel(nodeid, self.config, self.disks[nodeid], self._clock)
+        # Deriving the rules is linear in the cluster size, so nodes with the same configuration share them.
+        if self._startup_rules.config is not self.config:
+            self._startup_rules = effective_rules(self.config)
+        disk = self.disks[nodeid]
+        disk.ring_seq += 1
+        self._nodes[nodeid] = NodeModel(nodeid, self.config, disk, self._clock, self._startup_rules)
 
     def _stop(self, nodeid: int) -> None:
         self._close_connections(nodeid)
         self._leaving.pop(nodeid, None)
-        self._membership[nodeid].forget(nodeid)
-        del self._nodes[nodeid], self._membership[nodeid]
+        self._paused.pop(nodeid, None)
+        self._detector.cancel(nodeid)
+        self._membership.pop(nodeid).forget(nodeid)
+        del self._nodes[nodeid]
+
+    def _complete_shutdown(self, nodeid: int) -> None:
+        membership = self._membership[nodeid]
+        # A stalled ring cannot deliver the announcement, so the other members see a crash.
+        if not membership.stalled:
+            membership.departed.add(nodeid)
+        self._stop(nodeid)
+
+    def _resume(self, nodeids: Iterable[int]) -> None:
+        resuming = sorted(self._paused.keys() & set(nodeids))
+        if not resuming:
+            return
+        for nodeid in resuming:
+            self._detector.resume(nodeid, paused_at=self._paused.pop(nodeid))
+        # Timers that expired during the pause fire before the nodes hear from their peers.
+        self._run_until(self._clock.now)
+        self._update_rings()
+        for nodeid in resuming:
+            self._nodes[nodeid].handle_deferred_requests()
+            self._settle(self._membership[nodeid])
 
     def _close_connections(self, nodeid: int) -> None:
         node = self._nodes[nodeid]
@@ -312,14 +464,68 @@ class Cluster:
             node.disconnect(conn)
             self._outputs.append((conn, ConnectionClosed()))
 
-    def _reshape(self) -> None:
-        """Form the rings that the network allows, unless they exist already."""
-        wanted: dict[int, list[int]] = {}
-        for nodeid in sorted(self._nodes):
-            wanted.setdefault(self._segment[nodeid], []).append(nodeid)
-        for members in sorted(tuple(nodeids) for nodeids in wanted.values()):
-            if any(self._membership[nodeid].members != members for nodeid in members):
-                self._form_ring(members)
+    # Forming rings
+
+    def _memberships(self) -> list[Membership]:
+        distinct = dict.fromkeys(self._membership.values())
+        return sorted(distinct, key=lambda membership: membership.members)
+
+    def _update_rings(self) -> None:
+        """Bring the rings in line with the network, as far as the nodes have detected its state."""
+        if self.detection_delay or self._paused:
+            self._stall_broken_rings()
+        for members in self._reachable_groups():
+            membership = self._membership[members[0]]
+            is_one_ring = membership.members == members and self._current_members(membership) == members
+            if not is_one_ring:
+                if self._can_form_ring(members):
+                    self._form_ring(members)
+            elif membership.stalled:
+                self._repair(membership)
+
+    def _reachable_groups(self) -> list[tuple[int, ...]]:
+        """Return the groups of running nodes that can reach each other."""
+        groups: dict[int, list[int]] = {}
+        for nodeid in sorted(self._nodes.keys() - self._paused.keys()):
+            groups.setdefault(self._segment[nodeid], []).append(nodeid)
+        return sorted(tuple(group) for group in groups.values())
+
+    def _current_members(self, membership: Membership) -> tuple[int, ...]:
+        """Return the members that have neither stopped nor moved to another ring."""
+        return tuple(nodeid for nodeid in membership.members if self._membership.get(nodeid) is membership)
+
+    def _stall_broken_rings(self) -> None:
+        """Stall each ring whose token cannot circulate, and start the token timers of its members."""
+        for membership in self._memberships():
+            members = self._current_members(membership)
+            segments = {self._segment[nodeid] for nodeid in members}
+            is_complete = members == membership.members
+            if is_complete and len(segments) == 1 and self._paused.keys().isdisjoint(members):
+                continue
+            membership.stalled = True
+            for nodeid in members:
+                self._detector.start(nodeid)
+
+    def _can_form_ring(self, members: tuple[int, ...]) -> bool:
+        """Return whether nodes that can reach each other have stopped waiting for unreachable peers."""
+        if not self.detection_delay:
+            return True
+        awaited: set[int] = set()
+        for membership in {self._membership[nodeid] for nodeid in members}:
+            awaited |= set(membership.members) - membership.departed
+        if awaited.issubset(members):
+            return True
+        return any(self._detector.deadline(nodeid) <= self._clock.now for nodeid in members)
+
+    def _repair(self, membership: Membership) -> None:
+        """Continue a stalled ring whose members are all reachable again."""
+        if any(self._detector.has_lost_token(nodeid) for nodeid in membership.members):
+            self._form_ring(membership.members)
+            return
+        membership.stalled = False
+        for nodeid in membership.members:
+            self._detector.cancel(nodeid)
+        self._settle(membership)
 
     def _form_ring(self, members: tuple[int, ...]) -> None:
         disks = [self.disks[nodeid] for nodeid in members]
@@ -330,55 +536,67 @@ class Cluster:
         membership = Membership(ring_id, members, self.latency)
         for nodeid in members:
             self._membership[nodeid] = membership
-        self._synchronise(membership)
+        self._synchronize(membership)
 
     def _recover(self, members: tuple[int, ...]) -> None:
         """Deliver the remaining messages of the old rings before the new ring forms."""
-        for nodeids in self._by_ring(members):
-            if nodeids[0] in self._membership:
-                for delivery in self._membership[nodeids[0]].recover(nodeids):
-                    self._hand_over(delivery)
+        for nodeids in self._group_by_ring(members):
+            previous = self._membership.get(nodeids[0])
+            if previous is None:
+                continue
+            if previous.stalled:
+                for nodeid in nodeids:
+                    self._detector.cancel(nodeid)
+                    self._nodes[nodeid].defer_multicasts()
+            for delivery in previous.recover(nodeids):
+                self._dispatch(delivery)
 
-    def _by_ring(self, members: tuple[int, ...]) -> Collection[list[int]]:
-        """Group the nodes by the ring that they come from."""
+    def _group_by_ring(self, members: tuple[int, ...]) -> Collection[list[int]]:
+        """Group nodes by the ring that they come from."""
         rings: dict[RingId, list[int]] = {}
         for nodeid in members:
             rings.setdefault(self._nodes[nodeid].ring_id, []).append(nodeid)
         return rings.values()
 
-    def _synchronise(self, membership: Membership) -> None:
+    def _synchronize(self, membership: Membership) -> None:
         self._sync_init(membership)
         for nodeid in membership.members:
             self._nodes[nodeid].sync_process()
         self._settle(membership)
 
     def _sync_init(self, membership: Membership) -> None:
-        """Begin a membership change, up to votequorum's turn. The quorum service has nothing to tell others.
-        The nodes learn about each other's processes at once, whatever the latency."""
-        membership.synchronising = True
+        """Run the steps of a membership change that precede votequorum's.
+
+        The quorum service sends no messages, and cpg's process lists are exchanged without latency.
+        """
+        membership.synchronizing = True
         members = membership.members
-        along = {nodeid: each for each in map(frozenset, self._by_ring(members)) for nodeid in each}
-        for nodeid in members:
-            self._nodes[nodeid].sync_init(members, membership.ring_id)
-        processes = [
-            process
-            for nodeid in members
-            for process in self._nodes[nodeid].groups.processes
-            if process.nodeid == nodeid
-        ]
-        for nodeid in members:
-            self._nodes[nodeid].groups.synchronise(along[nodeid], members, membership.ring_id, processes)
-        for nodeid in members:
-            self._nodes[nodeid].quorum.synchronise(along[nodeid], members, membership.ring_id)
+        transitional: dict[int, frozenset[int]] = {}
+        for nodeids in self._group_by_ring(members):
+            transitional.update(dict.fromkeys(nodeids, frozenset(nodeids)))
+
+        nodes = [self._nodes[nodeid] for nodeid in members]
+        processes: list[Process] = []
+        for node in nodes:
+            node.sync_init(members, membership.ring_id)
+            processes += node.groups.local_processes()
+        for node in nodes:
+            node.groups.synchronize(transitional[node.nodeid], members, membership.ring_id, processes)
+            node.quorum.synchronize(transitional[node.nodeid], members, membership.ring_id)
+
+    # Delivering multicasts
 
     def _settle(self, membership: Membership) -> None:
-        """Deliver the multicasts that are due, and end the membership change if nothing holds it back."""
+        """Deliver the multicasts that are due, and complete the membership change unless it is blocked."""
+        if membership.stalled:
+            self._collect(membership, self._current_members(membership))
+            return
         self._deliver(membership)
-        if not membership.synchronising or membership.under_way:
+        if not membership.synchronizing or membership.in_flight:
             return
         nodes = [self._nodes[nodeid] for nodeid in membership.members]
         if not any(node.waits_for_device for node in nodes):
-            membership.synchronising = False
+            membership.synchronizing = False
             for node in nodes:
                 node.activate_votequorum()
             self._deliver(membership)
@@ -386,37 +604,40 @@ class Cluster:
     def _deliver(self, membership: Membership) -> None:
         members = membership.members
         first = self.speaks_first.get(members, usually_speaks_first(members))
-        self._collect(membership, (*members[first:], *members[:first]))
+        self._collect(membership, members[first:] + members[:first])
         while (delivery := membership.take(self._clock.now)) is not None:
-            self._hand_over(delivery)
+            self._dispatch(delivery)
             self._collect(membership, delivery.nodeids)
 
-    def _hand_over(self, delivery: Delivery) -> None:
+    def _dispatch(self, delivery: Delivery) -> None:
         for nodeid in delivery.nodeids:
-            deliver = self._nodes[nodeid].deliver
-            for packet in delivery.packets:
-                for message in packet.messages:
-                    deliver(message, packet.sender)
+            self._nodes[nodeid].deliver(delivery.packets)
 
     def _collect(self, membership: Membership, nodeids: Collection[int]) -> None:
-        """Collect the multicasts and outputs of these nodes."""
+        """Collect the pending multicasts and client outputs of these nodes."""
         for nodeid in nodeids:
             node = self._nodes[nodeid]
             effects = node.effects
-            if effects.multicasts:
-                self._packets += 1
-                packet = Packet(self._clock.now, self._packets, nodeid, tuple(effects.multicasts))
+            if effects.multicasts and not membership.stalled:
+                self._packet_count += 1
+                packet = Packet(self._clock.now, self._packet_count, nodeid, tuple(effects.multicasts))
                 membership.send(packet)
                 effects.multicasts.clear()
             if effects.outputs:
-                self._outputs.extend(output for output in effects.outputs if output[0] in node.conns)
+                for conn, output in effects.outputs:
+                    if conn in node.conns:
+                        self._outputs.append((conn, output))
                 effects.outputs.clear()
 
     def _finish(self, nodeid: int) -> Outputs:
-        """Carry out what an input has caused on its node."""
-        self._settle(self._membership[nodeid])
-        return self._take()
+        """Process the effects of an input to one node, and return the resulting outputs."""
+        membership = self._membership[nodeid]
+        self._collect(membership, (nodeid,))
+        if membership.in_flight or membership.synchronizing:
+            self._settle(membership)
+        return self._take_outputs()
 
-    def _take(self) -> Outputs:
-        outputs, self._outputs = self._outputs, []
+    def _take_outputs(self) -> Outputs:
+        outputs = self._outputs
+        self._outputs = []
         return outputs

@@ -1,6 +1,6 @@
-"""The settings of corosync.conf that concern quorum, under their names there.
+"""The quorum-related settings of corosync.conf, under the names that they have in that file.
 
-Source: votequorum(5) and corosync.conf(5).
+Sources: votequorum(5) and corosync.conf(5).
 """
 
 from __future__ import annotations
@@ -13,55 +13,71 @@ from typing import Any, Final, NamedTuple
 from ..types import TieBreaker, TypedValue, ValueType
 
 PROVIDER = "corosync_votequorum"
-"""The only quorum provider that there is (`quorum.provider`)."""
+"""The only valid value of `quorum.provider`."""
 
 MAX_UINT32 = 2**32 - 1
-"""Node ids, votes and timeouts are uint32 on the wire and in cmap."""
+"""The maximum node id, vote count or timeout. All three are uint32 on the wire and in cmap."""
 
 
 class ConfigurationError(ValueError):
-    """corosync does not start with this configuration.
+    """corosync would not start with this configuration.
 
-    `reason` is what corosync says, and `remedy` what to write instead. `key` is cmap's name of the wrong key,
-    and `line` is its line if the configuration is a file.
+    Attributes:
+        reason: The error that corosync reports.
+        key: The cmap name of the offending key, if known.
+        line: The line number of the key, if the configuration comes from a file.
+        remedy: A suggested fix, if there is one.
     """
 
     def __init__(self, reason: str, *, key: str = "", line: int | None = None, remedy: str = "") -> None:
         super().__init__(reason)
-        self.reason, self.key, self.line, self.remedy = reason, key, line, remedy
+        self.reason = reason
+        self.key = key
+        self.line = line
+        self.remedy = remedy
 
     def __str__(self) -> str:
-        place = f"line {self.line}: " if self.line else ""
-        return "; ".join(filter(None, (place + self.reason.rstrip("."), self.remedy)))
+        message = self.reason.rstrip(".")
+        if self.line:
+            message = f"line {self.line}: {message}"
+        if message and self.remedy:
+            return f"{message}; {self.remedy}"
+        return message or self.remedy
 
 
 class Option(NamedTuple):
-    """A key of the quorum section or of `quorum.device`. A field of the same name holds its value."""
+    """A key of the `quorum` or `quorum.device` section. Its value is in the config field of the same name."""
 
     name: str
     type: ValueType
-    """Its type in cmap. A flag is a UINT8."""
+    """The key's type in cmap. Flags are UINT8."""
     absent: Any
-    """The field's value if a file does not have the key."""
+    """The value of the field if the file does not set the key."""
     least: int = 0
-    """The smallest value of a number; the largest is `MAX_UINT32`."""
+    """The minimum of a numeric value. The maximum is `MAX_UINT32`."""
     at_start: bool = False
-    """Whether votequorum reads the key only when it starts. After that, cmap lets no client change it."""
+    """Whether votequorum reads the key only at startup. Such keys are read-only in cmap."""
 
 
-def _option(default: Any, type_: ValueType, **about: Any) -> Any:
-    """Declare a field that is an `Option`. `about` sets other fields of the `Option`."""
-    return field(default=default, metadata={"type": type_, "absent": default, **about})
+def _option(default: Any, type_: ValueType, **metadata: Any) -> Any:
+    """Declare a dataclass field as an `Option`. `metadata` sets the remaining fields of the `Option`."""
+    return field(default=default, metadata={"type": type_, "absent": default, **metadata})
 
 
 def _options(cls: type) -> tuple[Option, ...]:
-    return tuple(Option(one.name, **one.metadata) for one in fields(cls) if one.metadata)
+    return tuple(Option(member.name, **member.metadata) for member in fields(cls) if member.metadata)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """One `nodelist.node`. `name` and `addresses` do not affect quorum. A simulated daemon shows them.
-    `addresses` has the address for each link, in the order of the links; "" if the node has none."""
+    """A `nodelist.node` section.
+
+    Args:
+        nodeid: The node's id.
+        votes: Its `quorum_votes`.
+        name: Its name. A simulated daemon reports it, but it does not affect quorum.
+        addresses: Its address on each link, indexed by link number; "" for a link that it does not have.
+    """
 
     nodeid: int
     votes: int = 1
@@ -70,16 +86,19 @@ class NodeConfig:
 
     @property
     def links(self) -> dict[int, str]:
-        """The node's address for each link that it has."""
+        """The node's addresses, by link number."""
         return {number: address for number, address in enumerate(self.addresses) if address}
 
 
 @dataclass(frozen=True, slots=True)
 class DeviceConfig:
-    """`quorum.device`: whether a quorum device may vote, and with how many votes.
+    """The `quorum.device` section, which allows a quorum device to vote.
 
-    If `votes` is None, they are one less than the number of nodes. `timeout` is how long the device may stay
-    silent, and `sync_timeout` how long a membership change waits for it, both in milliseconds.
+    Args:
+        model: The device model. Any non-empty name enables the device.
+        votes: The device's votes. The default is one less than the number of nodes.
+        timeout: The maximum time between two polls of the device, in milliseconds.
+        sync_timeout: The maximum time that a membership change waits for the device, in milliseconds.
     """
 
     model: str = _option("net", ValueType.STRING, absent="")
@@ -90,24 +109,33 @@ class DeviceConfig:
 
 @dataclass(frozen=True, slots=True)
 class ClusterConfig:
-    """The settings of corosync.conf that concern quorum; the same on every node.
+    """The quorum-related settings of corosync.conf, shared by all nodes.
 
-    Each `_option` is a key of the quorum section. This is the only list of them: what reads a corosync.conf,
-    writes one or fills cmap goes through `options`.
+    Fields that are not described here are flags with the meaning given in votequorum(5).
 
-    `expected_votes` None means the sum of the nodes' votes. `wait_for_all` None means not set, so that it
-    follows `two_node`. `auto_tie_breaker` is a `TieBreaker`, or the ids of the nodes to ask in turn.
-    `last_man_standing_window` is in milliseconds. `provider` "" means none: then there is no votequorum, and
-    every node is always quorate.
+    Args:
+        nodes: The node list.
+        expected_votes: The expected votes. The default is the sum of the nodes' votes.
+        wait_for_all: By default, enabled if `two_node` is.
+        last_man_standing_window: The delay before expected votes are lowered, in milliseconds.
+        auto_tie_breaker: A `TieBreaker`, or node ids in order of precedence.
+        device: The quorum device, if there is one.
+        cluster_name: `totem.cluster_name`.
+        provider: The quorum provider. With "", votequorum is not loaded and every node is always quorate.
+        file_keys: All keys of the file that the configuration was read from. A simulated daemon publishes
+            them in cmap.
+        token: `totem.token` in milliseconds. The default is the value in `file_keys`, or else 3000.
     """
 
+    # The `_option` fields are the only list of the quorum section's keys. Code that reads or writes a
+    # corosync.conf, or fills cmap, derives the keys from them through the `options` module.
     nodes: tuple[NodeConfig, ...]
     expected_votes: int | None = _option(None, ValueType.UINT32)
     two_node: bool = _option(False, ValueType.UINT8)
     wait_for_all: bool | None = _option(None, ValueType.UINT8, at_start=True)
     last_man_standing: bool = _option(False, ValueType.UINT8, at_start=True)
     last_man_standing_window: int = _option(10_000, ValueType.UINT32, at_start=True)
-    auto_tie_breaker: TieBreaker | tuple[int, ...] = _option(  # noqa: RUF009 - a field, not a shared value
+    auto_tie_breaker: TieBreaker | tuple[int, ...] = _option(  # noqa: RUF009 - returns a dataclass field
         TieBreaker.NONE, ValueType.UINT8, at_start=True
     )
     allow_downscale: bool = _option(False, ValueType.UINT8, at_start=True)
@@ -116,36 +144,53 @@ class ClusterConfig:
     cluster_name: str = ""
     provider: str = _option(PROVIDER, ValueType.STRING, absent="")
     file_keys: Mapping[str, TypedValue] = field(default_factory=dict, compare=False, repr=False)
-    """All keys of the file that this was read from. A simulated daemon shows them in cmap."""
+    token: int | None = None
 
     @classmethod
     def of(cls, nodes: int | Iterable[int], **options: Any) -> ClusterConfig:
-        """Return a cluster with this many nodes, or with these node ids. Each node has one vote."""
-        nodeids = range(1, nodes + 1) if isinstance(nodes, int) else nodes
-        return cls(nodes=tuple(NodeConfig(nodeid) for nodeid in nodeids), **options)
+        """Create a configuration in which every node has one vote.
+
+        Args:
+            nodes: The number of nodes, or their ids.
+            **options: The other fields.
+        """
+        if isinstance(nodes, int):
+            nodes = range(1, nodes + 1)
+        return cls(nodes=tuple(NodeConfig(nodeid) for nodeid in nodes), **options)
 
     @property
     def nodeids(self) -> tuple[int, ...]:
-        """The nodes' ids, in the order of the configuration."""
-        return tuple(node.nodeid for node in self.nodes)
+        """The node ids, in configuration order."""
+        return tuple([node.nodeid for node in self.nodes])
 
     def node(self, nodeid: int) -> NodeConfig:
-        """Return the configuration of one node. Raises KeyError if there is no such node."""
-        return {node.nodeid: node for node in self.nodes}[nodeid]
+        """Return the configuration of one node.
+
+        Raises:
+            KeyError: If there is no such node.
+        """
+        for node in self.nodes:
+            if node.nodeid == nodeid:
+                return node
+        raise KeyError(nodeid)
 
 
 def configuration(
     nodes: int | Iterable[int], options: Mapping[str, Any] = MappingProxyType({})
 ) -> ClusterConfig:
-    """Return a configuration as an operator would write it, with nodes called node1, node2 and so on. `nodes`
-    is their number, or their ids. Each has one vote. `options` are the other fields of `ClusterConfig`."""
+    """Create a typical configuration, with one vote per node and nodes named node1, node2 and so on.
+
+    Args:
+        nodes: The number of nodes, or their ids.
+        options: The other fields of `ClusterConfig`.
+    """
     config = ClusterConfig.of(nodes, **{"cluster_name": "simulated", **options})
-    named = tuple(replace(node, name=f"node{node.nodeid}") for node in config.nodes)
-    return replace(config, nodes=named)
+    named_nodes = tuple(replace(node, name=f"node{node.nodeid}") for node in config.nodes)
+    return replace(config, nodes=named_nodes)
 
 
 QUORUM_OPTIONS: Final = _options(ClusterConfig)
-"""The keys of the quorum section, in the order of the fields."""
+"""The keys of the `quorum` section, in field order."""
 
 DEVICE_OPTIONS: Final = _options(DeviceConfig)
-"""The keys of `quorum.device` that votequorum reads."""
+"""The keys of the `quorum.device` section that votequorum reads."""

@@ -1,30 +1,32 @@
-"""What one node knows about the others: votequorum's node database.
+"""votequorum's node database: one node's record of all nodes.
 
-A node is added when its first message arrives. It is never removed, only marked dead. The device has an entry
-with the id 0, which is never a member. As in votequorum, notifications list the other nodes by id, and this
-node last.
+A node is added when its first message arrives. It is never removed, only marked dead. The quorum device has
+an entry with id 0, which is never a member. As in votequorum, notifications list the other nodes by id and
+the local node last.
 
-Every message on every node needs the sums of the members' votes. So they are updated with each change, which
-lets clusters of hundreds of nodes start within seconds.
+Every node needs the members' totals for every message it receives. Maintaining the totals incrementally lets
+a cluster of hundreds of nodes start within seconds.
 """
 
 from __future__ import annotations
 
 import bisect
-from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import Final
 
 from ..types import QDEVICE_NODEID, Node, NodeState
 from .messages import NodeFlags
 
-UNSET_STATE = NodeState(0)
-"""The state of a quorum device's entry. votequorum never sets it."""
+UNSET_STATE: Final = NodeState(0)
+"""The state of the quorum device's entry, which votequorum never sets."""
+
+_MEMBER: Final = NodeState.MEMBER  # Avoids the slow enum attribute lookup on the hot path.
 
 
 @dataclass(slots=True)
 class ClusterNode:
-    """One entry (votequorum's struct cluster_node). `flags` are `NodeFlags`."""
+    """A database entry (votequorum's `struct cluster_node`). `flags` is a combination of `NodeFlags`."""
 
     nodeid: int
     state: NodeState = UNSET_STATE
@@ -34,63 +36,109 @@ class ClusterNode:
 
 
 class NodeDatabase:
-    """The nodes that one node knows: `us` is its own entry, `qdevice` that of its quorum device."""
+    """The nodes known to one node.
+
+    Attributes:
+        us: The entry of the local node.
+        qdevice: The entry of the quorum device.
+        members: The nodes whose votes count, by id.
+        member_ids: The ids of `members`, sorted.
+        member_votes: The sum of the members' votes, excluding the device.
+    """
 
     def __init__(self, us: ClusterNode, others: Iterable[ClusterNode] = ()) -> None:
-        self.us, self.qdevice = us, ClusterNode(QDEVICE_NODEID)
-        self._by_id = {node.nodeid: node for node in (self.qdevice, us, *others)}
+        self.us = us
+        self.qdevice = ClusterNode(QDEVICE_NODEID)
         self.members: dict[int, ClusterNode] = {}
-        """The nodes whose votes count, by their ids."""
         self.member_ids: list[int] = []
-        """Their ids, sorted."""
         self.member_votes = 0
-        """The sum of the members' votes, without the device's."""
-        self._expected: Counter[int] = Counter()
-        """How many members expect each number of votes."""
+        # Maps a number of expected votes to the number of members that expect it.
+        self._expected_counts: dict[int, int] = {}
+        self._by_id = {node.nodeid: node for node in (self.qdevice, us, *others)}
         for node in self._by_id.values():
-            self._enter(node)
+            self._add_to_totals(node)
 
     def find(self, nodeid: int) -> ClusterNode | None:
-        """Return the entry of a node, or of the device for id 0."""
+        """Return the entry of a node (or of the device, for id 0), or None if it is unknown."""
         return self._by_id.get(nodeid)
 
-    def add(self, nodeid: int) -> ClusterNode:
-        """Return the entry of a node that was not known."""
-        return self._by_id.setdefault(nodeid, ClusterNode(nodeid))
+    def add(self, node: ClusterNode) -> None:
+        """Add the entry of a previously unknown node."""
+        self._by_id[node.nodeid] = node
+        self._add_to_totals(node)
 
-    def change(self, node: ClusterNode, **fields: int) -> bool:
-        """Set fields of an entry, and return whether it has changed. Only `flags` may be set directly."""
-        if all(getattr(node, name) == value for name, value in fields.items()):
-            return False
-        if self.members.pop(node.nodeid, None):
-            del self.member_ids[bisect.bisect_left(self.member_ids, node.nodeid)]
-            self.member_votes -= node.votes
-            self._expected[node.expected_votes] -= 1
-            if not self._expected[node.expected_votes]:
-                del self._expected[node.expected_votes]
-        for name, value in fields.items():
-            setattr(node, name, value)
-        self._enter(node)
+    def change(
+        self,
+        node: ClusterNode,
+        *,
+        state: NodeState | None = None,
+        votes: int | None = None,
+        expected_votes: int | None = None,
+        flags: int | None = None,
+    ) -> bool:
+        """Update an entry and the totals. Fields other than `flags` must not be assigned directly.
+
+        Returns:
+            True if any field changed.
+        """
+        flags_changed = False
+        if flags is not None and flags != node.flags:
+            node.flags = flags
+            flags_changed = True
+        if state is None:
+            state = node.state
+        if votes is None:
+            votes = node.votes
+        if expected_votes is None:
+            expected_votes = node.expected_votes
+        if state == node.state and votes == node.votes and expected_votes == node.expected_votes:
+            return flags_changed
+
+        self._remove_from_totals(node)
+        node.state = state
+        node.votes = votes
+        node.expected_votes = expected_votes
+        self._add_to_totals(node)
         return True
 
-    def _enter(self, node: ClusterNode) -> None:
-        if node.state == NodeState.MEMBER:
-            self.members[node.nodeid] = node
-            bisect.insort(self.member_ids, node.nodeid)
-            self.member_votes += node.votes
-            self._expected[node.expected_votes] += 1
+    def _add_to_totals(self, node: ClusterNode) -> None:
+        if node.state != _MEMBER:
+            return
+        self.members[node.nodeid] = node
+        bisect.insort(self.member_ids, node.nodeid)
+        self.member_votes += node.votes
+        self._expected_counts[node.expected_votes] = self._expected_counts.get(node.expected_votes, 0) + 1
+
+    def _remove_from_totals(self, node: ClusterNode) -> None:
+        if node.state != _MEMBER:
+            return
+        del self.members[node.nodeid]
+        del self.member_ids[bisect.bisect_left(self.member_ids, node.nodeid)]
+        self.member_votes -= node.votes
+        self._expected_counts[node.expected_votes] -= 1
+        if self._expected_counts[node.expected_votes] == 0:
+            del self._expected_counts[node.expected_votes]
 
     def highest_expected(self) -> int:
-        """Return the highest number of votes that a member expects."""
-        return max(self._expected, default=0)
+        """Return the highest expected votes of any member, or 0 if there are no members."""
+        if not self._expected_counts:
+            return 0
+        return max(self._expected_counts)
 
     def set_expected_votes(self, expected_votes: int) -> None:
-        """Set the expected votes of all members; 0 changes nothing."""
-        for node in [*self.members.values()] if expected_votes else ():
+        """Set the expected votes of all members. A value of 0 is ignored."""
+        if expected_votes == 0:
+            return
+        for node in list(self.members.values()):
             self.change(node, expected_votes=expected_votes)
 
     def states(self) -> tuple[Node, ...]:
-        """List all nodes ever seen as a notification does, and the device if one is registered here."""
-        others = sorted(self._by_id.keys() - {self.us.nodeid, QDEVICE_NODEID})
-        device = [QDEVICE_NODEID] if self.us.flags & NodeFlags.QDEVICE_REGISTERED else []
-        return tuple(Node(nodeid, self._by_id[nodeid].state) for nodeid in (*others, self.us.nodeid, *device))
+        """Return the node list of a quorum notification.
+
+        It contains every node ever seen, followed by the device if one is registered locally.
+        """
+        nodeids = sorted(self._by_id.keys() - {self.us.nodeid, QDEVICE_NODEID})
+        nodeids.append(self.us.nodeid)
+        if self.us.flags & NodeFlags.QDEVICE_REGISTERED:
+            nodeids.append(QDEVICE_NODEID)
+        return tuple(Node(nodeid, self._by_id[nodeid].state) for nodeid in nodeids)

@@ -1,8 +1,7 @@
-"""What a node's services want to happen: multicasts, outputs and timers.
+"""The pending side effects of a node's services: multicasts, client outputs and timers.
 
-The services of a node share one `Effects`, and never wait for an effect. After each input, the `Cluster`
-takes the effects, delivers the multicasts in the same order to all nodes, and returns the outputs to its
-caller.
+The services of a node share one `Effects` object and never block. After each input the `Cluster` collects the
+effects, delivers the multicasts to all nodes in the same order, and returns the outputs to its caller.
 """
 
 from __future__ import annotations
@@ -17,18 +16,21 @@ from ..types import TrackFlags
 from .messages import Conn, Multicast, Output, ServiceKind, TrackStart
 
 NANOSECONDS = 1_000_000_000
-"""Virtual time is counted in whole nanoseconds, so that ten tenths make exactly one second."""
+"""Nanoseconds per second. Virtual time is an integer, which avoids floating-point rounding errors."""
+
+MILLISECOND = NANOSECONDS // 1000
+"""One millisecond, in nanoseconds."""
 
 
 class Timer(enum.IntEnum):
-    """A node's timers. If several are due at the same moment, they go off in this order."""
+    """A node's timers. Timers with the same deadline fire in this order."""
 
     LAST_MAN_STANDING = 0
     QDEVICE = 1
 
 
-EventOf = Callable[[Conn, int], Output | None]
-"""A function that makes an event for a tracker with this context, or None if the tracker gets none."""
+EventFactory = Callable[[Conn, int], Output | None]
+"""Builds the event for a tracker, given its connection and context. Returns None to skip the tracker."""
 
 
 @dataclass(slots=True)
@@ -40,7 +42,7 @@ class Clock:
 
 @dataclass(slots=True)
 class Effects:
-    """What a node's services want to send or be reminded of, until the cluster takes it."""
+    """A node's outgoing messages and running timers."""
 
     clock: Clock
     multicasts: list[Multicast] = field(default_factory=list)
@@ -48,27 +50,27 @@ class Effects:
     deadlines: dict[Timer, int] = field(default_factory=dict)
 
     def multicast(self, service: ServiceKind, handle: Callable[..., None], *args: Any) -> None:
-        """Let every node of the partition make this call, including this one. See `Multicast`."""
+        """Queue a `Multicast` to all nodes of the partition, including this one."""
         self.multicasts.append(Multicast(service, handle, args))
 
     def send(self, conn: Conn, output: Output) -> None:
-        """Send a response or an event to a client."""
+        """Queue a response or an event for a client."""
         self.outputs.append((conn, output))
 
-    def notify(self, trackers: Mapping[Conn, int], event: EventOf) -> None:
-        """Send each tracker its event, the newest first."""
-        for conn in reversed([*trackers]):
-            output = event(conn, trackers[conn])
-            if output is not None:
-                self.send(conn, output)
+    def notify(self, trackers: Mapping[Conn, int], make_event: EventFactory) -> None:
+        """Queue an event for each tracker, starting with the most recent tracker."""
+        for conn in reversed(list(trackers)):
+            event = make_event(conn, trackers[conn])
+            if event is not None:
+                self.send(conn, event)
 
     def track(
-        self, trackers: dict[Conn, int], conn: Conn, request: TrackStart, *current: EventOf
+        self, trackers: dict[Conn, int], conn: Conn, request: TrackStart, *current: EventFactory
     ) -> CsErrorCode:
-        """Handle a client's request for the `current` state, for changes, or for both."""
+        """Handle a trackstart request. `current` builds the events that describe the current state."""
         if request.flags & (TrackFlags.CURRENT | TrackFlags.CHANGES):
-            for event in current:
-                self.notify({conn: request.context}, event)
+            for make_event in current:
+                self.notify({conn: request.context}, make_event)
         if conn in trackers:
             return CsErrorCode.EXIST
         if request.flags & (TrackFlags.CHANGES | TrackFlags.CHANGES_ONLY):
@@ -77,8 +79,8 @@ class Effects:
 
     def arm(self, timer: Timer, milliseconds: int) -> None:
         """Start or restart a timer."""
-        self.deadlines[timer] = self.clock.now + milliseconds * NANOSECONDS // 1000
+        self.deadlines[timer] = self.clock.now + milliseconds * MILLISECOND
 
     def cancel(self, timer: Timer) -> bool:
-        """Stop a timer. Returns whether it was running."""
+        """Stop a timer, and return whether it was running."""
         return self.deadlines.pop(timer, None) is not None

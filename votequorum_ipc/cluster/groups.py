@@ -1,11 +1,13 @@
-"""The `cpg` service of one node: who is in which group, and which clients are told.
+"""A node's `cpg` service: group membership, and the delivery of group events to local clients.
 
-Strategy: joining, leaving and messages are multicasts, so that all nodes of a partition see them in the same
-order. Each node knows the processes of all nodes. When a new ring forms, each node tells the others its own
-processes, and finds out which have gone or come. Source: exec/cpg.c of corosync 3.1.7.
+Joins, leaves and messages are multicasts, so all nodes of a partition see them in the same order. Each node
+knows the processes of all nodes. When a new ring forms, the nodes exchange their local process lists to find
+out which processes have left or joined.
 
-A client that has left a group is still told about it and cannot join again until it disconnects, because
-corosync remembers it until then.
+A client that has left a group still receives its events and cannot join again, because corosync keeps the
+client's state until it disconnects.
+
+Source: exec/cpg.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -21,19 +23,20 @@ from ..types import CpgAddress, CpgConfchg, CpgMessage, CpgReason, CpgTotemConfc
 from .effects import Effects
 from .messages import Conn, CpgFragment, CpgJoin, CpgLeave, CpgMcast, Handlers, Output, ServiceKind
 
+_FIRST_FRAGMENT: Final = 1
+"""The type of a message's first fragment (LIBCPG_PARTIAL_FIRST)."""
+
 
 class Process(NamedTuple):
+    """A member of a group."""
+
     nodeid: int
     pid: int
     group: str
 
 
-_FIRST: Final = 1
-"""The type of a message's first fragment (LIBCPG_PARTIAL_FIRST)."""
-
-
-class _Phase(enum.Enum):
-    """How far a client's membership has got (`enum cpd_state`)."""
+class _ClientState(enum.Enum):
+    """The state of a client's group membership (`enum cpd_state`)."""
 
     UNJOINED = 0
     JOIN_STARTED = 1
@@ -43,74 +46,95 @@ class _Phase(enum.Enum):
 
 @dataclass(slots=True)
 class _Client:
-    phase: _Phase = _Phase.UNJOINED
+    state: _ClientState = _ClientState.UNJOINED
     group: str = ""
     pid: int = 0
-    wants_totem: bool = False
-    """Whether the client wants to know the current nodes, and has not been told yet."""
-    changes: int = 0
-    """How many changes of its group the client was told."""
-    changes_at_first: int = 0
-    """The value of `changes` when the first fragment of the last long message was sent."""
+    awaits_totem_conf: bool = False
+    """Whether the client has requested the initial totem configuration and not received it yet."""
+    change_count: int = 0
+    """The number of group changes delivered to the client."""
+    change_count_at_first_fragment: int = 0
+    """The value of `change_count` when the client started its latest fragmented message."""
+
+    @property
+    def is_in_group(self) -> bool:
+        return self.state in (_ClientState.JOIN_STARTED, _ClientState.JOINED)
 
 
 class ProcessGroups:
-    """The groups, as one node knows them. `processes` are the partition's, sorted by node and process."""
+    """One node's view of all process groups.
+
+    Attributes:
+        processes: The group members in the partition, sorted by node id and pid.
+    """
 
     def __init__(self, nodeid: int, effects: Effects) -> None:
         self.processes: list[Process] = []
         self._nodeid = nodeid
         self._effects = effects
         self._clients: dict[Conn, _Client] = {}
-        self._totem = CpgTotemConfchg(RingId(0, 0), ())
+        self._totem_conf = CpgTotemConfchg(RingId(0, 0), ())
 
-    # --- clients ---
+    def local_processes(self) -> list[Process]:
+        """Return the group members that run on this node."""
+        return [process for process in self.processes if process.nodeid == self._nodeid]
+
+    # Client requests
 
     def connect(self, conn: Conn) -> None:
         self._clients[conn] = _Client()
 
     def disconnect(self, conn: Conn) -> None:
-        """Remove a client. It leaves its group if it has not done so."""
+        """Remove a client. If it is in a group, it leaves with reason PROCDOWN."""
         client = self._clients.pop(conn, None)
-        if client is not None and client.phase in (_Phase.JOIN_STARTED, _Phase.JOINED):
+        if client is not None and client.is_in_group:
             self._multicast(ProcessGroups._proc_leave, client.group, client.pid, CpgReason.PROCDOWN)
 
     def _join(self, conn: Conn, request: CpgJoin) -> CsErrorCode:
-        client = self._clients[conn]
-        if any((each.group, each.pid) == (request.group, request.pid) for each in self._clients.values()):
-            return CsErrorCode.EXIST
+        for other in self._clients.values():
+            if other.group == request.group and other.pid == request.pid:
+                return CsErrorCode.EXIST
         if Process(self._nodeid, request.pid, request.group) in self.processes:
             return CsErrorCode.TRY_AGAIN
-        if client.phase is not _Phase.UNJOINED:
-            return CsErrorCode.BUSY if client.phase is _Phase.LEFT else CsErrorCode.EXIST
-        client.phase, client.group, client.pid = _Phase.JOIN_STARTED, request.group, request.pid
-        client.wants_totem = request.deliver_initial_totem_conf
+        client = self._clients[conn]
+        if client.state is _ClientState.LEFT:
+            return CsErrorCode.BUSY
+        if client.is_in_group:
+            return CsErrorCode.EXIST
+        client.state = _ClientState.JOIN_STARTED
+        client.group = request.group
+        client.pid = request.pid
+        client.awaits_totem_conf = request.deliver_initial_totem_conf
         self._multicast(ProcessGroups._proc_join, request.group, request.pid)
         return CsErrorCode.OK
 
     def _leave(self, conn: Conn, request: CpgLeave) -> CsErrorCode:
         client = self._clients[conn]
-        if client.phase is not _Phase.JOINED:
-            return CsErrorCode.BUSY if client.phase is _Phase.JOIN_STARTED else CsErrorCode.NOT_EXIST
-        client.phase = _Phase.LEFT
+        if client.state is _ClientState.JOIN_STARTED:
+            return CsErrorCode.BUSY
+        if client.state is not _ClientState.JOINED:
+            return CsErrorCode.NOT_EXIST
+        client.state = _ClientState.LEFT
         self._multicast(ProcessGroups._proc_leave, request.group, request.pid, CpgReason.LEAVE)
         return CsErrorCode.OK
 
     def _mcast(self, conn: Conn, request: CpgMcast) -> CsErrorCode | None:
-        error = self._sent(self._clients[conn], request)
-        return None if request.type is None else error
+        error = self._send_message(self._clients[conn], request)
+        if request.type is None:
+            return None  # Only fragments get a response.
+        return error
 
-    def _sent(self, client: _Client, request: CpgMcast) -> CsErrorCode:
-        if request.type == _FIRST:
-            client.changes_at_first = client.changes
-        if request.type is not None and client.changes != client.changes_at_first:
+    def _send_message(self, client: _Client, request: CpgMcast) -> CsErrorCode:
+        if request.type == _FIRST_FRAGMENT:
+            client.change_count_at_first_fragment = client.change_count
+        if request.type is not None and client.change_count != client.change_count_at_first_fragment:
             return CsErrorCode.INTERRUPT
-        if client.phase not in (_Phase.JOIN_STARTED, _Phase.JOINED):
+        if not client.is_in_group:
             return CsErrorCode.NOT_EXIST
         self._multicast(ProcessGroups._proc_mcast, client.group, client.pid, request)
         return CsErrorCode.OK
 
-    # --- what all nodes of the partition see ---
+    # Multicast handlers
 
     def _multicast(self, handle: Callable[..., None], *args: Any) -> None:
         self._effects.multicast(ServiceKind.CPG, handle, *args)
@@ -118,73 +142,93 @@ class ProcessGroups:
     def _proc_join(self, sender: int, group: str, pid: int) -> None:
         process = Process(sender, pid, group)
         if self._add(process):
-            self._tell_of_change([process], CpgReason.JOIN)
+            self._notify_changes([process], CpgReason.JOIN)
 
     def _proc_leave(self, sender: int, group: str, pid: int, reason: CpgReason) -> None:
-        """Remove a process, and tell its group, even if the process was not known."""
+        """Remove a process. Its group is notified even if the process was unknown."""
         process = Process(sender, pid, group)
-        self.processes = [each for each in self.processes if each != process]
-        self._tell_of_change([process], reason)
+        if process in self.processes:
+            self.processes.remove(process)
+        self._notify_changes([process], reason)
 
     def _proc_mcast(self, sender: int, group: str, pid: int, mcast: CpgMcast) -> None:
-        if any((each.nodeid, each.group) == (sender, group) for each in self.processes):
-            event = CpgMessage(group, CpgAddress(sender, pid), mcast.message)
-            if mcast.type is not None:
-                event = CpgFragment(event.group, event.sender, event.message, mcast.msglen, mcast.type)
-            self._tell(group, event)
+        if not any(process.nodeid == sender and process.group == group for process in self.processes):
+            return
+        address = CpgAddress(sender, pid)
+        if mcast.type is None:
+            self._notify_group(group, CpgMessage(group, address, mcast.message))
+        else:
+            self._notify_group(group, CpgFragment(group, address, mcast.message, mcast.msglen, mcast.type))
 
-    def synchronise(
+    def synchronize(
         self,
-        came_along: frozenset[int],
+        transitional: frozenset[int],
         members: tuple[int, ...],
         ring_id: RingId,
         processes: Iterable[Process],
     ) -> None:
-        """Update the groups after a new ring has formed, in which each node has sent its own `processes`.
-        `came_along` are the nodes that were in the previous ring together with this one."""
-        before, self._totem = self._totem.members, CpgTotemConfchg(ring_id, members)
-        gone = set(before) - came_along
-        left = [process for process in self.processes if process.nodeid in gone]
-        self.processes = [process for process in self.processes if process.nodeid not in gone]
-        self._tell_of_change(left, CpgReason.NODEDOWN)
-        theirs = [process for process in processes if process.nodeid != self._nodeid]
-        self._tell_of_change([process for process in theirs if self._add(process)], CpgReason.NODEUP)
-        for process in [*self.processes]:
-            if process.nodeid != self._nodeid and process not in theirs:
+        """Update the groups after a new ring has formed.
+
+        Args:
+            transitional: The nodes that come from the same ring as this node.
+            members: The members of the new ring.
+            ring_id: The id of the new ring.
+            processes: The `local_processes` of all members.
+        """
+        lost_nodes = set(self._totem_conf.members) - transitional
+        self._totem_conf = CpgTotemConfchg(ring_id, members)
+        lost = [process for process in self.processes if process.nodeid in lost_nodes]
+        self.processes = [process for process in self.processes if process.nodeid not in lost_nodes]
+        self._notify_changes(lost, CpgReason.NODEDOWN)
+
+        remote = [process for process in processes if process.nodeid != self._nodeid]
+        joined = []
+        for process in remote:
+            if self._add(process):
+                joined.append(process)
+        self._notify_changes(joined, CpgReason.NODEUP)
+
+        for process in list(self.processes):
+            if process.nodeid != self._nodeid and process not in remote:
                 self._proc_leave(process.nodeid, process.group, process.pid, CpgReason.PROCDOWN)
         for conn in self._clients:
-            self._effects.send(conn, self._totem)
+            self._effects.send(conn, self._totem_conf)
 
     def _add(self, process: Process) -> bool:
-        """Add a process, and return whether it was missing."""
+        """Add a process, and return whether it is new."""
         if process in self.processes:
             return False
-        bisect.insort(self.processes, process, key=lambda each: each[:2])
+        bisect.insort(self.processes, process, key=lambda other: (other.nodeid, other.pid))
         return True
 
-    def _tell_of_change(self, processes: Iterable[Process], reason: CpgReason) -> None:
-        """Tell each group which of these processes have joined or left it."""
+    def _notify_changes(self, processes: Iterable[Process], reason: CpgReason) -> None:
+        """Notify each affected group that these processes have joined or left."""
         changes: dict[str, dict[CpgAddress, CpgReason]] = {}
-        for process in processes:
-            changes.setdefault(process.group, {})[CpgAddress(process.nodeid, process.pid)] = reason
-        for group, changed in changes.items():
-            joined, left = (changed, {}) if reason in (CpgReason.JOIN, CpgReason.NODEUP) else ({}, changed)
-            for client in self._clients.values():
-                if client.group == group and CpgAddress(self._nodeid, client.pid) in joined:
-                    client.phase = _Phase.JOINED
-            members = [CpgAddress(each.nodeid, each.pid) for each in self.processes if each.group == group]
-            self._tell(group, CpgConfchg(group, tuple(members), joined, left))
-            for conn, client in self._clients.items():
-                if client.wants_totem:
-                    client.wants_totem = False
-                    self._effects.send(conn, self._totem)
+        for nodeid, pid, group in processes:
+            changes.setdefault(group, {})[CpgAddress(nodeid, pid)] = reason
 
-    def _tell(self, group: str, event: Output) -> None:
+        for group, changed in changes.items():
+            members = tuple(CpgAddress(nodeid, pid) for nodeid, pid, name in self.processes if name == group)
+            if reason in (CpgReason.JOIN, CpgReason.NODEUP):
+                event = CpgConfchg(group, members, joined=changed, left={})
+            else:
+                event = CpgConfchg(group, members, joined={}, left=changed)
+            for client in self._clients.values():
+                if client.group == group and CpgAddress(self._nodeid, client.pid) in event.joined:
+                    client.state = _ClientState.JOINED
+            self._notify_group(group, event)
+            for conn, client in self._clients.items():
+                if client.awaits_totem_conf:
+                    client.awaits_totem_conf = False
+                    self._effects.send(conn, self._totem_conf)
+
+    def _notify_group(self, group: str, event: Output) -> None:
         """Send an event to the group's clients on this node."""
         for conn, client in self._clients.items():
-            if client.group == group and client.phase in (_Phase.JOINED, _Phase.LEFT):
+            if client.group == group and client.state in (_ClientState.JOINED, _ClientState.LEFT):
                 self._effects.send(conn, event)
-                client.changes += isinstance(event, CpgConfchg)
+                if isinstance(event, CpgConfchg):
+                    client.change_count += 1
 
 
 HANDLERS: Final[Handlers] = {

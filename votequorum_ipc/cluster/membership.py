@@ -1,23 +1,25 @@
-"""A ring, and its multicasts until they arrive. All nodes get them in the same order, but not at the same
-time.
+"""A totem ring and its in-flight multicasts.
 
-Strategy: totem puts all multicasts of a ring into one order. A `Latency` says how long it takes to get a
-place in this order, and how long from there to each node. It computes these times from a seed and a number.
-It has no state, so a copy of a cluster behaves like the original. Without a `Latency`, a multicast arrives
-everywhere at once.
+Totem puts all multicasts of a ring into one total order. Every node receives them in that order, but not at
+the same time. A `Latency` determines how long a packet takes to be ordered, and then to reach each node. It
+is stateless and derives each delay from a seed and the packet number, so a copy of a cluster behaves like the
+original. Without a `Latency`, multicasts are delivered immediately.
 
-The ring has one list for the order, and each node a position in it. A node takes everything that is due in
-one step.
+The ring keeps one ordered list of packets and each node's position in it. A node receives all packets that
+are due in a single step, which keeps rings with hundreds of nodes fast.
 
-A new ring ends the old one. Nodes that stay together first deliver what one of them has sent or delivered.
-They lose everything else that was under way. Source: extended virtual synchrony, as in the recovery in
-exec/totemsrp.c of corosync 3.1.7.
+A new ring replaces the old one. Nodes that move to the new ring together first deliver every packet that one
+of them has sent or delivered; the other in-flight packets are lost.
+
+Source: extended virtual synchrony, as implemented by the recovery in exec/totemsrp.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
 
 import bisect
+import heapq
 import itertools
+from collections import deque
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
@@ -28,21 +30,31 @@ from .effects import NANOSECONDS
 from .messages import Multicast
 
 _TICK = 10_000
-"""Nanoseconds. Multicasts arrive at multiples of this, so that fewer moments have to be simulated."""
+"""The resolution of delivery times, in nanoseconds. Rounding reduces the number of steps to simulate."""
 
-_TICKS = NANOSECONDS // _TICK
-"""Ticks in a second."""
+_TICKS_PER_SECOND = NANOSECONDS // _TICK
 
-_HASHES = 2**64
-"""The number of different hashes. Half of them are negative."""
+_HASH_RANGE = 2**64
+"""The number of distinct `hash()` values, half of which are negative."""
+
+_TRIM_THRESHOLD = 100
+"""The number of delivered packets that may accumulate while others are still in flight."""
 
 
 @dataclass(frozen=True, slots=True)
 class Latency:
-    """How long multicasts take: `least` to `most` seconds for each leg, depending on `seed`.
+    """The delay of multicasts in a simulated cluster.
 
-    A multicast has two legs: one to its place in the common order, and one from there to each node. Times are
-    multiples of 10 microseconds. Raises `ValueError` unless 0 <= least <= most.
+    A multicast travels two legs: one to its position in the total order, and one from there to each node.
+    Each leg takes a pseudorandom time, rounded to a multiple of 10 microseconds.
+
+    Args:
+        least: The minimum duration of a leg, in seconds.
+        most: The maximum duration of a leg, in seconds.
+        seed: Selects the durations. The same seed always gives the same durations.
+
+    Raises:
+        ValueError: If `least` is negative or greater than `most`.
     """
 
     least: float = 0.0005
@@ -51,28 +63,31 @@ class Latency:
 
     def __post_init__(self) -> None:
         if not 0 <= self.least <= self.most:
-            raise ValueError(f"a latency is 0 <= least <= most, not {self.least} and {self.most}")
+            raise ValueError(
+                f"latency must satisfy 0 <= least <= most, got least={self.least} and most={self.most}"
+            )
 
     def leg(self, *what: int) -> int:
-        """Return a duration in nanoseconds. It is always the same for the same numbers."""
-        # A hash of numbers looks random, and is the same in every process.
-        fraction = hash((self.seed, what)) / _HASHES + 0.5
-        return round((self.least + (self.most - self.least) * fraction) * _TICKS) * _TICK
+        """Return the duration of a leg in nanoseconds, as a deterministic function of the arguments."""
+        # Hashes of integer tuples are well mixed and, unlike those of strings, the same in every process.
+        fraction = hash((self.seed, what)) / _HASH_RANGE + 0.5
+        seconds = self.least + (self.most - self.least) * fraction
+        return round(seconds * _TICKS_PER_SECOND) * _TICK
 
 
 class Packet(NamedTuple):
-    """The messages that a node multicasts at one moment."""
+    """The messages that a node multicasts at one instant."""
 
     instant: int
-    """When it was sent. Once it is in the common order, when it got its place there."""
+    """The time of sending or, once the packet is in the total order, the time of ordering."""
     number: int
-    """A unique number, which orders the packets of one moment."""
+    """A unique number that orders packets with the same instant."""
     sender: int
     messages: tuple[Multicast, ...]
 
 
 class Delivery(NamedTuple):
-    """Packets in order, and the nodes that get them now."""
+    """A sequence of packets, and the nodes that receive them now."""
 
     packets: Sequence[Packet]
     nodeids: tuple[int, ...]
@@ -80,88 +95,110 @@ class Delivery(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Membership:
-    """One ring and its multicasts. Its nodes share this object until they join another ring."""
+    """A ring and its multicasts. Its nodes share this object until they join another ring."""
 
     ring_id: RingId
     members: tuple[int, ...]
     latency: Latency | None = None
-    synchronising: bool = True
-    """Whether its nodes are still exchanging their states, or wait for a quorum device."""
+    synchronizing: bool = True
+    """Whether the nodes are still exchanging state or waiting for a quorum device."""
+    stalled: bool = False
+    """Whether a member is unreachable. The token cannot circulate, so no multicast is sent or delivered."""
+    departed: set[int] = field(default_factory=set)
+    """The members that have shut down cleanly. The others do not wait for them."""
+    _immediate: deque[Packet] = field(default_factory=deque)
+    """The undelivered packets of a ring without latency."""
     _order: list[Packet] = field(default_factory=list)
-    """Packets that some nodes have not taken, in the common order."""
-    _taken: dict[int, int] = field(default_factory=dict)
-    """How many packets of `_order` each node has taken."""
-    _next: dict[int, tuple[int, int, int]] = field(default_factory=dict)
-    """The next packet for each node that has not taken all: when it is due, its number, and the node."""
-    _places: dict[int, int] = field(default_factory=dict)
-    """When the last packet of each sender got its place, so that a sender's packets keep their order."""
+    """The packets of a ring with latency, in total order."""
+    _positions: dict[int, int] = field(default_factory=dict)
+    """The number of packets in `_order` that each node has received."""
+    _next_deliveries: list[tuple[int, int, int]] = field(default_factory=list)
+    """A heap of (due time, packet number, node id) for each node's next packet. Entries may be stale."""
+    _last_ordered: dict[int, int] = field(default_factory=dict)
+    """The time at which each sender's last packet was ordered. A sender's packets are never reordered."""
 
     def __post_init__(self) -> None:
-        self._taken = dict.fromkeys(self.members, 0)
+        if self.latency is not None:
+            self._positions = dict.fromkeys(self.members, 0)
 
     @property
-    def under_way(self) -> bool:
-        """Whether some multicast has not reached all nodes."""
-        return any(taken < len(self._order) for taken in self._taken.values())
+    def in_flight(self) -> bool:
+        """Whether any multicast has yet to reach a node."""
+        return bool(self._immediate) or self._first_due() != inf
 
     def send(self, packet: Packet) -> None:
-        """Add a packet to the ring's multicasts."""
+        """Add a packet to the total order."""
         if self.latency is None:
-            self._order.append(packet)
+            self._immediate.append(packet)
             return
         instant = packet.instant + self.latency.leg(packet.number)
-        instant = self._places[packet.sender] = max(instant, self._places.get(packet.sender, 0))
+        instant = max(instant, self._last_ordered.get(packet.sender, 0))
+        self._last_ordered[packet.sender] = instant
         packet = packet._replace(instant=instant)
-        # Packets that a node has taken stay before this one, because they got their places earlier.
-        at = bisect.bisect(self._order, packet)
-        self._order.insert(at, packet)
-        for nodeid, taken in self._taken.items():
-            if taken == at:
-                self._look(nodeid)
+        # Delivered packets were ordered in the past, so the new packet is inserted after all of them.
+        index = bisect.bisect(self._order, packet)
+        self._order.insert(index, packet)
+        for nodeid, position in self._positions.items():
+            if position == index:
+                heapq.heappush(self._next_deliveries, (self._due(packet, nodeid), packet.number, nodeid))
 
     def take(self, now: int) -> Delivery | None:
-        """Return what one node gets at this moment, or all without a delay; None if nothing is due."""
-        if self.latency is None:
-            return Delivery((self._order.pop(0),), self.members) if self._order else None
+        """Remove and return the next delivery, or None if none is due at time `now`."""
+        if self._immediate:
+            return Delivery((self._immediate.popleft(),), self.members)
         if self.next_due() > now:
             return None
-        nodeid = min(self._next.values())[2]
-        rest = itertools.islice(self._order, self._taken[nodeid], None)
-        packets = list(itertools.takewhile(lambda sent: self._due(sent, nodeid) <= now, rest))
-        self._taken[nodeid] += len(packets)
-        if done := min(self._taken.values()):
-            del self._order[:done]
-            self._taken = {each: taken - done for each, taken in self._taken.items()}
-        self._look(nodeid)
+        _, _, nodeid = heapq.heappop(self._next_deliveries)
+        packets = []
+        for packet in itertools.islice(self._order, self._positions[nodeid], None):
+            due = self._due(packet, nodeid)
+            if due > now:
+                heapq.heappush(self._next_deliveries, (due, packet.number, nodeid))
+                break
+            packets.append(packet)
+        self._positions[nodeid] += len(packets)
+        if self._positions[nodeid] >= min(len(self._order), _TRIM_THRESHOLD):
+            self._trim()
         return Delivery(packets, (nodeid,))
 
     def next_due(self) -> float:
-        """Return when the next delivery is due; infinity if no packet with a delay is under way."""
-        return min(self._next.values(), default=(inf,))[0]
+        """Return the time of the next delayed delivery, or infinity if none can take place."""
+        if self.stalled:
+            return inf
+        return self._first_due()
 
-    def _look(self, nodeid: int) -> None:
-        """Find the next packet for a node."""
-        self._next.pop(nodeid, None)
-        if self._taken[nodeid] < len(self._order):
-            sent = self._order[self._taken[nodeid]]
-            self._next[nodeid] = self._due(sent, nodeid), sent.number, nodeid
+    def _first_due(self) -> float:
+        """Drop stale entries from the top of the heap, and return the earliest due time."""
+        while self._next_deliveries:
+            due, number, nodeid = self._next_deliveries[0]
+            position = self._positions.get(nodeid, len(self._order))
+            if position < len(self._order) and self._order[position].number == number:
+                return due
+            heapq.heappop(self._next_deliveries)
+        return inf
 
-    def _due(self, sent: Packet, nodeid: int) -> int:
+    def _due(self, packet: Packet, nodeid: int) -> int:
         assert self.latency is not None
-        return sent.instant + self.latency.leg(sent.number, nodeid)
+        return packet.instant + self.latency.leg(packet.number, nodeid)
+
+    def _trim(self) -> None:
+        """Discard the packets that every node has received."""
+        delivered = min(self._positions.values())
+        if delivered > 0:
+            del self._order[:delivered]
+            for nodeid in self._positions:
+                self._positions[nodeid] -= delivered
 
     def recover(self, together: Collection[int]) -> Iterator[Delivery]:
-        """Yield what these nodes still deliver before they join a new ring together. They lose the rest."""
-        taken = {nodeid: self._taken.get(nodeid, len(self._order)) for nodeid in together}
-        for nodeid in together:
-            self.forget(nodeid)
-        for at in range(min(taken.values()), len(self._order)):
-            packet = self._order[at]
-            missing = tuple(nodeid for nodeid in together if taken[nodeid] <= at)
-            if missing and (packet.sender in together or len(missing) < len(together)):
+        """Remove nodes that move to a new ring together, and yield the packets that they deliver first."""
+        positions = {nodeid: self._positions.pop(nodeid, len(self._order)) for nodeid in together}
+        for index in range(min(positions.values()), len(self._order)):
+            packet = self._order[index]
+            missing = tuple(nodeid for nodeid in together if positions[nodeid] <= index)
+            is_recoverable = packet.sender in together or len(missing) < len(together)
+            if missing and is_recoverable:
                 yield Delivery((packet,), missing)
 
     def forget(self, nodeid: int) -> None:
-        """Stop delivering to a node that is gone."""
-        self._taken.pop(nodeid, None)
-        self._next.pop(nodeid, None)
+        """Stop delivering to a node that has stopped."""
+        self._positions.pop(nodeid, None)

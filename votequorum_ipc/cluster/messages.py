@@ -1,7 +1,8 @@
-"""What goes into a node and comes out of it: requests, responses, and multicasts between nodes.
+"""The inputs and outputs of a node: requests, responses, and multicasts between nodes.
 
-All of them are frozen values without bytes. Events also come out: they are in `votequorum_ipc.types`. The
-names follow corosync's ipc_votequorum.h, ipc_quorum.h and ipc_cpg.h.
+These are immutable values that know nothing about their wire format. Events are defined in
+`votequorum_ipc.types`. The names follow corosync's ipc_votequorum.h, ipc_quorum.h and ipc_cpg.h, and the
+docstring of each request gives its service and message id.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ..types import (
 
 
 class ServiceKind(enum.StrEnum):
-    """Which of a node's services a connection talks to."""
+    """The services that the model implements."""
 
     VOTEQUORUM = "votequorum"
     QUORUM = "quorum"
@@ -33,28 +34,28 @@ class ServiceKind(enum.StrEnum):
 
 
 class Request:
-    """What a client asks of a service."""
+    """Base class of client requests."""
 
     __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True)
 class GetInfo(Request):
-    """votequorum 0. Node id 0 means the node itself. The answer is a `NodeInfo`, or NOT_EXIST."""
+    """votequorum 0. Returns a `NodeInfo`, or fails with NOT_EXIST. Node id 0 selects the local node."""
 
     nodeid: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class SetExpected(Request):
-    """votequorum 1. INVALID_PARAM for fewer than the present votes, or if the cluster would lose quorum."""
+    """votequorum 1. Fails with INVALID_PARAM if more votes are present or quorum would be lost."""
 
     expected_votes: int
 
 
 @dataclass(frozen=True, slots=True)
 class SetVotes(Request):
-    """votequorum 2. NAME_NOT_FOUND for an unknown node, INVALID_PARAM if quorum were out of reach."""
+    """votequorum 2. Fails with NAME_NOT_FOUND for an unknown node, INVALID_PARAM if quorum is impossible."""
 
     nodeid: int
     votes: int
@@ -62,7 +63,7 @@ class SetVotes(Request):
 
 @dataclass(frozen=True, slots=True)
 class TrackStart(Request):
-    """votequorum 3 and quorum 1. EXIST if the client tracks already. quorum ignores the context."""
+    """votequorum 3 and quorum 1. Fails with EXIST if already tracking. quorum ignores `context`."""
 
     flags: TrackFlags = TrackFlags.CHANGES
     context: int = 0
@@ -70,26 +71,26 @@ class TrackStart(Request):
 
 @dataclass(frozen=True, slots=True)
 class TrackStop(Request):
-    """votequorum 4 and quorum 2. If the client does not track, votequorum says NOT_EXIST, quorum OK."""
+    """votequorum 4 and quorum 2. votequorum fails with NOT_EXIST if the client is not tracking."""
 
 
 @dataclass(frozen=True, slots=True)
 class QdeviceRegister(Request):
-    """votequorum 5. EXIST if a device with another name is registered anywhere in the partition."""
+    """votequorum 5. Fails with EXIST if the partition already has a device with a different name."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class QdeviceUnregister(Request):
-    """votequorum 6. NOT_EXIST if no device is registered here, INVALID_PARAM for another name."""
+    """votequorum 6. Fails with NOT_EXIST without a local device, INVALID_PARAM if the name differs."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class QdeviceUpdate(Request):
-    """votequorum 7: the device gets a new name. The errors are those of `QdeviceUnregister`."""
+    """votequorum 7. Renames the device, and fails like `QdeviceUnregister`."""
 
     oldname: str
     newname: str
@@ -97,7 +98,7 @@ class QdeviceUpdate(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdevicePoll(Request):
-    """votequorum 8: the device is alive, and votes. MESSAGE_ERROR unless `ring_id` is the current ring."""
+    """votequorum 8. Reports the device's vote. Fails with MESSAGE_ERROR if `ring_id` is not current."""
 
     name: str
     cast_vote: bool
@@ -106,32 +107,46 @@ class QdevicePoll(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdeviceMasterWins(Request):
-    """votequorum 9: whether the device's vote alone makes a partition quorate."""
+    """votequorum 9. Sets whether the device's vote alone makes a partition quorate."""
 
     name: str
     allow: bool
 
 
 @dataclass(frozen=True, slots=True)
+class QdeviceSetExtraInfo(Request):
+    """votequorum 10, added after corosync 3.1.10. Like 3.1.7, the model rejects it with INVALID_PARAM."""
+
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class QdeviceGetExtraInfo(Request):
+    """votequorum 11, added after corosync 3.1.10. Like 3.1.7, the model rejects it with INVALID_PARAM."""
+
+    nodeid: int
+
+
+@dataclass(frozen=True, slots=True)
 class GetQuorate(Request):
-    """quorum 0. Answered with a bool."""
+    """quorum 0. Returns a bool."""
 
 
 @dataclass(frozen=True, slots=True)
 class GetType(Request):
-    """quorum 3. Answered with a `QuorumType`."""
+    """quorum 3. Returns a `QuorumType`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ModelGetType(Request):
-    """quorum 4: the model of events that the client wants, 0 or 1. INVALID_PARAM for another one."""
+    """quorum 4. Selects the event model. Fails with INVALID_PARAM unless `model` is 0 or 1."""
 
     model: int
 
 
 @dataclass(frozen=True, slots=True)
 class CpgJoin(Request):
-    """cpg 0. EXIST if the client or the process has joined already, TRY_AGAIN while it is still leaving."""
+    """cpg 0. Fails with EXIST if the client or process has already joined, TRY_AGAIN while it is leaving."""
 
     group: str
     pid: int
@@ -140,7 +155,7 @@ class CpgJoin(Request):
 
 @dataclass(frozen=True, slots=True)
 class CpgLeave(Request):
-    """cpg 1. BUSY while the client is joining, NOT_EXIST if it is in no group."""
+    """cpg 1. Fails with BUSY while the client is joining, NOT_EXIST if it is not in a group."""
 
     group: str
     pid: int
@@ -148,19 +163,29 @@ class CpgLeave(Request):
 
 @dataclass(frozen=True, slots=True)
 class CpgMcast(Request):
-    """cpg 2, which has no answer, and 12, which sends a fragment. NOT_EXIST if the client is in no group,
-    INTERRUPT if the group has changed since the first fragment."""
+    """cpg 2 (a whole message, without a response) and cpg 12 (a fragment).
+
+    Fails with NOT_EXIST if the client is not in a group, and with INTERRUPT if the group has changed since
+    the first fragment.
+    """
 
     message: bytes
     msglen: int = 0
-    """The size of the whole message in bytes, for a fragment."""
+    """For a fragment, the size of the whole message in bytes."""
     type: int | None = None
-    """1 for the first fragment, 2 for those that follow, 3 for the last; None for a whole message."""
+    """1 for the first fragment, 2 for a continuation, 3 for the last fragment; None for a whole message."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnknownRequest(Request):
+    """A message id that the service does not implement. Fails with INVALID_PARAM."""
+
+    id: int
 
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """The answer to a request. `value` is None if the answer has only an error code."""
+    """The response to a request. `value` is None if the response consists of an error code only."""
 
     request: Request
     error: CsErrorCode = CsErrorCode.OK
@@ -168,18 +193,21 @@ class Response:
 
 
 Handlers = Mapping[type, Callable[..., CsErrorCode | Response | None]]
-"""A service's function for each type of request. It takes the service's state, the connection and the
-request. It returns the answer or an error, or None if the answer comes later or never."""
+"""A service's handlers, by request type.
+
+A handler takes the service's state, the connection and the request. It returns a response, an error code, or
+None if it will respond later or the request has no response.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ConnectionClosed:
-    """The node went down and closed the connection. Nothing comes after this."""
+    """The last output of a connection whose node has stopped."""
 
 
 @dataclass(frozen=True, slots=True)
 class Conn:
-    """A connection. `number` is unique in a `Cluster`."""
+    """A client connection. `number` is unique within a `Cluster`."""
 
     nodeid: int
     service: ServiceKind
@@ -188,18 +216,18 @@ class Conn:
 
 @dataclass(frozen=True, slots=True)
 class CpgFragment(CpgMessage):
-    """cpg: a fragment of a message, as in `CpgMcast`."""
+    """A delivered fragment of a cpg message. The fields are those of `CpgMcast`."""
 
     msglen: int
     type: int
 
 
 Output = Response | VotequorumEvent | QuorumEvent | CpgEvent | CpgFragment | ConnectionClosed
-"""Everything that a client can get."""
+"""Anything that can be sent to a client."""
 
 
 class NodeFlags:
-    """What a node tells the others about itself (votequorum's NODE_FLAGS_*), as plain numbers for speed."""
+    """votequorum's NODE_FLAGS_* bits. They are plain ints because enum operations are too slow here."""
 
     QUORATE = 1
     LEAVING = 2
@@ -212,10 +240,10 @@ class NodeFlags:
 
 
 class Multicast(NamedTuple):
-    """A call that every node of the partition makes. All nodes make these calls in the same order."""
+    """A message to all nodes of a partition, represented by the handler that each node runs for it."""
 
     service: ServiceKind
-    """The service whose state `handle` gets."""
+    """The service whose state is passed to `handle`."""
     handle: Callable[..., None]
-    """Takes the state, the sender's node id, and the arguments."""
+    """Called with the service's state, the sender's node id, and `args`."""
     args: tuple[Any, ...]

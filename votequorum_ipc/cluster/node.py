@@ -1,47 +1,71 @@
-"""One corosync process: its services, its clients, its start and end, and its part in membership changes.
+"""One corosync process: its services, its clients, and its part in membership changes.
 
-A `NodeModel` is driven by its `Cluster`, one input at a time, and leaves what comes of it in `effects`. A
-membership change goes through the steps of corosync's sync engine, each step on all nodes before the next:
+The `Cluster` feeds a `NodeModel` one input at a time and collects the results from `effects`. A membership
+change follows the steps of corosync's sync engine. Each step runs on all nodes before the next one starts:
 
-    sync_init           votequorum learns the members; the lost ones are marked dead
-    groups.synchronise  the nodes have told each other their processes: members leave and join groups
-    quorum.synchronise  the quorum service reports the new node list
-    sync_process        votequorum sends what it knows of itself; its trackers get the node list
-    (barrier)           the nodes' messages are delivered; a live quorum device holds all nodes here
-                        until it polls with the new ring id, or its sync timeout passes
-    activate_votequorum quorum is worked out and reported, changed or not
+    sync_init            votequorum learns the members and marks lost nodes dead.
+    groups.synchronize   The nodes exchange their cpg processes, which join and leave groups accordingly.
+    quorum.synchronize   The quorum service reports the new node list.
+    sync_process         votequorum multicasts its state and sends the node list to its trackers.
+    (barrier)            The multicasts are delivered. A live quorum device blocks all nodes here until it
+                         polls with the new ring id or its sync timeout expires.
+    activate_votequorum  Quorum is recalculated and reported, even if it has not changed.
 
 Source: exec/sync.c, and the sync callbacks in exec/votequorum.c, of corosync 3.1.7.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from ..errors import CsErrorCode
 from ..types import NodeState, QuorumType, RingId, TieBreaker, TypedValue, ValueType
-from . import answers, groups, multicasts, vsf_quorum
+from . import groups, multicasts, requests, vsf_quorum
 from .config import MAX_UINT32, ClusterConfig
 from .database import ClusterNode, NodeDatabase
 from .effects import Clock, Effects, Timer
+from .membership import Packet
 from .messages import Conn, Handlers, Multicast, NodeFlags, Request, Response, ServiceKind
-from .rules import effective_rules, reloaded_rules
+from .rules import Rules, effective_rules, reloaded_rules
 from .state import Disk, VotequorumState
 from .votes import recalculate_quorum
 
+_HANDLERS: dict[ServiceKind, Handlers] = {
+    ServiceKind.VOTEQUORUM: requests.HANDLERS,
+    ServiceKind.QUORUM: vsf_quorum.HANDLERS,
+    ServiceKind.CPG: groups.HANDLERS,
+}
+
 
 class NodeModel:
-    """One node that is up. Anything may read it, but only the `Cluster` may change it."""
+    """A running node. Only its `Cluster` may modify it.
 
-    def __init__(self, nodeid: int, config: ClusterConfig, disk: Disk, clock: Clock) -> None:
+    Args:
+        nodeid: The node's id.
+        config: The configuration at startup.
+        disk: The node's persistent state.
+        clock: The cluster's clock.
+        rules: The result of `effective_rules(config)`, if the caller already has it.
+    """
+
+    def __init__(
+        self, nodeid: int, config: ClusterConfig, disk: Disk, clock: Clock, rules: Rules | None = None
+    ) -> None:
+        if rules is None:
+            rules = effective_rules(config)
         self.nodeid = nodeid
         self.conns: dict[Conn, None] = {}
         self.effects = Effects(clock)
-        self._decides = bool(config.provider)
-        """Whether votequorum decides. If not, the quorum service is always quorate."""
-        kind = QuorumType.SET if self._decides else QuorumType.FREE
-        self.quorum = vsf_quorum.VsfQuorum(self.effects, quorate=not self._decides, quorum_type=kind)
+        self._has_provider = bool(config.provider)
+        if self._has_provider:
+            self.quorum = vsf_quorum.VsfQuorum(self.effects, quorate=False, quorum_type=QuorumType.SET)
+        else:
+            self.quorum = vsf_quorum.VsfQuorum(self.effects, quorate=True, quorum_type=QuorumType.FREE)
         self.groups = groups.ProcessGroups(nodeid, self.effects)
-        self._postponed: list[tuple[Conn, Request]] = []
-        rules = effective_rules(config)
+        self._deferred_requests: list[tuple[Conn, Request]] = []
+        self._deferred_multicasts: list[Multicast] = []
+        self._served_during_sync: set[Conn] = set()
+
         us = ClusterNode(nodeid, NodeState.MEMBER, config.node(nodeid).votes, flags=NodeFlags.FIRST)
         us.expected_votes = rules.initial_expected_votes(disk.tracked_expected_votes)
         self.votequorum = VotequorumState(
@@ -52,46 +76,48 @@ class NodeModel:
             set_quorum=self.quorum.set_quorum,
             last_man_standing=rules.config.last_man_standing,
         )
-        self._services: dict[ServiceKind, tuple[object, Handlers]] = {
-            ServiceKind.VOTEQUORUM: (self.votequorum, answers.HANDLERS),
-            ServiceKind.QUORUM: (self.quorum, vsf_quorum.HANDLERS),
-            ServiceKind.CPG: (self.groups, groups.HANDLERS),
-        }
         self.votequorum.db.qdevice.votes = rules.device_votes or 0
-        if self._decides:
-            self._start()
+        self._states: dict[ServiceKind, object] = {
+            ServiceKind.VOTEQUORUM: self.votequorum,
+            ServiceKind.QUORUM: self.quorum,
+            ServiceKind.CPG: self.groups,
+        }
+        if self._has_provider:
+            self._start_votequorum()
 
     @property
     def quorate(self) -> bool:
-        """Whether the quorum service says that the node is quorate."""
+        """Whether the quorum service reports the node as quorate."""
         return self.quorum.quorate
 
     @property
     def members(self) -> tuple[int, ...]:
-        """The members of the last ring, sorted."""
+        """The sorted members of the latest ring."""
         return self.votequorum.members
 
     @property
     def ring_id(self) -> RingId:
-        """The id of the last ring."""
+        """The id of the latest ring."""
         return self.votequorum.ring_id
 
     @property
     def runtime(self) -> dict[str, TypedValue]:
-        """The keys under `runtime.votequorum.` that votequorum has set in cmap."""
-        return {
-            f"runtime.votequorum.{name}": TypedValue(ValueType.UINT8, int(value))
-            if isinstance(value, bool)
-            else TypedValue(ValueType.UINT32, value & MAX_UINT32)
-            for name, value in self.votequorum.runtime.items()
-        }
+        """The cmap keys under `runtime.votequorum.`."""
+        keys = {}
+        for name, value in self.votequorum.runtime.items():
+            if isinstance(value, bool):
+                typed = TypedValue(ValueType.UINT8, int(value))
+            else:
+                typed = TypedValue(ValueType.UINT32, value & MAX_UINT32)
+            keys[f"runtime.votequorum.{name}"] = typed
+        return keys
 
     @property
     def waits_for_device(self) -> bool:
-        """Whether this node's quorum device delays the membership change."""
+        """Whether this node's quorum device is blocking the membership change."""
         return self.votequorum.waiting_for_poll and self.votequorum.has_flags(NodeFlags.QDEVICE_REGISTERED)
 
-    def _start(self) -> None:
+    def _start_votequorum(self) -> None:
         vq = self.votequorum
         vq.runtime["this_node_id"] = self.nodeid
         self._publish_rules()
@@ -105,53 +131,87 @@ class NodeModel:
         recalculate_quorum(vq)
         multicasts.send_nodeinfo(vq)
 
-    def deliver(self, message: Multicast, sender: int) -> None:
-        """Carry out a multicast of the partition."""
-        state, _ = self._services[message.service]
-        message.handle(state, sender, *message.args)
+    def deliver(self, packets: Iterable[Packet]) -> None:
+        """Run the handlers of the multicasts in these packets."""
+        for packet in packets:
+            for service, handle, args in packet.messages:
+                handle(self._states[service], packet.sender, *args)
 
-    def connect(self, conn: Conn) -> None:
+    def defer_multicasts(self) -> None:
+        """Hold back the unsent multicasts until the next membership change completes, as totem does."""
+        self._deferred_multicasts += self.effects.multicasts
+        self.effects.multicasts.clear()
+
+    def connect(self, conn: Conn, *, serve_during_sync: bool = False) -> None:
+        """Add a client.
+
+        Args:
+            conn: The new connection.
+            serve_during_sync: Exempt a client of the quorum service from a membership change that is already
+                in progress. corosync only throttles the connections that exist when the change starts.
+        """
         self.conns[conn] = None
         if conn.service is ServiceKind.CPG:
             self.groups.connect(conn)
+        elif serve_during_sync:
+            self._served_during_sync.add(conn)
 
     def request(self, conn: Conn, message: Request) -> None:
-        """Handle a client's request. While the cluster synchronises, only votequorum answers at once."""
-        if self.votequorum.sync_in_progress and conn.service is not ServiceKind.VOTEQUORUM:
-            self._postponed.append((conn, message))
+        """Handle a client's request, or defer it until the membership change completes."""
+        is_exempt = conn.service is ServiceKind.VOTEQUORUM or conn in self._served_during_sync
+        if self.votequorum.sync_in_progress and not is_exempt:
+            self.defer(conn, message)
             return
-        state, handlers = self._services[conn.service]
-        handle = handlers.get(type(message))
-        answer = CsErrorCode.INVALID_PARAM if handle is None else handle(state, conn, message)
-        if isinstance(answer, CsErrorCode):
-            answer = Response(message, answer)
-        if answer is not None:
-            self.effects.send(conn, answer)
+        handle = _HANDLERS[conn.service].get(type(message))
+        if handle is None:
+            self.effects.send(conn, Response(message, CsErrorCode.INVALID_PARAM))
+            return
+        result = handle(self._states[conn.service], conn, message)
+        if isinstance(result, CsErrorCode):
+            result = Response(message, result)
+        if result is not None:
+            self.effects.send(conn, result)
+
+    def defer(self, conn: Conn, message: Request) -> None:
+        """Queue a request until `handle_deferred_requests` is called."""
+        self._deferred_requests.append((conn, message))
+
+    def handle_deferred_requests(self) -> None:
+        """Retry the queued requests in order of arrival."""
+        deferred = self._deferred_requests
+        self._deferred_requests = []
+        for conn, message in deferred:
+            self.request(conn, message)
 
     def disconnect(self, conn: Conn) -> None:
-        """Remove a client. If it has registered a device, the device stays registered and is silent."""
+        """Remove a client. A device that it has registered stays registered."""
         del self.conns[conn]
-        self._postponed = [(waiting, message) for waiting, message in self._postponed if waiting != conn]
+        self._deferred_requests = [entry for entry in self._deferred_requests if entry[0] != conn]
+        self._served_during_sync.discard(conn)
         self.quorum.disconnect(conn)
         self.groups.disconnect(conn)
         self.votequorum.trackers.pop(conn, None)
 
     def announce_leaving(self) -> None:
-        """Tell the other nodes about a clean shutdown. votequorum does so only with allow_downscale."""
-        if self._decides and self.votequorum.rules.config.allow_downscale:
+        """Announce a clean shutdown to the other nodes. votequorum only does this with allow_downscale."""
+        if self._has_provider and self.votequorum.rules.config.allow_downscale:
             self.votequorum.set_flags(NodeFlags.LEAVING)
             multicasts.send_nodeinfo(self.votequorum)
 
     def reload(self, config: ClusterConfig) -> None:
-        """Use a configuration that was read again (`votequorum_refresh_config`). See `reloaded_rules`."""
-        if not self._decides:
+        """Apply a reloaded configuration (`votequorum_refresh_config`). See also `reloaded_rules`."""
+        if not self._has_provider:
             return
-        vq, us = self.votequorum, self.votequorum.db.us
-        registered = vq.has_flags(NodeFlags.QDEVICE_REGISTERED)
-        rules = vq.rules = reloaded_rules(vq.rules, config, device_is_registered=registered)
-        votes, expected_votes = us.votes, us.expected_votes
-        expects = rules.initial_expected_votes(vq.disk.tracked_expected_votes)
-        vq.db.change(us, votes=config.node(self.nodeid).votes, expected_votes=expects)
+        vq = self.votequorum
+        us = vq.db.us
+        previous_votes = us.votes
+        previous_expected_votes = us.expected_votes
+
+        is_registered = vq.has_flags(NodeFlags.QDEVICE_REGISTERED)
+        rules = reloaded_rules(vq.rules, config, device_is_registered=is_registered)
+        vq.rules = rules
+        expected_votes = rules.initial_expected_votes(vq.disk.tracked_expected_votes)
+        vq.db.change(us, votes=config.node(self.nodeid).votes, expected_votes=expected_votes)
         if rules.device_votes is not None:
             vq.db.qdevice.votes = rules.device_votes
         self._publish_rules()
@@ -159,53 +219,60 @@ class NodeModel:
         vq.publish(ev_barrier=us.expected_votes)
         if rules.config.wait_for_all is None and not rules.wait_for_all and vq.wait_for_all_status:
             vq.set_wait_for_all_status(False)
+
         multicasts.send_nodeinfo(vq)
         multicasts.send_device_votes(vq)
-        if us.votes != votes:
+        if us.votes != previous_votes:
             vq.multicast(multicasts.reconfigure_node_votes, self.nodeid, us.votes)
-        if us.expected_votes != expected_votes:
+        if us.expected_votes != previous_expected_votes:
             vq.multicast(multicasts.reconfigure_expected_votes, us.expected_votes)
 
     def _publish_rules(self) -> None:
-        rules, runtime = self.votequorum.rules, self.votequorum.runtime
-        if rules.has_device or not rules.device_can_operate:
-            runtime["qdevice_can_operate"] = rules.device_can_operate
-        runtime["two_node"] = rules.two_node
+        vq = self.votequorum
+        if vq.rules.has_device or not vq.rules.device_can_operate:
+            vq.runtime["qdevice_can_operate"] = vq.rules.device_can_operate
+        vq.runtime["two_node"] = vq.rules.two_node
 
     def cancel_wait_for_all(self) -> None:
-        """Cancel wait_for_all, as cmap's `quorum.cancel_wait_for_all` does."""
-        if self._decides:
+        """Cancel wait_for_all, like the cmap key `quorum.cancel_wait_for_all`."""
+        if self._has_provider:
             self.votequorum.multicast(multicasts.cancel_wait_for_all)
 
     def sync_init(self, members: tuple[int, ...], ring_id: RingId) -> None:
-        """Begin a membership change with a new ring."""
+        """Begin a membership change."""
+        self._served_during_sync.clear()
         vq = self.votequorum
         vq.sync_in_progress = True
-        vq.previous_members, vq.members, vq.ring_id = vq.members, members, ring_id
-        if not self._decides:
+        vq.previous_members = vq.members
+        vq.members = members
+        vq.ring_id = ring_id
+        if not self._has_provider:
             return
         vq.waiting_for_poll = False
         if len(members) > 1:
             vq.set_flags(NodeFlags.FIRST, on=False)
         left = set(vq.previous_members).difference(members)
         for nodeid in left:
-            if node := vq.db.find(nodeid):
+            node = vq.db.find(nodeid)
+            if node is not None:
                 vq.db.change(node, state=NodeState.DEAD)
-        self._arm_last_man_standing(len(members), bool(left))
+        if vq.last_man_standing:
+            self._arm_last_man_standing(len(members), some_left=bool(left))
         if vq.has_flags(NodeFlags.QDEVICE_REGISTERED | NodeFlags.QDEVICE_ALIVE):
             self.effects.arm(Timer.QDEVICE, vq.rules.device.sync_timeout)
             vq.waiting_for_poll = True
 
-    def _arm_last_man_standing(self, present: int, some_left: bool) -> None:
+    def _arm_last_man_standing(self, member_count: int, *, some_left: bool) -> None:
         vq = self.votequorum
-        lowest_is_here = vq.rules.auto_tie_breaker and vq.lowest_node_id in vq.db.members
-        shrank = present >= vq.quorum and some_left
-        if vq.last_man_standing and (shrank or (present <= vq.quorum and lowest_is_here)):
+        shrank_with_quorum = some_left and member_count >= vq.quorum
+        has_lowest_node = vq.rules.auto_tie_breaker and vq.lowest_node_id in vq.db.members
+        may_win_tie = has_lowest_node and member_count <= vq.quorum
+        if shrank_with_quorum or may_win_tie:
             self.effects.arm(Timer.LAST_MAN_STANDING, vq.rules.config.last_man_standing_window)
 
     def sync_process(self) -> None:
-        """Tell the other nodes about this one, and the trackers about the members."""
-        if not self._decides:
+        """Multicast this node's state, and send the new node list to the trackers."""
+        if not self._has_provider:
             return
         vq = self.votequorum
         multicasts.send_nodeinfo(vq)
@@ -215,23 +282,23 @@ class NodeModel:
         self.effects.notify(vq.trackers, vq.nodelist_event)
 
     def activate_votequorum(self) -> None:
-        """End a membership change: decide about quorum, report it, and answer the waiting clients."""
+        """Complete a membership change: recalculate and report quorum, then catch up on deferred work."""
         vq = self.votequorum
-        if self._decides:
+        if self._has_provider:
             recalculate_quorum(vq)
             vq.notify_quorum()
         vq.sync_in_progress = False
-        postponed, self._postponed = self._postponed, []
-        for conn, message in postponed:
-            self.request(conn, message)
+        self.effects.multicasts += self._deferred_multicasts
+        self._deferred_multicasts.clear()
+        self.handle_deferred_requests()
 
     def fire(self, timer: Timer) -> None:
+        """Handle the expiry of a timer."""
         self.effects.cancel(timer)
         vq = self.votequorum
-        if timer is Timer.LAST_MAN_STANDING:
-            if vq.quorate:
-                recalculate_quorum(vq, allow_decrease=True, by_nodes=True)
-            return
-        vq.set_flags(NodeFlags.QDEVICE_ALIVE | NodeFlags.QDEVICE_CAST_VOTE, on=False)
-        multicasts.send_nodeinfo(vq)
-        vq.waiting_for_poll = False
+        if timer is Timer.QDEVICE:
+            vq.set_flags(NodeFlags.QDEVICE_ALIVE | NodeFlags.QDEVICE_CAST_VOTE, on=False)
+            multicasts.send_nodeinfo(vq)
+            vq.waiting_for_poll = False
+        elif vq.quorate:
+            recalculate_quorum(vq, allow_decrease=True, by_nodes=True)

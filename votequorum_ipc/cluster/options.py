@@ -1,13 +1,13 @@
-"""Converts a configuration to keys of the quorum section, and back.
+"""Conversion between a `ClusterConfig` and cmap keys.
 
-Strategy: the keys are the fields of `ClusterConfig` and `DeviceConfig`, so this module names no option,
-except for the tie breaker, which has two keys.
+The keys are derived from the fields of `ClusterConfig` and `DeviceConfig`. The only quorum option that this
+module names is the tie breaker, which is spread over two keys.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -18,103 +18,141 @@ TIE_BREAKER: Final = "quorum.auto_tie_breaker"
 TIE_BREAKER_NODE: Final = "quorum.auto_tie_breaker_node"
 
 KEY_NAME: Final = re.compile(r"[a-zA-Z0-9._/:-]{3,255}")
-"""The name of any key in cmap, with ICMAP_KEYNAME_MINLEN to ICMAP_KEYNAME_MAXLEN characters."""
+"""A valid cmap key name, from ICMAP_KEYNAME_MINLEN to ICMAP_KEYNAME_MAXLEN characters long."""
 
 KEY_TYPES: Final[Mapping[str, ValueType]] = {
     **{f"quorum.{option.name}": option.type for option in QUORUM_OPTIONS},
     **{f"quorum.device.{option.name}": option.type for option in DEVICE_OPTIONS},
     TIE_BREAKER_NODE: ValueType.STRING,
 }
-"""The keys that votequorum reads, and their types in cmap."""
+"""The keys that votequorum reads, and their cmap types."""
 
 KEYS_AT_START: Final = frozenset(
     {TIE_BREAKER_NODE, *(f"quorum.{option.name}" for option in QUORUM_OPTIONS if option.at_start)}
 )
-"""Keys that votequorum reads only when it starts. cmap does not let clients change them after that."""
+"""The keys that votequorum reads only at startup. They are read-only in cmap."""
 
-_NODEID: Final = re.compile(r"nodelist\.node\.[0-9]+\.nodeid")
+_NODEID_KEY: Final = re.compile(r"nodelist\.node\.([0-9]+)\.nodeid")
 
 QuorumKeys = dict[str, TypedValue]
-"""Keys by their names in cmap."""
+"""Values by cmap key name."""
 
 
 def quorum_keys(config: ClusterConfig) -> QuorumKeys:
-    """Return the keys that a file needs for this configuration. Keys with default values are left out."""
-    keys = dict(_keys("quorum.", QUORUM_OPTIONS, config))
+    """Return the keys of a configuration's quorum section, omitting those with default values."""
+    keys = _option_keys("quorum.", QUORUM_OPTIONS, config)
     if config.device is not None:
-        keys |= _keys("quorum.device.", DEVICE_OPTIONS, config.device)
+        keys |= _option_keys("quorum.device.", DEVICE_OPTIONS, config.device)
     if TIE_BREAKER in keys:
         keys[TIE_BREAKER] = TypedValue(ValueType.UINT8, 1)
-        breaker = config.auto_tie_breaker
-        if breaker is not TieBreaker.LOWEST:
-            text = breaker.name.lower() if isinstance(breaker, TieBreaker) else " ".join(map(str, breaker))
-            keys[TIE_BREAKER_NODE] = TypedValue(ValueType.STRING, text)
+        tie_breaker = config.auto_tie_breaker
+        if not isinstance(tie_breaker, TieBreaker):
+            keys[TIE_BREAKER_NODE] = TypedValue(ValueType.STRING, " ".join(map(str, tie_breaker)))
+        elif tie_breaker is not TieBreaker.LOWEST:
+            keys[TIE_BREAKER_NODE] = TypedValue(ValueType.STRING, tie_breaker.name.lower())
     return keys
 
 
-def _keys(prefix: str, options: tuple[Option, ...], values: object) -> Iterator[tuple[str, TypedValue]]:
+def _option_keys(prefix: str, options: tuple[Option, ...], section: object) -> QuorumKeys:
+    keys = {}
     for option in options:
-        value = getattr(values, option.name)
-        if value != option.absent:
-            yield (
-                prefix + option.name,
-                TypedValue(option.type, int(value) if isinstance(value, bool) else value),
-            )
+        value = getattr(section, option.name)
+        if value == option.absent:
+            continue
+        if isinstance(value, bool):
+            value = int(value)
+        keys[prefix + option.name] = TypedValue(option.type, value)
+    return keys
 
 
 def file_keys(config: ClusterConfig) -> QuorumKeys:
-    """Return the keys of the file that a configuration was read from, or of a new one if it has changed."""
+    """Return the keys of the configuration's corosync.conf.
+
+    These are the keys of the original file if there is one and its quorum settings still apply. Otherwise
+    they are generated from the configuration.
+    """
     values = {name: value for name, (_, value) in config.file_keys.items()}
     if values and replace(config, **quorum_settings(values)) == config:
-        return dict(config.file_keys)
+        keys = dict(config.file_keys)
+    else:
+        keys = _generate_keys(config)
+    if config.token is not None:
+        keys["totem.token"] = TypedValue(ValueType.UINT32, config.token)
+    return keys
+
+
+def _generate_keys(config: ClusterConfig) -> QuorumKeys:
     keys = quorum_keys(config)
     if config.cluster_name:
         keys["totem.cluster_name"] = TypedValue(ValueType.STRING, config.cluster_name)
-    for at, node in enumerate(config.nodes):
-        texts = {f"ring{link}_addr": address for link, address in node.links.items()}
-        texts |= {"name": node.name} if node.name else {}
-        numbers = {"nodeid": node.nodeid} | ({} if node.votes == 1 else {"quorum_votes": node.votes})
-        for type_, own in ((ValueType.STRING, texts), (ValueType.UINT32, numbers)):
-            keys |= {f"nodelist.node.{at}.{name}": TypedValue(type_, value) for name, value in own.items()}
+    for index, node in enumerate(config.nodes):
+        prefix = f"nodelist.node.{index}"
+        for link, address in node.links.items():
+            keys[f"{prefix}.ring{link}_addr"] = TypedValue(ValueType.STRING, address)
+        if node.name:
+            keys[f"{prefix}.name"] = TypedValue(ValueType.STRING, node.name)
+        keys[f"{prefix}.nodeid"] = TypedValue(ValueType.UINT32, node.nodeid)
+        if node.votes != 1:
+            keys[f"{prefix}.quorum_votes"] = TypedValue(ValueType.UINT32, node.votes)
     return keys
 
 
 def node_numbers(keys: QuorumKeys, config: ClusterConfig) -> list[tuple[int, NodeConfig]]:
-    """Return the nodes, each with its number in these keys of `file_keys`."""
-    numbers = {value: int(name.split(".")[2]) for name, (_, value) in keys.items() if _NODEID.fullmatch(name)}
-    return [(numbers[node.nodeid], node) for node in config.nodes]
+    """Pair each node with its index under `nodelist.node.` in `keys`, the result of `file_keys`."""
+    indexes = {}
+    for name, (_, nodeid) in keys.items():
+        match = _NODEID_KEY.fullmatch(name)
+        if match:
+            indexes[nodeid] = int(match[1])
+    return [(indexes[node.nodeid], node) for node in config.nodes]
 
 
 def quorum_settings(keys: Mapping[str, Value]) -> dict[str, Any]:
-    """Return the fields that these keys set in `ClusterConfig`. A value of the wrong type does not count."""
-    settings = _settings("quorum.", QUORUM_OPTIONS, keys)
-    settings["auto_tie_breaker"] = parse_tie_breaker(
-        bool(_value(keys, TIE_BREAKER, ValueType.UINT8)), _value(keys, TIE_BREAKER_NODE, ValueType.STRING)
-    )
-    device = _settings("quorum.device.", DEVICE_OPTIONS, keys)
-    settings["device"] = DeviceConfig(**device) if device["model"] else None
+    """Return the `ClusterConfig` fields that `keys` define. Values of the wrong type are ignored."""
+    settings = _option_values("quorum.", QUORUM_OPTIONS, keys)
+    is_enabled = bool(_typed_value(keys, TIE_BREAKER, ValueType.UINT8))
+    tie_breaker_node = _typed_value(keys, TIE_BREAKER_NODE, ValueType.STRING)
+    settings["auto_tie_breaker"] = parse_tie_breaker(is_enabled, tie_breaker_node)
+    settings["device"] = None
+    device = _option_values("quorum.device.", DEVICE_OPTIONS, keys)
+    if device["model"]:
+        settings["device"] = DeviceConfig(**device)
     return settings
 
 
-def _settings(prefix: str, options: tuple[Option, ...], keys: Mapping[str, Value]) -> dict[str, Any]:
-    found = {option.name: _value(keys, prefix + option.name, option.type) for option in options}
-    return {
-        option.name: option.absent if found[option.name] is None else found[option.name] for option in options
-    }
+def _option_values(prefix: str, options: tuple[Option, ...], keys: Mapping[str, Value]) -> dict[str, Any]:
+    values = {}
+    for option in options:
+        value = _typed_value(keys, prefix + option.name, option.type)
+        if value is None:
+            value = option.absent
+        values[option.name] = value
+    return values
 
 
-def _value(keys: Mapping[str, Value], key: str, type_: ValueType) -> Any:
+def _typed_value(keys: Mapping[str, Value], key: str, type_: ValueType) -> Any:
+    """Return the value of a key, or None if it is missing or has the wrong type."""
     value = keys.get(key)
-    if not isinstance(value, str if type_ is ValueType.STRING else int):
+    if type_ is ValueType.STRING:
+        return value if isinstance(value, str) else None
+    if not isinstance(value, int):
         return None
-    return bool(value) if type_ is ValueType.UINT8 else value
+    if type_ is ValueType.UINT8:
+        return bool(value)
+    return value
 
 
 def quorum_lines(config: ClusterConfig) -> list[str]:
-    """Return the lines of a quorum section with this configuration."""
-    keys = {name.removeprefix("quorum."): value for name, (_, value) in quorum_keys(config).items()}
-    device = {name.removeprefix("device."): keys.pop(name) for name in [*keys] if name.startswith("device.")}
-    lines = ["quorum {", *(f"    {name}: {value!s}" for name, value in keys.items())]
-    if device:
-        lines += ["    device {", *(f"        {name}: {value!s}" for name, value in device.items()), "    }"]
-    return [*lines, "}"]
+    """Format a configuration's quorum section as lines of a corosync.conf."""
+    lines = ["quorum {"]
+    device_lines = []
+    for key, (_, value) in quorum_keys(config).items():
+        section, _, name = key.rpartition(".")
+        if section == "quorum.device":
+            device_lines.append(f"        {name}: {value!s}")
+        else:
+            lines.append(f"    {name}: {value!s}")
+    if device_lines:
+        lines += ["    device {", *device_lines, "    }"]
+    lines.append("}")
+    return lines

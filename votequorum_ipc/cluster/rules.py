@@ -1,18 +1,19 @@
-"""votequorum's interpretation of a configuration: the rules in force.
+"""The effective rules that votequorum derives from a configuration.
 
-`effective_rules` turns a `ClusterConfig` into the `Rules` that every node follows: it refuses combinations
-with which corosync does not start, disables the options that votequorum disables, and computes the device's
-votes and the expected votes. A node never looks at the configuration again, only at its `Rules`, whose
-`config` has the options that no step changes.
+`effective_rules` turns a `ClusterConfig` into the `Rules` that every node follows. It rejects the
+combinations that prevent corosync from starting, disables the options that votequorum disables, and computes
+the device's votes and the expected votes. Nodes only consult their `Rules`; `Rules.config` provides the
+options that need no interpretation.
 
-The order of the steps is part of the behaviour (an auto tie breaker that was just disabled no longer
-conflicts with a device), so they stand in one list, in votequorum's order. Source: `votequorum_readconfig` in
-exec/votequorum.c of corosync 3.1.7.
+The order of the steps matters: for example, a tie breaker that has just been disabled no longer conflicts
+with a device. `_STEPS` lists them in votequorum's order.
+
+Source: `votequorum_readconfig` in exec/votequorum.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -25,20 +26,19 @@ from .config import (
     ClusterConfig,
     ConfigurationError,
     DeviceConfig,
+    Option,
 )
 
 MAX_QUORUM: Final = 0xFF
-"""The largest quorum that corosync can hold: it is a uint8_t, in 3.1.7 as in the main branch."""
+"""The maximum quorum. corosync stores it in a uint8_t, both in 3.1.7 and on the main branch."""
+
+_MIN_TOKEN: Final = 30
+"""The minimum token timeout in milliseconds (MINIMUM_TIMEOUT in exec/totemconfig.c)."""
 
 
 @dataclass(slots=True)
 class Rules:
-    """The rules in force with `config`. `warnings` lists what votequorum changed, for the operator.
-
-    `expected_votes` is what the configuration asks for. `nodelist_votes` is the sum over the nodes, and over
-    the device if its votes were computed. Times are in milliseconds. `device_can_operate` is False once a
-    reloaded configuration excludes a device, whose calls then get ACCESS.
-    """
+    """The effective settings of votequorum for `config`."""
 
     config: ClusterConfig
     two_node: bool
@@ -49,53 +49,72 @@ class Rules:
     has_device: bool
     device_votes: int | None
     device: DeviceConfig
-    """The device's timeouts. Without a device, they are those of the last one."""
+    """The device's timeouts. If a reload removes the device, they keep their previous values."""
     expected_votes: int
+    """The configured expected votes, or 0 if they are not set."""
     nodelist_votes: int
+    """The sum of the nodes' votes, plus the device's if they were computed rather than configured."""
     flags: int = 0
-    """The `InfoFlags` of the features in force."""
+    """The `InfoFlags` of the enabled features."""
     device_can_operate: bool = True
+    """False after a reload that conflicts with a device. The device's calls then fail with ACCESS."""
     warnings: list[str] = field(default_factory=list)
+    """Messages for the operator about settings that votequorum has overridden."""
 
     def value(self, key: str) -> Any:
-        """Return the value in force of an option. Some options can differ from the configuration."""
-        return getattr(self, key) if hasattr(self, key) else getattr(self.config, key)
+        """Return the effective value of an option, which may differ from the configured one."""
+        if hasattr(self, key):
+            return getattr(self, key)
+        return getattr(self.config, key)
 
     @property
     def auto_tie_breaker(self) -> bool:
-        """Whether some node breaks ties."""
+        """Whether a tie breaker is enabled."""
         return self.tie_breaker is not TieBreaker.NONE
 
     def initial_expected_votes(self, tracked: int) -> int:
-        """Return the expected votes of a node that starts. `tracked` is the highest number that it has
-        stored.
+        """Return the expected votes of a starting node.
 
-        With expected_votes_tracking, the stored number replaces `quorum.expected_votes`, even if nothing is
-        stored yet.
+        Args:
+            tracked: The highest expected votes that the node has stored. With expected_votes_tracking this
+                replaces `quorum.expected_votes`, even if nothing has been stored yet.
         """
-        override = tracked if self.expected_votes_tracking else self.expected_votes
-        return override or self.nodelist_votes
+        if self.expected_votes_tracking:
+            return tracked or self.nodelist_votes
+        return self.expected_votes or self.nodelist_votes
 
 
 def effective_rules(config: ClusterConfig) -> Rules:
-    """Return the rules in force. Raises `ConfigurationError` if votequorum refuses the configuration."""
+    """Return the rules that votequorum derives from a configuration at startup.
+
+    Raises:
+        ConfigurationError: If votequorum rejects the configuration.
+    """
     check_ranges(config)
-    rules = _as_written(config)
-    for step in _STEPS if config.provider else ():
-        step(rules)
-    rules.flags = _flags(rules)
+    rules = _initial_rules(config)
+    if config.provider:
+        for step in _STEPS:
+            step(rules)
+    rules.flags = _feature_flags(rules)
     return rules
 
 
 def reloaded_rules(before: Rules, config: ClusterConfig, *, device_is_registered: bool) -> Rules:
-    """Return the rules of a running node after its configuration was reloaded.
+    """Return the rules of a running node after a configuration reload.
 
-    Votes, expected votes, two_node and the device change. The other options stay as they were at the start.
-    Settings with which corosync would not start only exclude the device here. `config` has passed
-    `check_ranges`.
+    A reload changes the votes, expected votes, two_node and the device. The other options keep their startup
+    values. Settings that would prevent corosync from starting only disable the device.
+
+    Args:
+        before: The node's current rules.
+        config: The new configuration, which must have passed `check_ranges`.
+        device_is_registered: Whether a quorum device is registered on the node.
     """
-    at_start = {one.name: getattr(before.config, one.name) for one in QUORUM_OPTIONS if one.at_start}
-    rules = _as_written(replace(config, **at_start))
+    startup_values = {}
+    for option in QUORUM_OPTIONS:
+        if option.at_start:
+            startup_values[option.name] = getattr(before.config, option.name)
+    rules = _initial_rules(replace(config, **startup_values))
     if not rules.has_device:
         rules.device = before.device
     rules.device_can_operate = before.device_can_operate or rules.has_device
@@ -106,64 +125,83 @@ def reloaded_rules(before: Rules, config: ClusterConfig, *, device_is_registered
         try:
             step(rules)
         except ConfigurationError as error:
-            rules.device_can_operate = rules.device_can_operate and not rules.has_device
+            if rules.has_device:
+                rules.device_can_operate = False
             rules.warnings.append(str(error))
-    rules.flags = _flags(rules)
+    rules.flags = _feature_flags(rules)
     return rules
 
 
-def _flags(rules: Rules) -> int:
+def _feature_flags(rules: Rules) -> int:
     return sum(feature.flag for feature in FEATURES if rules.value(feature.key))
 
 
 def check_ranges(config: ClusterConfig) -> None:
-    """Raise `ConfigurationError` for numbers that corosync cannot hold, and for an unknown provider."""
+    """Raise `ConfigurationError` if a number is out of range or the provider is unknown."""
     if config.provider not in ("", PROVIDER):
-        raise ConfigurationError(f"quorum.provider is {config.provider!r}; the only one known is {PROVIDER}")
+        raise ConfigurationError(f"quorum.provider must be {PROVIDER}, got {config.provider!r}")
     nodeids = config.nodeids
     if not 1 <= len(nodeids) <= PROCESSOR_COUNT_MAX:
-        raise ConfigurationError(f"a cluster has 1 to {PROCESSOR_COUNT_MAX} nodes, not {len(nodeids)}")
+        raise ConfigurationError(f"a cluster must have 1 to {PROCESSOR_COUNT_MAX} nodes, got {len(nodeids)}")
     if len(set(nodeids)) != len(nodeids):
         raise ConfigurationError("two nodes have the same node id")
-    for name, least, value in _numbers(config):
-        if not least <= value <= MAX_UINT32:
-            reason = f"{name} is {least} to {MAX_UINT32}, not {value}"
-            raise ConfigurationError(reason, key=f"quorum.{name}")
-
-
-def _numbers(config: ClusterConfig) -> Iterator[tuple[str, int, int]]:
-    """Yield the name of each number that is set, its smallest valid value, and its value."""
     for node in config.nodes:
-        yield "nodeid", 1, node.nodeid
-        yield "quorum_votes", 0, node.votes
-    sections = (("", QUORUM_OPTIONS, config), ("device.", DEVICE_OPTIONS, config.device))
-    for prefix, options, values in sections:
-        for option in options:
-            value = getattr(values, option.name, None)
-            if option.type is ValueType.UINT32 and value is not None:
-                yield prefix + option.name, option.least, value
+        _check_range("nodeid", node.nodeid, minimum=1)
+        _check_range("quorum_votes", node.votes, minimum=0)
+    _check_options("", QUORUM_OPTIONS, config)
+    if config.device is not None:
+        _check_options("device.", DEVICE_OPTIONS, config.device)
+    if config.token is not None:
+        _check_range("token", config.token, minimum=_MIN_TOKEN, section="totem")
 
 
-def _as_written(config: ClusterConfig) -> Rules:
-    tie_breaker = config.auto_tie_breaker
-    nodes = () if isinstance(tie_breaker, TieBreaker) else tie_breaker
-    device = config.device if config.device is not None and config.device.model else None
-    return Rules(
+def _check_options(prefix: str, options: tuple[Option, ...], section: object) -> None:
+    for option in options:
+        value = getattr(section, option.name)
+        if option.type is ValueType.UINT32 and value is not None:
+            _check_range(prefix + option.name, value, minimum=option.least)
+
+
+def _check_range(name: str, value: int, *, minimum: int, section: str = "quorum") -> None:
+    if not minimum <= value <= MAX_UINT32:
+        reason = f"{name} must be between {minimum} and {MAX_UINT32}, got {value}"
+        raise ConfigurationError(reason, key=f"{section}.{name}")
+
+
+def _initial_rules(config: ClusterConfig) -> Rules:
+    """Return the rules as configured, before any of `_STEPS` has run."""
+    if isinstance(config.auto_tie_breaker, TieBreaker):
+        tie_breaker = config.auto_tie_breaker
+        tie_breaker_nodes: tuple[int, ...] = ()
+    else:
+        tie_breaker = TieBreaker.LIST
+        tie_breaker_nodes = config.auto_tie_breaker
+
+    wait_for_all = config.wait_for_all
+    if wait_for_all is None:
+        wait_for_all = config.two_node
+
+    rules = Rules(
         config=config,
         two_node=config.two_node,
-        wait_for_all=config.two_node if config.wait_for_all is None else config.wait_for_all,
-        tie_breaker=tie_breaker if isinstance(tie_breaker, TieBreaker) else TieBreaker.LIST,
-        tie_breaker_nodes=nodes,
+        wait_for_all=wait_for_all,
+        tie_breaker=tie_breaker,
+        tie_breaker_nodes=tie_breaker_nodes,
         expected_votes_tracking=config.expected_votes_tracking or config.allow_downscale,
-        has_device=device is not None,
-        device_votes=device.votes if device else 0,
-        device=device or DeviceConfig(),
+        has_device=False,
+        device_votes=0,
+        device=DeviceConfig(),
         expected_votes=config.expected_votes or 0,
         nodelist_votes=sum(node.votes for node in config.nodes),
     )
+    if config.device is not None and config.device.model:
+        rules.has_device = True
+        rules.device = config.device
+        rules.device_votes = config.device.votes
+    return rules
 
 
-def _refuse_two_node_with_device(rules: Rules) -> None:
+def _reject_two_node_with_device(rules: Rules) -> None:
     if rules.two_node and rules.has_device:
         raise ConfigurationError(
             "two_node and quorum device cannot be configured at the same time",
@@ -173,16 +211,15 @@ def _refuse_two_node_with_device(rules: Rules) -> None:
 
 
 def _prefer_tie_breaker_to_two_node(rules: Rules) -> None:
-    """An implied wait_for_all stays on, because votequorum has already derived it."""
-    if rules.two_node and rules.tie_breaker is not TieBreaker.NONE:
+    # The wait_for_all that two_node implies stays enabled, because votequorum has already derived it.
+    if rules.two_node and rules.auto_tie_breaker:
         rules.two_node = False
         rules.warnings.append("two_node is not compatible with auto_tie_breaker and has been disabled")
 
 
-def _tie_breaker_with_odd_votes_needs_wait_for_all(rules: Rules) -> None:
-    """Otherwise, half of the nodes plus one could be quorate after a reboot without the tie breaker."""
-    odd = rules.nodelist_votes % 2 == 1
-    if rules.tie_breaker is TieBreaker.NONE or not odd or rules.wait_for_all:
+def _check_tie_breaker_with_odd_votes(rules: Rules) -> None:
+    # Without wait_for_all, the larger half could become quorate after a reboot without the tie-breaker node.
+    if not rules.auto_tie_breaker or rules.nodelist_votes % 2 == 0 or rules.wait_for_all:
         return
     if rules.config.last_man_standing:
         raise ConfigurationError(
@@ -196,9 +233,11 @@ def _tie_breaker_with_odd_votes_needs_wait_for_all(rules: Rules) -> None:
     )
 
 
-def _refuse_options_that_exclude_a_device(rules: Rules) -> None:
+def _reject_features_incompatible_with_device(rules: Rules) -> None:
+    if not rules.has_device:
+        return
     for feature in FEATURES:
-        if rules.has_device and feature.excludes_device and rules.value(feature.key):
+        if feature.excludes_device and rules.value(feature.key):
             raise ConfigurationError(
                 f"quorum.device is not compatible with {feature.key}",
                 key=f"quorum.{feature.key}",
@@ -206,45 +245,52 @@ def _refuse_options_that_exclude_a_device(rules: Rules) -> None:
             )
 
 
-def _work_out_device_votes(rules: Rules) -> None:
-    """Computed votes are expected at once. Configured votes are expected only after they have been seen."""
-    if rules.device_votes is None:
-        for why, is_so in {
-            "quorum.expected_votes is set": rules.expected_votes,
-            "not all nodes votes 1": len(rules.config.nodes) != rules.nodelist_votes,
-        }.items():
-            if is_so:
-                raise ConfigurationError(
-                    f"quorum.device.votes must be specified when {why}",
-                    key="quorum.device.model",
-                    remedy="add votes to the device section",
-                )
-        rules.device_votes = rules.nodelist_votes - 1
-        rules.nodelist_votes += rules.device_votes
-    elif rules.device_votes and rules.expected_votes and rules.expected_votes - rules.device_votes < 2:
+def _check_configured_device_votes(rules: Rules) -> None:
+    if rules.device_votes and rules.expected_votes and rules.expected_votes - rules.device_votes < 2:
         raise ConfigurationError(
             "quorum.device.votes is too high or expected_votes is too low",
             key="quorum.expected_votes",
-            remedy="remove expected_votes: the node list says how many votes there are",
+            remedy="remove expected_votes, which defaults to the sum of the votes",
         )
 
 
-def _warn_of_a_quorum_that_does_not_fit(rules: Rules) -> None:
-    """Warn of a quorum that corosync cannot hold. The one that remains may let several parts be quorate."""
+def _compute_device_votes(rules: Rules) -> None:
+    # Computed votes are expected from the start, whereas configured ones are expected once they are seen.
+    if rules.device_votes is not None:
+        return
+    if rules.expected_votes:
+        raise _missing_device_votes("quorum.expected_votes is set")
+    if len(rules.config.nodes) != rules.nodelist_votes:
+        raise _missing_device_votes("not all nodes votes 1")  # corosync's wording
+    rules.device_votes = rules.nodelist_votes - 1
+    rules.nodelist_votes += rules.device_votes
+
+
+def _missing_device_votes(condition: str) -> ConfigurationError:
+    return ConfigurationError(
+        f"quorum.device.votes must be specified when {condition}",
+        key="quorum.device.model",
+        remedy="add votes to the device section",
+    )
+
+
+def _warn_about_quorum_overflow(rules: Rules) -> None:
     votes = max(rules.expected_votes, rules.nodelist_votes)
-    if votes // 2 + 1 > MAX_QUORUM:
+    quorum = votes // 2 + 1
+    if quorum > MAX_QUORUM:
         rules.warnings.append(
-            f"{votes} votes need a quorum of {votes // 2 + 1}, and corosync keeps 8 bits of that number: it "
-            f"asks for {votes // 2 + 1 & MAX_QUORUM}, so that several parts of a cluster can be quorate at "
-            f"once; give the nodes fewer votes, {2 * MAX_QUORUM - 1} at most in all"
+            f"{votes} votes need a quorum of {quorum}, which corosync truncates to 8 bits "
+            f"({quorum & MAX_QUORUM}), so several partitions can be quorate simultaneously; "
+            f"reduce the total to at most {2 * MAX_QUORUM - 1} votes"
         )
 
 
 _STEPS: tuple[Callable[[Rules], None], ...] = (
-    _refuse_two_node_with_device,
+    _reject_two_node_with_device,
     _prefer_tie_breaker_to_two_node,
-    _tie_breaker_with_odd_votes_needs_wait_for_all,
-    _refuse_options_that_exclude_a_device,
-    _work_out_device_votes,
-    _warn_of_a_quorum_that_does_not_fit,
+    _check_tie_breaker_with_odd_votes,
+    _reject_features_incompatible_with_device,
+    _check_configured_device_votes,
+    _compute_device_votes,
+    _warn_about_quorum_overflow,
 )

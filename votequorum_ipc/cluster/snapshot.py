@@ -1,11 +1,11 @@
-"""Puts the nodes of a model into a state, and reads their state, as a search over many states needs it.
+"""Saving and restoring the state of model nodes, for searches over many states.
 
-Strategy: a snapshot has only what can affect a node's future, without ring ids, clients and the time.
-`reduced` also leaves out what the current rules never look at. `Workbench` is a cluster with the nodes of
-only one ring. So it takes a few microseconds to set a state, and nothing is copied.
+A snapshot contains only the state that can affect a node's future; ring ids, clients and the time are
+omitted. A reduced snapshot also omits the fields that the current rules never read. `Workbench` restores
+snapshots into existing node objects, which takes a few microseconds and avoids copying a cluster.
 
-A snapshot describes a settled node. Its membership is complete, all multicasts are delivered, and its
-database has exactly the members of its ring. Nodes of other rings are dead or missing in it, which makes no
+A snapshot describes a settled node: its membership change is complete, all multicasts have been delivered,
+and its database lists exactly the members of its ring. Other nodes would be dead or unknown, which makes no
 difference to the rules.
 """
 
@@ -28,9 +28,12 @@ from .state import VotequorumState
 NO_TIMER: Final = -1
 """The rank of a timer that is not running."""
 
+_RING_ID: Final = RingId(1, 4)
+"""An arbitrary ring id for restored nodes."""
+
 
 class Entry(NamedTuple):
-    """What a node knows of one member."""
+    """A node's record of one member."""
 
     votes: int
     expected_votes: int
@@ -38,10 +41,10 @@ class Entry(NamedTuple):
 
 
 class NodeSnapshot(NamedTuple):
-    """Everything that decides the future of a settled node, except its timers.
+    """The state that determines the future of a settled node, except for its timers.
 
-    `row` has an entry for each member, sorted by id, including the node itself. From `quorum` on, the fields
-    have the names of `VotequorumState`.
+    `row` has an entry for each member, including the node itself, sorted by id. The fields from `quorum`
+    onward mirror the attributes of `VotequorumState`.
     """
 
     row: tuple[Entry, ...]
@@ -59,14 +62,22 @@ class NodeSnapshot(NamedTuple):
     qdevice_master_wins: bool
 
 
-_SAME: Final = NodeSnapshot._fields[3:]
-_values: Final = attrgetter(*_SAME)
+_FIRST_MIRRORED: Final = NodeSnapshot._fields.index("quorum")
+_MIRRORED_FIELDS: Final = NodeSnapshot._fields[_FIRST_MIRRORED:]
+_get_mirrored_fields: Final = attrgetter(*_MIRRORED_FIELDS)
 
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Placed:
-    """A node in a state: its id, the members of its ring, its snapshot and its timer. `timer` is the rank of
-    its last_man_standing timer among all that run, 0 for the first that is due, or `NO_TIMER`."""
+    """A node's snapshot together with its position in the cluster.
+
+    Attributes:
+        nodeid: The node's id.
+        members: The members of its ring.
+        snapshot: Its state.
+        timer: The rank of its last_man_standing timer among all running timers (0 expires first), or
+            `NO_TIMER`.
+    """
 
     nodeid: int
     members: tuple[int, ...]
@@ -75,54 +86,68 @@ class Placed:
 
 
 class Workbench(Cluster):
-    """A cluster whose nodes can be put into any state, and then behave as in any other cluster. If `reduced`
-    is False, snapshots keep everything, to prove that the reduction loses nothing."""
+    """A cluster whose nodes can be put into arbitrary states.
+
+    Args:
+        config: The configuration of all nodes.
+        reduced: If False, snapshots keep every field. Tests use this to verify the reduction.
+    """
 
     def __init__(self, config: ClusterConfig, *, reduced: bool = True) -> None:
         super().__init__(config)
         self._reduced = reduced
         self._prototypes = {
-            nodeid: NodeModel(nodeid, config, disk, self._clock) for nodeid, disk in self.disks.items()
+            nodeid: NodeModel(nodeid, config, disk, self._clock, self.rules)
+            for nodeid, disk in self.disks.items()
         }
-        self._new = len(config.nodes)
-        """The rank of timers that were started after `place`. It is higher than any other."""
+        # Timers that start after `place` rank behind all restored timers.
+        self._new_timer_rank = len(config.nodes)
 
     def place(self, nodes: tuple[Placed, ...]) -> None:
-        """Replace all nodes by these. Their timers are overdue, in the order of their ranks."""
+        """Replace all running nodes with `nodes`. Their timers are overdue, in rank order."""
         self._clock.now = 0
-        self._nodes, self._membership, self._outputs = {}, {}, []
+        self._nodes = {}
+        self._membership = {}
+        self._outputs = []
+        rings: dict[tuple[int, ...], Membership] = {}
         for placed in nodes:
-            self._nodes[placed.nodeid] = node = self._prototypes[placed.nodeid]
-            self._membership[placed.nodeid] = Membership(_A_RING, placed.members, synchronising=False)
-            self.disks[placed.nodeid].ring_seq = _A_RING.seq
+            if placed.members not in rings:
+                rings[placed.members] = Membership(_RING_ID, placed.members, synchronizing=False)
+            node = self._prototypes[placed.nodeid]
+            self._nodes[placed.nodeid] = node
+            self._membership[placed.nodeid] = rings[placed.members]
+            self.disks[placed.nodeid].ring_seq = _RING_ID.seq
             node.conns.clear()
             node.effects.multicasts.clear()
             node.effects.outputs.clear()
             node.effects.deadlines.clear()
             if placed.timer != NO_TIMER:
-                node.effects.deadlines[Timer.LAST_MAN_STANDING] = placed.timer - self._new
-            _write(node, placed)
+                node.effects.deadlines[Timer.LAST_MAN_STANDING] = placed.timer - self._new_timer_rank
+            _restore(node, placed)
 
     def fire_first(self) -> None:
-        """Let only the timers of the lowest rank go off."""
+        """Fire only the timers with the lowest rank."""
         self._clock.now = min(deadline for deadline, _, _ in self._timers())
         self.advance(0)
         self._clock.now = 0
 
     def read(self, nodeid: int) -> Placed:
-        """A node and its state."""
+        """Take a snapshot of a running node."""
         vq = self._nodes[nodeid].votequorum
-        deadline = self._nodes[nodeid].effects.deadlines.get(Timer.LAST_MAN_STANDING)
-        timer = NO_TIMER if deadline is None else self._new + min(deadline, 0)
-        return Placed(nodeid, vq.members, _read(vq, self.rules if self._reduced else None), timer)
+        snapshot = _capture(vq)
+        if self._reduced:
+            snapshot = _reduce(snapshot, self.rules)
+        timer = NO_TIMER
+        deadline = vq.effects.deadlines.get(Timer.LAST_MAN_STANDING)
+        if deadline is not None:
+            timer = self._new_timer_rank + min(deadline, 0)
+        return Placed(nodeid, vq.members, snapshot, timer)
 
 
-_A_RING: Final = RingId(1, 4)
-
-
-def _write(node: NodeModel, placed: Placed) -> None:
-    vq, snapshot = node.votequorum, placed.snapshot
-    for name, value in zip(_SAME, snapshot[3:], strict=True):
+def _restore(node: NodeModel, placed: Placed) -> None:
+    vq = node.votequorum
+    snapshot = placed.snapshot
+    for name, value in zip(_MIRRORED_FIELDS, snapshot[_FIRST_MIRRORED:], strict=True):
         setattr(vq, name, value)
     entries = [
         ClusterNode(nodeid, NodeState.MEMBER, *entry)
@@ -131,38 +156,48 @@ def _write(node: NodeModel, placed: Placed) -> None:
     vq.db = NodeDatabase(entries[placed.members.index(placed.nodeid)], entries)
     vq.db.qdevice.votes = snapshot.device_votes
     vq.disk.tracked_expected_votes = snapshot.tracked_expected_votes
-    vq.members, vq.ring_id = placed.members, _A_RING
-    vq.registering, vq.sync_in_progress, vq.waiting_for_poll = None, False, False
+    vq.members = placed.members
+    vq.ring_id = _RING_ID
+    vq.registering = None
+    vq.sync_in_progress = False
+    vq.waiting_for_poll = False
     node.quorum.quorate = snapshot.quorate
 
 
-def _read(vq: VotequorumState, rules: Rules | None) -> NodeSnapshot:
-    """Read a node's state. If `rules` is None, keep even what the rules ignore."""
-    entries = [vq.db.members[nodeid] for nodeid in vq.members]
-    row = tuple([Entry(node.votes, node.expected_votes, node.flags) for node in entries])
-    found = NodeSnapshot(row, vq.disk.tracked_expected_votes, vq.db.qdevice.votes, *_values(vq))
-    if rules is None:
-        return found
-    # last_man_standing asks for the lowest node whatever breaks ties.
-    breaks, lasts = rules.tie_breaker, rules.config.last_man_standing
-    needs_lowest = breaks is TieBreaker.LOWEST or (lasts and breaks is not TieBreaker.NONE)
-    return found._replace(
-        ev_barrier=found.ev_barrier if rules.config.allow_downscale else 0,
-        lowest_node_id=found.lowest_node_id if needs_lowest else -1,
-        highest_node_id=found.highest_node_id if breaks is TieBreaker.HIGHEST else -1,
-        previous_members=_previous(vq, rules),
+def _capture(vq: VotequorumState) -> NodeSnapshot:
+    row = []
+    for nodeid in vq.members:
+        node = vq.db.members[nodeid]
+        row.append(Entry(node.votes, node.expected_votes, node.flags))
+    tracked = vq.disk.tracked_expected_votes
+    return NodeSnapshot(tuple(row), tracked, vq.db.qdevice.votes, *_get_mirrored_fields(vq))
+
+
+def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
+    """Reset the fields that `rules` never read, so that equivalent states compare equal."""
+    # last_man_standing checks for the lowest node with any kind of tie breaker.
+    uses_lowest = rules.tie_breaker is TieBreaker.LOWEST or (
+        rules.config.last_man_standing and rules.auto_tie_breaker
+    )
+    uses_highest = rules.tie_breaker is TieBreaker.HIGHEST
+    return snapshot._replace(
+        ev_barrier=snapshot.ev_barrier if rules.config.allow_downscale else 0,
+        lowest_node_id=snapshot.lowest_node_id if uses_lowest else -1,
+        highest_node_id=snapshot.highest_node_id if uses_highest else -1,
+        previous_members=_reduce_previous_members(snapshot.previous_members, rules),
     )
 
 
-def _previous(vq: VotequorumState, rules: Rules) -> tuple[int, ...]:
-    """Return what matters of the previous members.
+def _reduce_previous_members(members: tuple[int, ...], rules: Rules) -> tuple[int, ...]:
+    """Return the relevant part of the previous members.
 
-    Only a tie breaker looks at them: at their number, and at those in its list. A new ring replaces them
-    first. So they only matter if quorum is computed between two rings: when a timer goes off, or a node
-    leaves.
+    Only the tie breaker reads them, and it only uses their count and the ones in its own node list. A new
+    ring overwrites them, so they only matter if quorum is recalculated between two rings: when a timer fires
+    or a node leaves.
     """
-    between = rules.config.last_man_standing or rules.config.allow_downscale
-    if rules.tie_breaker is TieBreaker.NONE or not between:
+    recalculates_between_rings = rules.config.last_man_standing or rules.config.allow_downscale
+    if not recalculates_between_rings or not rules.auto_tie_breaker:
         return ()
-    listed = [nodeid for nodeid in rules.tie_breaker_nodes if nodeid in vq.previous_members]
-    return (*sorted(listed), *[0] * (len(vq.previous_members) - len(listed)))
+    listed = sorted(nodeid for nodeid in rules.tie_breaker_nodes if nodeid in members)
+    placeholders = [0] * (len(members) - len(listed))
+    return tuple(listed + placeholders)

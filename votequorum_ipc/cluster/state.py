@@ -1,8 +1,7 @@
-"""Everything that one corosync process knows about votes, and the changes that others can see.
+"""The votequorum state of one corosync process, and the notifications derived from it.
 
-`VotequorumState` is data. The rules that read and write it are in `votes` (arithmetic and quorum),
-`multicasts` (what other nodes say), `answers` (what clients ask) and `node` (membership changes, timers,
-start and end).
+`VotequorumState` only holds data. The logic is in `votes` (quorum arithmetic), `multicasts` (messages from
+other nodes), `requests` (client requests) and `node` (membership changes, timers, startup and shutdown).
 """
 
 from __future__ import annotations
@@ -22,10 +21,12 @@ from .vsf_quorum import NO_RING
 
 @dataclass(slots=True)
 class Disk:
-    """What a node keeps across restarts, in files of corosync's state directory.
+    """The state that a node keeps across restarts, in corosync's state directory.
 
-    `ring_seq` is the sequence of its last ring. `tracked_expected_votes` is the most votes that it ever
-    expected, which only expected_votes_tracking stores; 0 means that there is no such file.
+    Attributes:
+        ring_seq: The sequence number of the node's last ring.
+        tracked_expected_votes: The highest expected votes so far, stored only with
+            `expected_votes_tracking`. 0 means that the file does not exist.
     """
 
     ring_seq: int = 0
@@ -34,15 +35,16 @@ class Disk:
 
 @dataclass(slots=True)
 class VotequorumState:
-    """The state of votequorum on one node. It may switch off options that its `Rules` have."""
+    """The state of votequorum on one node."""
 
     rules: Rules
     db: NodeDatabase
     effects: Effects
     disk: Disk
     set_quorum: Callable[[tuple[int, ...], bool, RingId], None]
-    """Tells the quorum service the members, whether they are quorate, and their ring."""
+    """Reports the members, whether they are quorate, and the ring id to the quorum service."""
     last_man_standing: bool
+    """Initially as configured; votequorum disables it when it sees a node with more than one vote."""
     quorum: int = 0
     quorate: bool = False
     wait_for_all_status: bool = False
@@ -58,62 +60,67 @@ class VotequorumState:
     sync_in_progress: bool = False
     waiting_for_poll: bool = False
     runtime: dict[str, int] = field(default_factory=dict)
-    """What corosync shows in cmap, by the names under `runtime.votequorum.`."""
+    """The cmap keys under `runtime.votequorum.`, without that prefix."""
     trackers: dict[Conn, int] = field(default_factory=dict)
-    """The connections that follow changes, with their contexts."""
+    """The tracking context of each connection that tracks changes."""
 
     def multicast(self, handle: Callable[..., None], *args: Any) -> None:
-        """Let every node of the partition call a function of `multicasts`."""
+        """Queue a multicast. `handle` is its handler in `multicasts`."""
         self.effects.multicast(ServiceKind.VOTEQUORUM, handle, *args)
 
     def has_flags(self, flags: int) -> bool:
-        """Whether this node itself has all these flags."""
+        """Return whether all of `flags` are set on the local node."""
         return self.db.us.flags & flags == flags
 
     def set_flags(self, flags: int, on: bool = True) -> None:
-        """Set or clear flags of this node itself."""
-        us = self.db.us
-        us.flags = us.flags | flags if on else us.flags & ~flags
+        """Set or clear `flags` on the local node."""
+        if on:
+            self.db.us.flags |= flags
+        else:
+            self.db.us.flags &= ~flags
 
     def publish(self, **values: int) -> None:
-        """Set these fields, and the keys of the same names in cmap."""
+        """Set attributes together with the cmap keys of the same names."""
         for name, value in values.items():
             setattr(self, name, value)
             self.runtime[name] = value
 
     def set_wait_for_all_status(self, waiting: bool) -> None:
-        """Set whether this node still waits to see all nodes at once."""
+        """Set whether this node is still waiting for all nodes to be present."""
         self.publish(wait_for_all_status=waiting)
         self.set_flags(NodeFlags.WFASTATUS, waiting)
 
     def track_expected_votes(self, expected_votes: int) -> None:
-        """Keep the highest expected votes on disk."""
-        self.disk.tracked_expected_votes = self.runtime["ev_tracking_barrier"] = expected_votes
+        """Store the highest expected votes on disk."""
+        self.disk.tracked_expected_votes = expected_votes
+        self.runtime["ev_tracking_barrier"] = expected_votes
 
-    def note_tie_breakers(self) -> None:
-        """Remember the lowest and highest member of a quorate partition, for the next tie."""
-        us = self.db.us.nodeid
-        members = self.db.member_ids or [us]
-        now = min(us, members[0]), max(us, members[-1])
-        if now != (self.lowest_node_id, self.highest_node_id):
-            self.publish(lowest_node_id=now[0], highest_node_id=now[1])
+    def record_tie_breakers(self) -> None:
+        """Record the lowest and highest member of a quorate partition, for use in the next tie."""
+        lowest = highest = self.db.us.nodeid
+        if self.db.member_ids:
+            lowest = min(lowest, self.db.member_ids[0])
+            highest = max(highest, self.db.member_ids[-1])
+        if lowest != self.lowest_node_id or highest != self.highest_node_id:
+            self.publish(lowest_node_id=lowest, highest_node_id=highest)
 
     def quorum_event(self, _conn: Conn, context: int) -> QuorumNotification:
-        """Return the current state, as a tracker gets it."""
+        """Build a notification of the current quorum state."""
         return QuorumNotification(context, self.quorate, self.db.states())
 
     def nodelist_event(self, _conn: Conn, context: int) -> NodelistNotification:
-        """Return the current membership, as a tracker gets it."""
+        """Build a notification of the current membership."""
         return NodelistNotification(context, self.ring_id, self.members)
 
+    def expected_votes_event(self, _conn: Conn, context: int) -> ExpectedVotesNotification:
+        """Build a notification of this node's expected votes."""
+        return ExpectedVotesNotification(context, self.db.us.expected_votes & MAX_UINT32)
+
     def notify_quorum(self) -> None:
-        """Tell the quorum service about quorum, and then votequorum's own trackers."""
+        """Report the quorum state, first to the quorum service and then to votequorum's trackers."""
         self.set_quorum(self.members, self.quorate, self.ring_id)
         self.effects.notify(self.trackers, self.quorum_event)
 
     def notify_expected_votes(self) -> None:
-        """Tell our trackers how many votes this node expects."""
-        expected_votes = self.db.us.expected_votes & MAX_UINT32
-        self.effects.notify(
-            self.trackers, lambda _, context: ExpectedVotesNotification(context, expected_votes)
-        )
+        """Report this node's expected votes to the trackers."""
+        self.effects.notify(self.trackers, self.expected_votes_event)

@@ -1,13 +1,15 @@
-"""The `quorum` service of one node: whether this is the primary component, and who is in it.
+"""A node's `quorum` service, which reports whether the node is quorate and who its members are.
 
-It decides nothing. votequorum reports its decision (`set_quorum`), and each membership change reports who
-joined and who left. Model 0 of the protocol has one event for both, model 1 has one for each. Source:
-exec/vsf_quorum.c of corosync 3.1.7.
+The service makes no decisions of its own. votequorum passes its result to `set_quorum`, and each membership
+change supplies the nodes that joined and left. Protocol model 0 has one event for both; model 1 has one each.
+
+Source: exec/vsf_quorum.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from ..errors import CsErrorCode
@@ -23,17 +25,17 @@ from .effects import Effects
 from .messages import Conn, GetQuorate, GetType, Handlers, ModelGetType, Response, TrackStart, TrackStop
 
 NO_RING = RingId(0, 0)
-"""The ring id of a node that has not been in a ring yet."""
+"""The ring id of a node that has not joined a ring yet."""
 
 
 @dataclass(slots=True)
 class VsfQuorum:
-    """One node's quorum service."""
+    """The state of the quorum service on one node."""
 
     effects: Effects
     quorate: bool = False
     quorum_type: QuorumType = QuorumType.SET
-    """FREE if there is no provider, and every node is quorate."""
+    """FREE if there is no provider, in which case the node is always quorate."""
     ring_id: RingId = NO_RING
     view: tuple[int, ...] = ()
     sync_ring_id: RingId = NO_RING
@@ -42,18 +44,26 @@ class VsfQuorum:
     models: dict[Conn, int] = field(default_factory=dict)
 
     def set_quorum(self, members: tuple[int, ...], quorate: bool, ring_id: RingId) -> None:
-        """Take over votequorum's decision, and notify the trackers even if nothing has changed."""
-        self.view, self.quorate, self.ring_id = members, quorate, ring_id
+        """Record votequorum's decision, and notify the trackers even if nothing has changed."""
+        self.view = members
+        self.quorate = quorate
+        self.ring_id = ring_id
         self.effects.notify(self.trackers, self._quorum_event)
 
-    def synchronise(self, came_along: frozenset[int], members: tuple[int, ...], ring_id: RingId) -> None:
-        """Report a new ring. `came_along` are the nodes that were in the previous ring together with this
-        one. A node that left and has come back is reported as left and as joined."""
-        before, self.sync_members, self.sync_ring_id = self.sync_members, members, ring_id
-        left = tuple(nodeid for nodeid in before if nodeid not in came_along)
-        stayed = set(before).difference(left)
+    def synchronize(self, transitional: frozenset[int], members: tuple[int, ...], ring_id: RingId) -> None:
+        """Report a new ring. A node that left and came back is reported as both left and joined.
+
+        Args:
+            transitional: The nodes that come from the same ring as this node.
+            members: The members of the new ring.
+            ring_id: The id of the new ring.
+        """
+        left = tuple(nodeid for nodeid in self.sync_members if nodeid not in transitional)
+        stayed = transitional.intersection(self.sync_members)
         joined = tuple(nodeid for nodeid in members if nodeid not in stayed)
-        self.effects.notify(self.trackers, lambda conn, _: self._nodelist_event(conn, 0, joined, left))
+        self.sync_members = members
+        self.sync_ring_id = ring_id
+        self.effects.notify(self.trackers, partial(self._nodelist_event, joined=joined, left=left))
 
     def disconnect(self, conn: Conn) -> None:
         self.trackers.pop(conn, None)
@@ -71,25 +81,31 @@ class VsfQuorum:
             return None
         return QuorumNodelistNotification(self.sync_ring_id, self.sync_members, joined, left)
 
+    def _getquorate(self, _conn: Conn, request: GetQuorate) -> Response:
+        return Response(request, value=self.quorate)
+
+    def _gettype(self, _conn: Conn, request: GetType) -> Response:
+        return Response(request, value=self.quorum_type)
+
     def _model_gettype(self, conn: Conn, request: ModelGetType) -> Response:
-        known = request.model in (0, 1)
-        if known:
-            self.models[conn] = request.model
-        return Response(request, CsErrorCode.OK if known else CsErrorCode.INVALID_PARAM, self.quorum_type)
+        if request.model not in (0, 1):
+            return Response(request, CsErrorCode.INVALID_PARAM, self.quorum_type)
+        self.models[conn] = request.model
+        return Response(request, value=self.quorum_type)
 
     def _trackstart(self, conn: Conn, request: TrackStart) -> CsErrorCode:
         return self.effects.track(self.trackers, conn, request, self._nodelist_event, self._quorum_event)
 
     def _trackstop(self, conn: Conn, _request: TrackStop) -> CsErrorCode:
-        """Stop tracking. The answer is always OK, since corosync 3.1.7 overwrites its NOT_EXIST."""
+        # This always succeeds, because corosync 3.1.7 overwrites its own NOT_EXIST error.
         self.trackers.pop(conn, None)
         return CsErrorCode.OK
 
 
 HANDLERS: Final[Handlers] = {
-    GetQuorate: lambda quorum, _, request: Response(request, value=quorum.quorate),
+    GetQuorate: VsfQuorum._getquorate,
     TrackStart: VsfQuorum._trackstart,
     TrackStop: VsfQuorum._trackstop,
-    GetType: lambda quorum, _, request: Response(request, value=quorum.quorum_type),
+    GetType: VsfQuorum._gettype,
     ModelGetType: VsfQuorum._model_gettype,
 }

@@ -127,5 +127,8 @@ class ServerDatagram:
         self.check()
         self._control.words[_FLOW_CONTROL] = level
 
+    def stop_receiving(self) -> None:
+        self._requests.shutdown(socket.SHUT_RD)
+
     def close(self) -> None:
         self._undo.close()

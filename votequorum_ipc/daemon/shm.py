@@ -109,5 +109,9 @@ class ServerShm:
     def set_flow_control(self, level: int) -> None:
         self._request.flow_control = level
 
+    def stop_receiving(self) -> None:
+        # libqb checks before each request that both ends have the ring open.
+        self._request.ref_count = 1
+
     def close(self) -> None:
         self._undo.close()

@@ -56,5 +56,8 @@ class ServerTransport(Protocol):
     def set_flow_control(self, level: int) -> None:
         """Tell the client whether its requests are read."""
 
+    def stop_receiving(self) -> None:
+        """Make a libqb client's next request fail immediately. Responses and events can still be sent."""
+
     def close(self) -> None:
         """Free everything, including the client's directory, except the setup socket."""

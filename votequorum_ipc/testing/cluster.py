@@ -44,6 +44,7 @@ class QuorumOptions(TypedDict, total=False):
     device: DeviceConfig | None
     cluster_name: str
     provider: str
+    token: int | None
 
 
 class ClusterOptions(QuorumOptions, total=False):

@@ -29,7 +29,7 @@ from ...cluster import (
     configuration,
     effective_rules,
 )
-from ...cluster.answers import node_info
+from ...cluster.requests import node_info
 from ...cluster.corosync_conf import CorosyncConf, parse_corosync_conf
 from ...daemon.admission import AccessRule
 from ...daemon.simulation import Simulation, open_simulation

@@ -1,9 +1,9 @@
-"""What a node's votequorum service answers to its clients.
+"""Handlers for client requests to a node's votequorum service.
 
-Each request gets one response. A response goes out before the request's multicast returns to this node, so
-the events of a change follow the answer. The exception is `QdeviceRegister`, which is answered when its
-multicast returns. Source: the `message_handler_req_lib_votequorum_*` functions in exec/votequorum.c of
-corosync 3.1.7.
+Every request gets one response. It is sent before the request's multicast comes back, so the events caused by
+a change follow the response. The exception is `QdeviceRegister`, whose response waits for the multicast.
+
+Source: the `message_handler_req_lib_votequorum_*` functions in exec/votequorum.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -26,19 +26,21 @@ _DEVICE_FLAGS: Final = {
     NodeFlags.QDEVICE_CAST_VOTE: InfoFlags.QDEVICE_CAST_VOTE,
     NodeFlags.QDEVICE_MASTER_WINS: InfoFlags.QDEVICE_MASTER_WINS,
 }
-"""The flags of a node with a device, and how getinfo shows each."""
+"""Maps each of a node's device flags to the flag that getinfo reports."""
 
 
 def _getinfo(vq: VotequorumState, _conn: Conn, message: messages.GetInfo) -> CsErrorCode | Response:
-    node = vq.db.find(message.nodeid) if message.nodeid else vq.db.us
-    return CsErrorCode.NOT_EXIST if node is None else Response(message, value=node_info(vq, node))
+    node = vq.db.find(message.nodeid or vq.db.us.nodeid)
+    if node is None:
+        return CsErrorCode.NOT_EXIST
+    return Response(message, value=node_info(vq, node))
 
 
 def node_info(vq: VotequorumState, node: ClusterNode) -> NodeInfo:
-    """Return what `getinfo` answers about a node."""
-    casts = node.flags & NodeFlags.QDEVICE_CAST_VOTE
-    total_votes = vq.db.member_votes + (vq.db.qdevice.votes if casts else 0)
-    # The message has 32 bits for each number.
+    """Return the result of `getinfo` for a node. Sums are truncated to the 32 bits of their wire fields."""
+    total_votes = vq.db.member_votes
+    if node.flags & NodeFlags.QDEVICE_CAST_VOTE:
+        total_votes += vq.db.qdevice.votes
     return NodeInfo(
         node_id=node.nodeid,
         node_state=node.state,
@@ -54,21 +56,28 @@ def node_info(vq: VotequorumState, node: ClusterNode) -> NodeInfo:
 
 
 def _info_flags(vq: VotequorumState, node: ClusterNode) -> InfoFlags:
-    value = vq.rules.flags + InfoFlags.QUORATE * vq.quorate
-    if vq.rules.config.last_man_standing and not vq.last_man_standing:
-        value -= InfoFlags.LAST_MAN_STANDING
-    return InfoFlags(value + sum(shown for flag, shown in _DEVICE_FLAGS.items() if node.flags & flag))
+    flags = vq.rules.flags
+    if vq.quorate:
+        flags |= InfoFlags.QUORATE.value
+    if not vq.last_man_standing:
+        flags &= ~InfoFlags.LAST_MAN_STANDING.value
+    for node_flag, info_flag in _DEVICE_FLAGS.items():
+        if node.flags & node_flag:
+            flags |= info_flag.value
+    return InfoFlags(flags)
 
 
 def _setexpected(vq: VotequorumState, _conn: Conn, message: messages.SetExpected) -> CsErrorCode:
-    wanted, total_votes = message.expected_votes, votes_present(vq)
+    expected_votes = message.expected_votes
+    total_votes = votes_present(vq)
     quorum = calculate_quorum(
-        vq, present=total_votes, allow_decrease=True, expected_votes=wanted, downscale=False
+        vq, present=total_votes, allow_decrease=True, expected_votes=expected_votes, downscale=False
     )
-    if wanted < total_votes or (vq.quorate and quorum > total_votes):
+    would_lose_quorum = vq.quorate and quorum > total_votes
+    if expected_votes < total_votes or would_lose_quorum:
         return CsErrorCode.INVALID_PARAM
-    vq.db.set_expected_votes(wanted)
-    vq.multicast(multicasts.reconfigure_expected_votes, wanted)
+    vq.db.set_expected_votes(expected_votes)
+    vq.multicast(multicasts.reconfigure_expected_votes, expected_votes)
     return CsErrorCode.OK
 
 
@@ -76,12 +85,12 @@ def _setvotes(vq: VotequorumState, _conn: Conn, message: messages.SetVotes) -> C
     node = vq.db.find(message.nodeid)
     if node is None:
         return CsErrorCode.NAME_NOT_FOUND
-    saved = node.votes
+    previous_votes = node.votes
     vq.db.change(node, votes=message.votes)
     total_votes = votes_present(vq)
     quorum = calculate_quorum(vq, present=total_votes, allow_decrease=True)
     if not total_votes // 2 <= quorum <= total_votes:
-        vq.db.change(node, votes=saved)
+        vq.db.change(node, votes=previous_votes)
         return CsErrorCode.INVALID_PARAM
     vq.multicast(multicasts.reconfigure_node_votes, message.nodeid, message.votes)
     return CsErrorCode.OK
@@ -92,16 +101,21 @@ def _trackstart(vq: VotequorumState, conn: Conn, message: messages.TrackStart) -
 
 
 def _trackstop(vq: VotequorumState, conn: Conn, _message: messages.TrackStop) -> CsErrorCode:
-    return CsErrorCode.NOT_EXIST if vq.trackers.pop(conn, None) is None else CsErrorCode.OK
+    if conn not in vq.trackers:
+        return CsErrorCode.NOT_EXIST
+    del vq.trackers[conn]
+    return CsErrorCode.OK
 
 
 def _register(vq: VotequorumState, conn: Conn, message: messages.QdeviceRegister) -> CsErrorCode | None:
-    if not _fits(message.name):
+    if _is_too_long(message.name):
         return CsErrorCode.INVALID_PARAM
     if not vq.rules.device_can_operate:
         return CsErrorCode.ACCESS
     if vq.has_flags(NodeFlags.QDEVICE_REGISTERED):
-        return CsErrorCode.OK if message.name == vq.qdevice_name else CsErrorCode.EXIST
+        if message.name != vq.qdevice_name:
+            return CsErrorCode.EXIST
+        return CsErrorCode.OK
     if vq.registering is not None:
         return CsErrorCode.TRY_AGAIN
     vq.registering = (conn, message)
@@ -111,22 +125,25 @@ def _register(vq: VotequorumState, conn: Conn, message: messages.QdeviceRegister
 
 def _unregister(vq: VotequorumState, _conn: Conn, message: messages.QdeviceUnregister) -> CsErrorCode:
     error = _check_name(vq, message.name)
-    if error is CsErrorCode.OK:
-        if vq.effects.cancel(Timer.QDEVICE):
-            vq.waiting_for_poll = False
-        vq.set_flags(sum(_DEVICE_FLAGS), on=False)
-        multicasts.send_nodeinfo(vq)
-        vq.multicast(multicasts.qdevice_unregistered)
-    return error
+    if error is not CsErrorCode.OK:
+        return error
+    if vq.effects.cancel(Timer.QDEVICE):
+        vq.waiting_for_poll = False
+    for flag in _DEVICE_FLAGS:
+        vq.set_flags(flag, on=False)
+    multicasts.send_nodeinfo(vq)
+    vq.multicast(multicasts.qdevice_unregistered)
+    return CsErrorCode.OK
 
 
 def _update(vq: VotequorumState, _conn: Conn, message: messages.QdeviceUpdate) -> CsErrorCode:
     error = _check_name(vq, message.oldname)
-    if error is CsErrorCode.OK and not _fits(message.newname):
+    if error is not CsErrorCode.OK:
+        return error
+    if _is_too_long(message.newname):
         return CsErrorCode.INVALID_PARAM
-    if error is CsErrorCode.OK:
-        vq.multicast(multicasts.qdevice_renamed, message.oldname, message.newname)
-    return error
+    vq.multicast(multicasts.qdevice_renamed, message.oldname, message.newname)
+    return CsErrorCode.OK
 
 
 def _poll(vq: VotequorumState, _conn: Conn, message: messages.QdevicePoll) -> CsErrorCode:
@@ -135,39 +152,43 @@ def _poll(vq: VotequorumState, _conn: Conn, message: messages.QdevicePoll) -> Cs
     if vq.has_flags(NodeFlags.QDEVICE_REGISTERED) and message.ring_id != vq.ring_id:
         return CsErrorCode.MESSAGE_ERROR
     error = _check_name(vq, message.name)
-    if error is CsErrorCode.OK:
-        before = vq.db.us.flags
-        vq.set_flags(NodeFlags.QDEVICE_ALIVE)
-        vq.set_flags(NodeFlags.QDEVICE_CAST_VOTE, message.cast_vote)
-        if vq.db.us.flags != before:
-            multicasts.send_nodeinfo(vq)
-        vq.effects.arm(Timer.QDEVICE, vq.rules.device.timeout)
-        vq.waiting_for_poll = False
-    return error
+    if error is not CsErrorCode.OK:
+        return error
+    previous_flags = vq.db.us.flags
+    vq.set_flags(NodeFlags.QDEVICE_ALIVE)
+    vq.set_flags(NodeFlags.QDEVICE_CAST_VOTE, message.cast_vote)
+    if vq.db.us.flags != previous_flags:
+        multicasts.send_nodeinfo(vq)
+    vq.effects.arm(Timer.QDEVICE, vq.rules.device.timeout)
+    vq.waiting_for_poll = False
+    return CsErrorCode.OK
 
 
 def _master_wins(vq: VotequorumState, _conn: Conn, message: messages.QdeviceMasterWins) -> CsErrorCode:
     if not vq.rules.device_can_operate:
         return CsErrorCode.ACCESS
     error = _check_name(vq, message.name)
-    if error is CsErrorCode.OK:
-        before = vq.db.us.flags
-        vq.set_flags(NodeFlags.QDEVICE_MASTER_WINS, message.allow)
-        if vq.db.us.flags != before:
-            multicasts.send_nodeinfo(vq)
-        vq.publish(qdevice_master_wins=message.allow)
-    return error
+    if error is not CsErrorCode.OK:
+        return error
+    previous_flags = vq.db.us.flags
+    vq.set_flags(NodeFlags.QDEVICE_MASTER_WINS, message.allow)
+    if vq.db.us.flags != previous_flags:
+        multicasts.send_nodeinfo(vq)
+    vq.publish(qdevice_master_wins=message.allow)
+    return CsErrorCode.OK
 
 
 def _check_name(vq: VotequorumState, name: str) -> CsErrorCode:
-    """Return the error for a device name. The device must be registered on this node, under this name."""
+    """Return OK if a device with this name is registered on this node, and an error code otherwise."""
     if not vq.has_flags(NodeFlags.QDEVICE_REGISTERED):
         return CsErrorCode.NOT_EXIST
-    return CsErrorCode.OK if name == vq.qdevice_name else CsErrorCode.INVALID_PARAM
+    if name != vq.qdevice_name:
+        return CsErrorCode.INVALID_PARAM
+    return CsErrorCode.OK
 
 
-def _fits(name: str) -> bool:
-    return len(name.encode("utf-8", "surrogateescape")) < QDEVICE_MAX_NAME_LEN
+def _is_too_long(name: str) -> bool:
+    return len(name.encode("utf-8", "surrogateescape")) >= QDEVICE_MAX_NAME_LEN
 
 
 HANDLERS: Final[Handlers] = {

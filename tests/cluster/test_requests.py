@@ -439,7 +439,7 @@ def test_a_node_that_is_not_configured_is_no_such_node() -> None:
 
 
 def test_time_does_not_run_backwards() -> None:
-    with pytest.raises(ValueError, match="backwards"):
+    with pytest.raises(ValueError, match="must not be negative"):
         cluster_of(1).advance(-1)
 
 

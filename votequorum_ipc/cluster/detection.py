@@ -1,0 +1,65 @@
+"""Failure detection: when the nodes of a broken ring give up on it.
+
+A ring breaks when a member crashes, hangs or becomes unreachable. The other members notice only when the
+token timeout expires. They then wait for the missing member for the consensus timeout before they form a new
+ring. Until that happens they keep reporting the old membership and the old quorum state.
+
+If the ring is repaired before the token timeout, nobody notices. If it is repaired later, the same members
+form a new ring immediately.
+
+Sources: `token` and `consensus` in corosync.conf(5), and exec/totemsrp.c of corosync 3.1.7.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from math import inf
+
+from .config import ClusterConfig
+from .effects import MILLISECOND, Clock
+from .options import file_keys
+from .totem import totem_settings
+
+
+class FailureDetector:
+    """The token and consensus timers of all nodes. Both timeouts are zero until `configure` is called."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._token_timeout = 0
+        self._consensus_timeout = 0
+        # Only nodes in a broken ring have an entry.
+        self._token_deadlines: dict[int, int] = {}
+
+    def configure(self, config: ClusterConfig) -> None:
+        """Use the timeouts that corosync derives from `config`."""
+        settings = totem_settings(file_keys(config), len(config.nodes))
+        self._token_timeout = settings["token"] * MILLISECOND
+        self._consensus_timeout = settings["consensus"] * MILLISECOND
+
+    @property
+    def waiting(self) -> Iterable[int]:
+        """The nodes whose ring is broken."""
+        return self._token_deadlines.keys()
+
+    def start(self, nodeid: int) -> None:
+        """Start a node's token timer, unless it is already running."""
+        self._token_deadlines.setdefault(nodeid, self._clock.now + self._token_timeout)
+
+    def cancel(self, nodeid: int) -> None:
+        """Stop a node's timers."""
+        self._token_deadlines.pop(nodeid, None)
+
+    def resume(self, nodeid: int, paused_at: int) -> None:
+        """Account for a pause: if the token timer expired during it, the consensus timer only starts now."""
+        deadline = self._token_deadlines.get(nodeid)
+        if deadline is not None and paused_at < deadline < self._clock.now:
+            self._token_deadlines[nodeid] = self._clock.now
+
+    def has_lost_token(self, nodeid: int) -> bool:
+        """Return whether a node's token timeout has expired."""
+        return self._token_deadlines.get(nodeid, inf) <= self._clock.now
+
+    def deadline(self, nodeid: int) -> float:
+        """Return the time at which a node gives up on its ring, or infinity if the ring is intact."""
+        return self._token_deadlines.get(nodeid, inf) + self._consensus_timeout
