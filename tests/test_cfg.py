@@ -7,7 +7,7 @@ services do.
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import pytest
 import trio
@@ -18,7 +18,18 @@ from tests.real.config import Config, Node
 from tests.real.daemon import Daemon
 from tests.real.waiting import DEADLINE, eventually_async
 from tests.ways import every_way
-from votequorum_ipc import Access, Busy, CsError, Exist, FailedOperation, InvalidParam, NotExist, NotSupported
+from votequorum_ipc import (
+    Access,
+    Busy,
+    Cmap,
+    CsError,
+    Exist,
+    FailedOperation,
+    InvalidParam,
+    NotExist,
+    NotSupported,
+    TryAgain,
+)
 from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.types import ShutdownFlags, ShutdownNotification
 
@@ -75,11 +86,66 @@ async def test_the_text_for_a_nodes_own_links_is_that_of_cfgtool(knet_daemon: Da
             await cfg.node_status_get(99)
         with pytest.raises(NotSupported, match="version 2"):
             await cfg.node_status_get(1, version=2)
-        with pytest.raises(NotSupported, match="nothing to re-enable"):
+        with pytest.raises(NotSupported, match="not supported by corosync 3"):
             await cfg.ring_reenable()
 
 
+@dataclass(frozen=True)
+class RawNode(Node):
+    """A node whose section has exactly these options."""
+
+    options: tuple = ()
+
+    def section(self):
+        return list(self.options)
+
+
+@pytest.mark.parametrize(
+    "addresses", [["2001:db8::2", "192.0.2.2", "2001:db8:1::2"], ["192.0.2.2", "2001:db8::2", "198.51.100.2"]]
+)
+async def test_links_may_have_different_address_families(start_daemon, addresses):
+    loopbacks = ["::1" if ":" in address else "127.0.0.1" for address in addresses]
+    nodes = []
+    for nodeid, own in enumerate([loopbacks, addresses], 1):
+        links = [(f"ring{link}_addr", address) for link, address in enumerate(own)]
+        nodes.append(RawNode(nodeid, options=(("nodeid", nodeid), ("name", f"node{nodeid}"), *links)))
+    with start_daemon(Config(nodes=tuple(nodes), knet=True)).namespace():
+        async with Cfg.initialize() as cfg:
+            assert [str(address) for address in await cfg.get_node_addrs(2)] == addresses
+            # corosync 3.1.7 omits ::1.
+            local = [str(address) for address in await cfg.get_node_addrs(1)]
+            assert local in (loopbacks, ["127.0.0.1"] * loopbacks.count("127.0.0.1"))
+            assert len(await cfg.ring_status_get()) == 3
+
+
+async def test_ring_status_is_not_requested_where_it_would_crash_corosync(start_daemon):
+    if installation.demands_encryption():
+        pytest.skip("this corosync has no udpu transport")
+    unnamed = RawNode(0x7F000001, options=(("ring0_addr", "127.0.0.1"),))
+    async with await connected(start_daemon(Config(nodes=(unnamed,)))) as cfg:
+        with pytest.raises(NotSupported, match="would crash corosync"):
+            await cfg.ring_status_get()
+        assert await cfg.local_get() == unnamed.nodeid
+
+
 # --- configuration ---
+
+
+async def test_a_reload_reports_its_own_errors_only(start_daemon, monkeypatch):
+    if installation.version() >= (3, 1, 9):
+        pytest.skip("this corosync deletes the key that the test sets in its place")
+    with start_daemon(Config()).namespace():
+        async with Cfg.initialize() as cfg, Cmap.initialize() as cmap:
+            await cmap.set("config.reload_error_message", "Failed to set knet ping timers")
+            with pytest.raises(FailedOperation, match="partly applied: Failed to set knet ping timers"):
+                await cfg.reload_config()
+
+            async def refuse(*args, **kwargs):
+                raise TryAgain("flow control")
+
+            monkeypatch.setattr(cfg.connection, "request", refuse)
+            with pytest.raises(TryAgain, match=r"^flow control$"):
+                await cfg.reload_config()
 
 
 async def test_a_reload_reads_the_file_and_a_bad_file_is_refused(start_daemon: StartDaemon) -> None:
@@ -96,7 +162,7 @@ async def test_a_reload_reads_the_file_and_a_bad_file_is_refused(start_daemon: S
             await cfg.reload_config()
         # corosync-cfgtool does the same. The one of 3.1.9 prints the error but exits with 0.
         assert "Could not reload configuration" in node.run(["corosync-cfgtool", "-R"]).stderr
-        assert "the daemon rejects corosync.conf" in str(refused.value)
+        assert "rejected corosync.conf" in str(refused.value)
         await cfg.reopen_log_files()
 
 
@@ -108,7 +174,7 @@ async def test_tracking_clients_decide_on_a_shutdown(start_daemon: StartDaemon) 
     asked: list[ShutdownNotification] = []
     async with await connected(node) as asking, await connected(node) as tracking:
         await tracking.trackstart()
-        with pytest.raises(Access, match="no shutdown is under way"):
+        with pytest.raises(Access, match="no shutdown is in progress"):
             await tracking.replyto_shutdown(True)
 
         async def answer(agree: bool) -> None:
@@ -117,7 +183,7 @@ async def test_tracking_clients_decide_on_a_shutdown(start_daemon: StartDaemon) 
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(answer, False)
-            with pytest.raises(Busy, match="refused, or did not answer"):
+            with pytest.raises(Busy, match="refused the shutdown or did not reply"):
                 await asking.try_shutdown()
         assert node.alive
         async with trio.open_nursery() as nursery:
@@ -147,7 +213,7 @@ async def test_a_shutdown_without_an_answer_is_called_off_and_a_second_one_is_re
             assert not (await tracking.next_event()).timed_out
             with pytest.raises(Exist, match="another shutdown"):
                 await two.try_shutdown()
-        with pytest.raises(Access, match="it was called off"):
+        with pytest.raises(Access, match="may have been aborted"):
             await tracking.replyto_shutdown(True)
     assert node.alive
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import array
 import re
 from collections.abc import Iterable
 
@@ -81,8 +82,37 @@ async def test_bytes_of_every_length_come_back(shm_daemon: Daemon, size: int) ->
         await cmap.set("example.key", value)
         assert await cmap.get_typed("example.key") == TypedValue(ValueType.BINARY, value)
         await cmap.delete("example.key")
-        with pytest.raises(NotExist, match=r"no key 'example\.key'"):
+        with pytest.raises(NotExist, match=r"key 'example\.key' does not exist"):
             await cmap.get("example.key")
+
+
+@pytest.mark.parametrize("kind", [None, ValueType.BINARY])
+async def test_any_buffer_is_stored_and_measured_in_bytes(shm_daemon, kind):
+    words = array.array("I", [1, 2, 3, 4])
+    async with Cmap.initialize() as cmap:
+        await cmap.set("example.key", words, kind)
+        assert await cmap.get("example.key") == words.tobytes()
+        await cmap.delete("example.key")
+        with pytest.raises(InvalidParam, match="at most 16384 bytes, got 16400"):
+            await cmap.set("example.key", words * 1025, kind)
+
+
+async def test_a_float_out_of_range_is_rejected(shm_daemon):
+    async with Cmap.initialize() as cmap:
+        with pytest.raises(InvalidParam, match=r"FLOAT"):
+            await cmap.set("example.key", 1e40, ValueType.FLOAT)
+
+
+async def test_an_empty_value_is_not_reported_as_missing(shm_daemon):
+    with fail_after(DEADLINE):
+        async with Cmap.initialize() as cmap:
+            await cmap.track_add("example.key", ALL)
+            for value in (b"", b"x", b""):
+                await cmap.set("example.key", value)
+            await cmap.delete("example.key")
+            changes = [await cmap.next_event() for _ in range(4)]
+    assert [(c.old, c.new) for c in changes] == [(None, b""), (b"", b"x"), (b"x", b""), (b"", None)]
+    assert {change.type for change in changes} == {ValueType.BINARY}
 
 
 @every_way()
@@ -109,7 +139,7 @@ async def test_a_refused_write_says_why(shm_daemon: Daemon) -> None:
             cmap.delete("totem.cluster_name"),
             cmap.inc("totem.version"),
         ):
-            with pytest.raises(Access, match="read-only while corosync runs"):
+            with pytest.raises(Access, match="read-only while corosync is running"):
                 await call
         with pytest.raises(NameTooLong, match="3 to 255 letters"):
             await cmap.set("blanks not allowed", "x")
@@ -156,7 +186,7 @@ async def test_the_two_maps_are_separate_and_the_statistics_can_only_be_cleared(
             change = await stats.next_event()
             assert change.change is TrackType.ADD
             assert change.key.startswith("stats.ipcs.service0.")
-    with pytest.raises(InvalidParam, match="'cmap' and 'stats'"):
+    with pytest.raises(InvalidParam, match="'cmap' or 'stats'"):
         await Cmap.initialize(map="other")  # type: ignore[arg-type]
 
 
@@ -240,7 +270,7 @@ async def test_a_key_outside_the_prefix_is_an_error(monkeypatch: pytest.MonkeyPa
 
         monkeypatch.setattr(cmap.connection, "request_all", lying)
         monkeypatch.setattr(cmap_module, "MAX_LISTED_KEYS", 5)  # the lies never end
-        with pytest.raises(MessageError, match="'other', where all keys begin with 'quorum'"):
+        with pytest.raises(MessageError, match="'other' does not start with 'quorum'"):
             await cmap.keys("quorum")
 
 

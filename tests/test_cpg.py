@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import array
 import contextlib
 import os
 import subprocess
@@ -9,11 +10,14 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 
 import pytest
+import trio
 
+from tests.real.config import Config, Device
 from tests.real.daemon import Daemon
 from tests.real.waiting import DEADLINE, eventually
-from tests.ways import TASKS, every_way, fail_after, task_group
+from tests.ways import TASKS, every_way, fail_after, settled, task_group
 from votequorum_ipc import (
+    Cmap,
     Cpg,
     CpgAddress,
     CpgConfchg,
@@ -22,10 +26,13 @@ from votequorum_ipc import (
     CpgTotemConfchg,
     Exist,
     InvalidParam,
+    Library,
     MessageError,
     NotExist,
     RingId,
+    Timeout,
     TooBig,
+    Votequorum,
 )
 from votequorum_ipc.cpg import MAX_MESSAGE_SIZE
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, Connection, connect
@@ -143,7 +150,7 @@ async def test_mistakes_are_named(daemon: Daemon) -> None:
             with pytest.raises(InvalidParam):
                 await cpg.join(name)
         async with member():
-            with pytest.raises(Exist, match="two handles of a process"):
+            with pytest.raises(Exist, match="only one handle per group"):
                 await cpg.join("group")
         async with member("another") as joined:
             with pytest.raises(TooBig):
@@ -276,7 +283,100 @@ async def test_messages_sent_just_before_the_end_are_not_lost_when_the_daemon_is
                 assert event.message == b"%d" % number
 
 
+@pytest.mark.parametrize("items", [4, WHOLE // 4 + 1])
+async def test_any_buffer_is_sent_and_measured_in_bytes(shm_daemon, items):
+    words = array.array("I", range(items))
+    async with member() as cpg:
+        await cpg.mcast(words)
+        assert await cpg.next_event() == CpgMessage("group", ME, words.tobytes())
+        with pytest.raises(TooBig, match=f"got {MAX_MESSAGE_SIZE + 4}"):
+            await cpg.mcast(memoryview(bytes(MAX_MESSAGE_SIZE + 4)).cast("I"))
+        with pytest.raises(InvalidParam, match="bytes-like object, got str"):
+            await cpg.mcast("text")
+
+
+# --- a message is delivered, or its sender gets an error ---
+
+
+async def test_mcast_waits_until_the_cluster_has_synchronized(start_daemon):
+    with start_daemon(Config(device=Device())).namespace():
+        async with member() as cpg, Votequorum.initialize() as vq, Cmap.initialize() as cmap:
+            await vq.qdevice_register("disk")
+            await vq.trackstart()
+            await vq.qdevice_poll("disk", True, (await vq.next_event()).ring_id)
+            await vq.next_event()
+            await cmap.set("runtime.force_gather", "yes")
+            nodelist = await vq.next_event()  # Synchronization now waits for the device.
+            with move_on_after(0.1) as scope:
+                await cpg.mcast(b"too early")
+            assert scope.cancelled_caught
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(cpg.mcast, b"in time")
+                await vq.qdevice_poll("disk", True, nodelist.ring_id)
+            async for event in cpg:
+                if isinstance(event, CpgMessage):
+                    break
+            assert event.message == b"in time"
+
+
+@every_way()
+async def test_leaving_the_block_reports_messages_that_the_daemon_has_not_read(shm_daemon, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
+    with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="last 2 messages"):  # noqa: PT012
+        async with Cpg.initialize() as cpg:
+            await cpg.join(f"group-{os.urandom(4).hex()}")
+            await cpg.mcast(b"delivered, but not read")
+            eventually(lambda: cpg.connection.queued_events() == 2)
+            stack.enter_context(shm_daemon.frozen())
+            await cpg.mcast(b"one")
+            await cpg.mcast(b"two")
+
+
+async def test_lost_messages_are_reported_once_when_the_daemon_dies(start_daemon):
+    node = start_daemon(Config())
+    with node.namespace():
+        unaware, aware, failing = [await Cpg.initialize() for _ in range(3)]
+    for number, cpg in enumerate((unaware, aware, failing)):
+        await cpg.join(f"group{number}")
+    with node.frozen():
+        for cpg in (unaware, aware, failing):
+            await cpg.mcast(b"lost")
+        node.kill()
+
+    with pytest.raises(Library, match="the last message may have been lost"):
+        await unaware.finalize()
+
+    with pytest.raises(Library):
+        await aware.local_get()
+    await aware.finalize()
+
+    with pytest.raises(ZeroDivisionError):
+        async with failing:
+            raise ZeroDivisionError
+
+
+async def test_a_message_cannot_be_queued_behind_leave(shm_daemon):
+    async with member() as cpg, trio.open_nursery() as nursery:
+        with shm_daemon.frozen():
+            nursery.start_soon(cpg.leave)
+            await settled()
+            with pytest.raises(NotExist):
+                await cpg.mcast(b"corosync would drop this")
+
+
 # --- joining ---
+
+
+async def test_only_one_of_two_concurrent_joins_succeeds(shm_daemon):
+    async with Cpg.initialize() as cpg:
+        async with trio.open_nursery() as nursery:
+            with shm_daemon.frozen():
+                nursery.start_soon(cpg.join, "first")
+                await settled()
+                with fail_after(DEADLINE), pytest.raises(Exist):
+                    await cpg.join("second")
+        assert (await cpg.next_event()).group == "first"
+        await cpg.leave()
 
 
 @every_way()
@@ -332,7 +432,7 @@ async def test_a_handle_that_has_left_can_join_no_other_group(daemon: Daemon):
 
 @every_way()
 async def test_a_daemon_that_hangs_does_not_hold_up_the_end_of_a_block(daemon: Daemon, monkeypatch):
-    monkeypatch.setattr("votequorum_ipc.cpg._GOODBYE", 0.01)
+    monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with fail_after(DEADLINE), contextlib.ExitStack() as stack:
         async with Cpg.initialize():
             stack.enter_context(daemon.frozen())
@@ -345,5 +445,5 @@ async def test_unfinished_messages_of_many_senders_do_not_fill_the_memory(daemon
     async with Cpg.initialize() as cpg:
         for pid in range(5):
             cpg._decode_event(wire.PARTIAL_DELIVER_CALLBACK.encode(pid=pid, message=bytes(900), **fields))
-        with pytest.raises(MessageError, match="wait for their last parts"):
+        with pytest.raises(MessageError, match="partly received messages exceed"):
             cpg._decode_event(wire.PARTIAL_DELIVER_CALLBACK.encode(pid=5, message=bytes(900), **fields))

@@ -54,7 +54,7 @@ async def test_arguments_in_the_wrong_place_are_named(shm_daemon: Daemon) -> Non
         with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
             await handle.trackstart(TrackFlags.CHANGES)
         assert isinstance(await anext(handle.events()), NodelistNotification)
-        with pytest.raises(InvalidParam, match="name is a str, not 5"):
+        with pytest.raises(InvalidParam, match="name must be a str, got 5"):
             await handle.qdevice_register(5)  # type: ignore[arg-type]
         assert (await handle.getinfo()).node_id == 1
 

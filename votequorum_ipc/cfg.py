@@ -1,9 +1,9 @@
-"""The cfg service: links and addresses of nodes, reloading the configuration, killing nodes, shutting down.
+"""Client for the cfg service: link status and node addresses, configuration reloads, and shutting nodes down.
 
-Strategy: each call of the C library is a method of its name, and its structs are named tuples in `types`.
-Text from corosync is returned unchanged. Two calls need more than this daemon: a reload goes once round the
-totem ring, and a shutdown waits for the clients that track shutdowns. A failed reload leaves its reason in
-cmap, and the error quotes it. Sources: corosync's include/corosync/cfg.h, include/corosync/ipc_cfg.h.
+Each function of libcfg has a method of the same name, and its structs are named tuples in `types`. Strings
+from corosync are returned unchanged. Two calls wait for more than the local daemon: a reload travels around
+the totem ring, and a shutdown waits for the clients that track shutdowns. See corosync's
+include/corosync/cfg.h and include/corosync/ipc_cfg.h.
 """
 
 from __future__ import annotations
@@ -12,13 +12,12 @@ import contextlib
 import ipaddress
 import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import AbstractAsyncContextManager
 from typing import Final
 
-from .cmap import Cmap
-from .errors import CsError, CsErrorCode, InvalidParam, MessageError
+from ._probe import DaemonProbe
+from .errors import CsError, CsErrorCode, FailedOperation, InvalidParam, MessageError, NotExist, NotSupported
 from .handle import Handle, event_decoder
-from .ipc import Address, Connection, connect, sibling
+from .ipc import Address, Connection, connect
 from .ipc.backend import move_on_after
 from .ipc.connecting import connecting
 from .types import LinkStatus, NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification, TrackFlags
@@ -31,54 +30,59 @@ SERVICE: Final = "cfg"
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 RELOAD_ERROR_MESSAGE: Final = "config.reload_error_message"
-"""The cmap key that says why the last reload failed; newer than corosync 3.1.7."""
+"""The cmap key for errors during a reload, since corosync 3.1.9. Each reload starts by deleting it."""
 
 _MAX_MSG_SIZE: Final = 16 << 10
-"""The answer to ring_status_get has 10,272 bytes."""
+"""Large enough for the response to ring_status_get, which is 10,272 bytes."""
 
-_REASON_SECONDS: Final = 0.5
-"""How long to wait for cmap's answer about why a reload failed, in seconds."""
+_REASON_TIMEOUT: Final = 0.5
+"""How long to wait for cmap when looking up why a file was rejected, in seconds."""
 
-_LENGTHS: Final[dict[int, int]] = {socket.AF_INET: 4, socket.AF_INET6: 16}
+_IPV4_LENGTH: Final = 4
 _LINK_SIZE: Final = wire.LINK_STATUS.sizeof()
 _NO_LINK_BYTES: Final = bytes(_LINK_SIZE)
 _NO_LINK: Final = LinkStatus(False, False, False, 0, "", "")
 
-_NO_ADDRESS: Final = "node {nodeid} has no address here"
+_NODE_STATUS_REQUIREMENT: Final = "link status requires corosync 3.1.1 or later"
+_TRACKING_REQUIREMENT: Final = "tracking shutdowns requires corosync 3.1.1 or later"
+
+_NO_ADDRESS: Final = "no address is known for node {nodeid}"
 _HINTS: Final = {
     "get_node_addrs EXIST": _NO_ADDRESS,
     "get_node_addrs NOT_EXIST": _NO_ADDRESS,
     "nodestatusget FAILED_OPERATION": "node {nodeid} is not in this node's configuration",
-    "nodestatusget NOT_SUPPORTED": "this daemon does not know version {version} of a node's status",
-    "ringreenable NOT_SUPPORTED": "corosync 3 has nothing to re-enable: knet does that",
-    "killnode NOT_EXIST": "node {nodeid} is not a member: votequorum-ipc status lists the members",
-    "tryshutdown EXIST": "another shutdown is under way: wait until it ends",
+    "nodestatusget INVALID_PARAM": _NODE_STATUS_REQUIREMENT,
+    "nodestatusget NOT_SUPPORTED": "the daemon does not support node status version {version}",
+    "ringreenable NOT_SUPPORTED": "not supported by corosync 3, where knet re-enables links automatically",
+    "killnode NOT_EXIST": "node {nodeid} is not a member; run 'votequorum-ipc status' to list the members",
+    "tryshutdown EXIST": "another shutdown is in progress",
     "tryshutdown BUSY": (
-        "a client that tracks shutdowns refused, or did not answer in time; with ShutdownFlags.REGARDLESS "
-        "clients cannot refuse, with ShutdownFlags.IMMEDIATE they are not asked"
+        "a client refused the shutdown or did not reply in time; use ShutdownFlags.REGARDLESS to ignore "
+        "refusals, or ShutdownFlags.IMMEDIATE to skip asking"
     ),
-    "replytoshutdown ACCESS": "no shutdown is under way, or it was called off",
-    "reload_config INVALID_PARAM": (
-        "the daemon rejects corosync.conf, and its log says why; the file may differ from node to node"
-    ),
+    "replytoshutdown ACCESS": "no shutdown is in progress; it may have been aborted",
+    "trackstart INVALID_PARAM": _TRACKING_REQUIREMENT,
+    "trackstop INVALID_PARAM": _TRACKING_REQUIREMENT,
+    "reload_config INVALID_PARAM": "the local daemon rejected corosync.conf; see its log for the reason",
 }
 
 
 class Cfg(Handle[ShutdownNotification]):
-    """A handle on the cfg service of the daemon on this machine.
+    """A connection to the local daemon's cfg service.
 
-    Every call raises, besides what it lists itself, what `Votequorum`'s calls do.
+    Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls that were added in
+    corosync 3 raise `NotSupported` on corosync 2.x; the first such call briefly connects to cmap to check.
     """
 
     def __init__(
         self,
         connection: Connection,
-        connect_cmap: Callable[[], AbstractAsyncContextManager[Cmap]],
+        probe: DaemonProbe,
         shutdown_callback: Callable[[ShutdownNotification], Awaitable[None] | None] | None,
     ) -> None:
-        """Not public: use `initialize`."""
+        """Use `initialize` instead of calling this directly."""
         super().__init__(connection, EVENT_DECODERS, {"ShutdownNotification": shutdown_callback}, _HINTS)
-        self._connect_cmap = connect_cmap
+        self._probe = probe
 
     @classmethod
     @connecting
@@ -91,90 +95,141 @@ class Cfg(Handle[ShutdownNotification]):
     ) -> Cfg:
         """Connect to the service (corosync_cfg_initialize).
 
-        `shutdown_callback` is what `dispatch` calls after `trackstart`. Other arguments and errors are
-        `Votequorum.initialize`'s.
+        Args:
+            shutdown_callback: Called by `dispatch` for each shutdown request after `trackstart`.
+            address: As for `Votequorum.initialize`.
+            server_uids: As for `Votequorum.initialize`.
+
+        Raises:
+            CsError: The connection failed; see `Votequorum.initialize`.
         """
         connection = await connect(
             SERVICE, max_msg_size=_MAX_MSG_SIZE, address=address, server_uids=server_uids
         )
-
-        def connect_cmap() -> AbstractAsyncContextManager[Cmap]:
-            return Cmap.initialize(address=sibling(address, "cmap"), server_uids=server_uids)
-
-        return cls(connection, connect_cmap, shutdown_callback)
+        return cls(connection, DaemonProbe(connection, address, server_uids), shutdown_callback)
 
     # --- nodes and links ---
 
     async def local_get(self) -> int:
-        """Return this node's id (corosync_cfg_local_get)."""
-        answer = await self._call(Call(wire.LOCAL_GET, wire.LOCAL_GET_RESPONSE))
-        return int(answer.local_nodeid)
+        """Return the local node's id (corosync_cfg_local_get)."""
+        response = await self._call(Call(wire.LOCAL_GET, wire.LOCAL_GET_RESPONSE))
+        return response.local_nodeid
 
     async def get_node_addrs(self, nodeid: int) -> list[IPAddress]:
-        """Return a node's addresses, one for each link (corosync_cfg_get_node_addrs).
+        """Return a node's addresses, one per link (corosync_cfg_get_node_addrs).
 
-        `nodeid` 0 is this node. Raises `NotExist` for a node that this node does not know.
+        Unlike libcfg, this handles nodes that have both IPv4 and IPv6 links.
+
+        Args:
+            nodeid: The node to query. 0 means the local node.
+
+        Raises:
+            NotExist: The node is unknown.
         """
-        answer = await self._call(Call(wire.GET_NODE_ADDRS, wire.GET_NODE_ADDRS_RESPONSE, nodeid=nodeid))
-        length = _LENGTHS.get(answer.family, 0)
-        if answer.num_addrs and not length:
-            raise MessageError(f"{answer.family} is unknown", field="get_node_addrs response.family")
-        if answer.num_addrs * wire.ADDRESS_LENGTH > len(answer.addrs):
-            raise MessageError(
-                f"{answer.num_addrs} addresses in {len(answer.addrs)} bytes",
-                field="get_node_addrs response.num_addrs",
-            )
-        starts = range(0, answer.num_addrs * wire.ADDRESS_LENGTH, wire.ADDRESS_LENGTH)
-        return [ipaddress.ip_address(answer.addrs[start : start + length]) for start in starts]
+        response = await self._call(Call(wire.GET_NODE_ADDRS, wire.GET_NODE_ADDRS_RESPONSE, nodeid=nodeid))
+        return _node_addresses(response)
 
     async def node_status_get(self, nodeid: int, version: int = 1) -> NodeStatus:
-        """Return whether a node can be reached, and over which links (corosync_cfg_node_status_get).
+        """Return whether a node is reachable, and the state of each link (corosync_cfg_node_status_get).
 
-        `nodeid` 0 does not mean this node: use `local_get`. The only `version` is 1. Raises `FailedOperation`
-        for a node that is not configured, `NotSupported` for another version.
+        Requires corosync 3.1.1 or later.
+
+        Args:
+            nodeid: The node to query. 0 does not mean the local node here; use `local_get`.
+            version: The version of the status struct. corosync only defines version 1.
+
+        Raises:
+            FailedOperation: The node is not configured.
+            NotSupported: The version is unknown, or the daemon is corosync 2.x.
+            InvalidParam: The daemon is corosync 3.0.0 to 3.1.0.
         """
-        answer = await self._call(
+        await self._probe.reject_version_2(_NODE_STATUS_REQUIREMENT)
+        response = await self._call(
             Call(wire.NODESTATUSGET, wire.NODESTATUSGET_RESPONSE, nodeid=nodeid, version=version)
         )
-        return _node_status(answer)
+        return _node_status(response)
 
     async def node_status_get_all(self, nodeids: Sequence[int]) -> list[NodeStatus | CsError]:
-        """Ask `node_status_get` about several nodes at once. An error is returned in its node's place."""
-        answers = await self._call_all(
+        """Call `node_status_get` for several nodes in one batch.
+
+        Returns:
+            For each node, its `NodeStatus` or the error that the daemon returned.
+
+        Raises:
+            NotSupported: The daemon is corosync 2.x.
+        """
+        await self._probe.reject_version_2(_NODE_STATUS_REQUIREMENT)
+        responses = await self._call_all(
             [
                 Call(wire.NODESTATUSGET, wire.NODESTATUSGET_RESPONSE, nodeid=nodeid, version=1)
                 for nodeid in nodeids
             ]
         )
-        return [answer if isinstance(answer, CsError) else _node_status(answer) for answer in answers]
+        results: list[NodeStatus | CsError] = []
+        for response in responses:
+            if isinstance(response, CsError):
+                results.append(response)
+            else:
+                results.append(_node_status(response))
+        return results
 
     async def ring_status_get(self) -> list[RingStatus]:
-        """Return this node's links, each with corosync's text about its state (corosync_cfg_ring_status_get).
+        """Return the local node's links with their human-readable status (corosync_cfg_ring_status_get).
 
-        For a program, `node_status_get` has the same as values.
+        `node_status_get` returns the same information in structured form.
+
+        Raises:
+            NotSupported: The request would crash corosync. This is the case with the udp and udpu transports
+                if the local node has neither a `nodeid` nor a `name` in corosync.conf.
         """
-        answer = await self._call(Call(wire.RINGSTATUSGET, wire.RINGSTATUSGET_RESPONSE))
-        count = answer.interface_count
+        if await self._ring_status_would_crash():
+            raise NotSupported(
+                "ring_status_get would crash corosync, because this node has more than one address on a udp "
+                "or udpu transport; give each node a nodeid and a single address in corosync.conf"
+            )
+        response = await self._call(Call(wire.RINGSTATUSGET, wire.RINGSTATUSGET_RESPONSE))
+        count = response.interface_count
         if count > wire.MAX_INTERFACES:
-            text = f"{count}, where corosync has at most {wire.MAX_INTERFACES}"
+            text = f"expected at most {wire.MAX_INTERFACES} interfaces, got {count}"
             raise MessageError(text, field="ringstatusget response.interface_count")
-        interfaces = wire.INTERFACES.parse(answer.interfaces)
+        interfaces = wire.INTERFACES.parse(response.interfaces)
         pairs = zip(interfaces.interface_name, interfaces.interface_status, strict=True)
         return [RingStatus(*pair) for pair in pairs][:count]
 
+    async def _ring_status_would_crash(self) -> bool:
+        # With udp and udpu, corosync 3 has one status string, but reads one for each of the node's addresses.
+        # A node without a nodeid and a name is listed twice.
+        try:
+            addresses = await self.get_node_addrs(0)
+        except NotExist:
+            return False
+        if len(addresses) <= 1:
+            return False
+        values = await self._probe.read(["totem.transport"])
+        if values is None:
+            return len(set(addresses)) < len(addresses)
+        return values.get("totem.transport") in ("udp", "udpu") and not await self._probe.is_version_2()
+
     async def ring_reenable(self) -> None:
-        """Re-enable failed rings. Every corosync 3 answers `NotSupported`."""
+        """Re-enable failed rings. Always raises `NotSupported` on corosync 3."""
         await self._call(Call(wire.RINGREENABLE, wire.RINGREENABLE_RESPONSE))
 
     async def kill_node(self, nodeid: int, reason: str) -> None:
-        """End corosync on a member, this one included (corosync_cfg_kill_node).
+        """Terminate corosync on a member, which may be the local node (corosync_cfg_kill_node).
 
-        `reason`, at most 255 bytes, goes into its log. Returns once the order has been sent. Raises
-        `NotExist` for a node that is not a member, `InvalidParam` for a longer reason.
+        Returns as soon as the request has been sent to the cluster.
+
+        Args:
+            nodeid: The member to terminate.
+            reason: A message for that node's log, at most 255 bytes.
+
+        Raises:
+            NotExist: The node is not a member.
+            InvalidParam: The reason is too long.
         """
         length = len(encode_text(reason, "reason"))
         if length >= wire.REASON_LENGTH:
-            raise InvalidParam(f"a reason has at most {wire.REASON_LENGTH - 1} bytes; this has {length}")
+            raise InvalidParam(f"reason must be at most {wire.REASON_LENGTH - 1} bytes, got {length}")
         await self._call(
             Call(wire.KILLNODE, wire.KILLNODE_RESPONSE, nodeid=nodeid, reason_length=length, reason=reason)
         )
@@ -182,76 +237,122 @@ class Cfg(Handle[ShutdownNotification]):
     # --- configuration and logs ---
 
     async def reload_config(self) -> None:
-        """Make all nodes of the partition read their corosync.conf again (corosync_cfg_reload_config).
+        """Make every node in the partition reload its corosync.conf (corosync_cfg_reload_config).
 
-        Returns when this node has read its own. Raises `InvalidParam`, or another of corosync's errors, when
-        this node rejects its file; the message has corosync's reason if the daemon gives one. Other nodes
-        report on their files in their own logs.
+        Returns when the local node has reloaded its file. Other nodes report errors only in their own logs.
+
+        Raises:
+            InvalidParam: The local daemon rejected its file. The message includes the reason, if the daemon
+                provides one.
+            FailedOperation: The file was loaded, but a setting could not be applied. corosync reports this
+                since 3.1.9.
         """
         try:
             await self._call(Call(wire.RELOAD_CONFIG, wire.RELOAD_CONFIG_RESPONSE), deferred=True)
-        except CsError as error:
-            if (reason := await self._reload_error_message()) is None:
+        except InvalidParam as error:
+            # Other errors mean that the reload never started, so the key would be left from an earlier one.
+            reason = None
+            with move_on_after(_REASON_TIMEOUT), contextlib.suppress(CsError):
+                reason = await self._reload_error_message()
+            if reason is None:
                 raise
-            raise type(error)(f"the configuration was not reloaded: {reason}") from error
+            raise InvalidParam(f"the configuration was not reloaded: {reason}") from error
+        # corosync responds with OK even if knet rejected a setting. corosync-cfgtool checks this key too.
+        reason = await self._reload_error_message()
+        if reason is not None:
+            raise FailedOperation(f"the configuration was only partly applied: {reason}; see corosync's log")
 
     async def _reload_error_message(self) -> str | None:
-        with move_on_after(_REASON_SECONDS), contextlib.suppress(CsError):
-            async with self._connect_cmap() as cmap:
-                return str(await cmap.get(RELOAD_ERROR_MESSAGE))
-        return None
+        values = await self._probe.read([RELOAD_ERROR_MESSAGE])
+        if not values:
+            return None
+        return str(values[RELOAD_ERROR_MESSAGE])
 
     async def reopen_log_files(self) -> None:
-        """Make this daemon reopen its log files, after a rotation (corosync_cfg_reopen_log_files)."""
+        """Make the daemon reopen its log files after log rotation (corosync_cfg_reopen_log_files)."""
+        await self._probe.reject_version_2("reopening log files requires corosync 3")
         await self._call(Call(wire.REOPEN_LOG_FILES, wire.REOPEN_LOG_FILES_RESPONSE))
 
     # --- shutting down ---
 
     async def try_shutdown(self, flags: ShutdownFlags = ShutdownFlags.REQUEST) -> None:
-        """Shut corosync down on this node, if the clients that track shutdowns agree
-        (corosync_cfg_try_shutdown).
+        """Shut down the local corosync if all tracking clients agree (corosync_cfg_try_shutdown).
 
-        Returns when they have agreed; the daemon ends soon after. The clients have cfg.shutdown_timeout
-        milliseconds to answer, 5,000 by default. Raises `Busy` when a client refused or did not answer,
-        `Exist` when another shutdown is under way, `Library` if the daemon ended before its answer was read.
-        Finalizing this handle before the decision calls the shutdown off; cancelling this call does not.
+        Returns once they have agreed; the daemon exits shortly afterwards. Clients must reply within
+        cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle before the decision aborts the
+        shutdown, but cancelling this call does not.
+
+        Raises:
+            Busy: A client refused, or did not reply in time.
+            Exist: Another shutdown is in progress.
+            Library: The daemon exited before its response was read.
         """
         await self._call(Call(wire.TRYSHUTDOWN, wire.TRYSHUTDOWN_RESPONSE, flags=int(flags)), deferred=True)
 
     async def replyto_shutdown(self, agree: bool) -> None:
-        """Answer a `ShutdownNotification` (corosync_cfg_replyto_shutdown).
+        """Reply to a `ShutdownNotification` (corosync_cfg_replyto_shutdown).
 
-        Raises `Access` when no shutdown is under way.
+        Raises:
+            Access: No shutdown is in progress.
         """
         await self._call(Call(wire.REPLYTOSHUTDOWN, wire.REPLYTOSHUTDOWN_RESPONSE, response=int(agree)))
 
     async def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES) -> None:
-        """Ask to be consulted before corosync is shut down on this node (corosync_cfg_trackstart).
+        """Subscribe to shutdown requests for the local corosync (corosync_cfg_trackstart).
 
-        Answer each `ShutdownNotification` with `replyto_shutdown`; no answer counts as a refusal. corosync
-        ignores `flags`.
+        Reply to each `ShutdownNotification` with `replyto_shutdown`; a missing reply counts as a refusal.
+        corosync ignores `flags`. Requires corosync 3.1.1 or later.
         """
+        await self._probe.reject_version_2(_TRACKING_REQUIREMENT)
         await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=int(flags)))
 
     async def trackstop(self) -> None:
-        """Stop being consulted (corosync_cfg_trackstop). This agrees to a shutdown that is under way.
+        """Unsubscribe from shutdown requests (corosync_cfg_trackstop), agreeing to any that is pending.
 
-        corosync 3.1.2 never answers this; close the handle instead.
+        corosync 3.1.2 never responds to this request; finalize the handle instead.
         """
+        await self._probe.reject_version_2(_TRACKING_REQUIREMENT)
         await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
 
 
-def _node_status(answer: wire.NodestatusgetResponse) -> NodeStatus:
-    raw = answer.link_status
+def _node_addresses(response: wire.GetNodeAddrsResponse) -> list[IPAddress]:
+    if response.num_addrs and response.family not in (socket.AF_INET, socket.AF_INET6):
+        raise MessageError(f"unknown family {response.family}", field="get_node_addrs response.family")
+    size = response.num_addrs * wire.ADDRESS_LENGTH
+    if size > len(response.addrs):
+        raise MessageError(
+            f"{response.num_addrs} addresses do not fit in {len(response.addrs)} bytes",
+            field="get_node_addrs response.num_addrs",
+        )
+    # corosync 3.1.7 omits addresses that start with two zero bytes, such as ::1, but still reserves a slot.
+    includes_first_link = len(response.addrs) - size < wire.ADDRESS_LENGTH
+    addresses: list[IPAddress] = []
+    for start in range(0, size, wire.ADDRESS_LENGTH):
+        raw = response.addrs[start : start + wire.ADDRESS_LENGTH]
+        if start == 0 and includes_first_link:
+            is_ipv4 = response.family == socket.AF_INET
+        else:
+            # `family` describes only the first link. IPv4 addresses are padded with zeros, and an IPv6
+            # address that ends in 96 zero bits is a subnet's anycast address (RFC 4291), not a host's.
+            is_ipv4 = not any(raw[_IPV4_LENGTH:])
+        if is_ipv4:
+            addresses.append(ipaddress.IPv4Address(raw[:_IPV4_LENGTH]))
+        else:
+            addresses.append(ipaddress.IPv6Address(raw))
+    return addresses
+
+
+def _node_status(response: wire.NodestatusgetResponse) -> NodeStatus:
+    raw = response.link_status
     return NodeStatus(
-        version=answer.version,
-        nodeid=answer.nodeid,
-        reachable=bool(answer.reachable),
-        remote=bool(answer.remote),
-        external=bool(answer.external),
-        onwire_min=answer.onwire_min,
-        onwire_max=answer.onwire_max,
-        onwire_ver=answer.onwire_ver,
+        version=response.version,
+        nodeid=response.nodeid,
+        reachable=bool(response.reachable),
+        remote=bool(response.remote),
+        external=bool(response.external),
+        onwire_min=response.onwire_min,
+        onwire_max=response.onwire_max,
+        onwire_ver=response.onwire_ver,
         link_status=tuple(
             _link_status(raw[start : start + _LINK_SIZE]) for start in range(0, len(raw), _LINK_SIZE)
         ),

@@ -1,23 +1,25 @@
-"""The cmap service: read and write corosync's configuration, runtime keys and statistics, and follow them.
+"""Client for the cmap service: read, write and track corosync's configuration, runtime keys and statistics.
 
-Strategy: each call of the C library is a method of its name. Values are read as Python values according to
-their cmap type; writing a number needs its type, because cmap does not convert. A handle uses one of two maps
-for its whole life. If a cancelled call has created something in the daemon, it is deleted as soon as the
-daemon's answer names it. Sources: corosync's include/corosync/cmap.h, man cmap_*(3), cmap_keys(7).
+Values are converted to Python objects according to their cmap type. Writing a number requires an explicit
+type, because cmap does not convert between types. A handle stays bound to the map it was opened with. If a
+call is cancelled after creating an iterator or a tracker in the daemon, the object is deleted as soon as the
+response arrives. See corosync's include/corosync/cmap.h, cmap_*(3) and cmap_keys(7).
 """
 
 from __future__ import annotations
 
 import contextlib
 import itertools
+import numbers
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 
-from .errors import CsError, InvalidParam, MessageError, NotExist, TryAgain
+from .errors import CsError, InvalidParam, MessageError, NotExist, NotSupported, TryAgain
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
 from .ipc.connecting import connecting
 from .types import ALL_TRACK_TYPES, KeyChange, MapName, TrackType, TypedValue, Value, ValueType
+from .types.buffers import Buffer
 from .wire import cmap as wire
 from .wire.call import Call
 from .wire.text import encode_text
@@ -41,28 +43,31 @@ __all__ = [
 SERVICE: Final = "cmap"
 
 KEYNAME_MAXLEN: Final = 255
-"""Most bytes of a key's name (CMAP_KEYNAME_MAXLEN)."""
+"""Maximum length of a key name, in bytes (CMAP_KEYNAME_MAXLEN)."""
 
 VALUE_MAXLEN: Final = wire.VALUE_MAXLEN
-"""Most bytes of a value."""
+"""Maximum size of a value, in bytes."""
 
 MAX_LISTED_KEYS: Final = 1 << 18
-"""The most keys that `Cmap.keys` accepts. corosync sets no limit; 384 nodes with 8 links each have about
-130,000 statistics."""
+"""Maximum number of keys that `Cmap.keys` accepts. corosync has no limit; a cluster of 384 nodes with 8 links
+each has about 130,000 statistics."""
+
+COROSYNC_2_KEY: Final = "runtime.totem.pg.mrp.srp.mtt_rx_token"
+"""A key that corosync 2.x creates before it accepts clients. corosync 3 moved it to the statistics map."""
 
 _MAPS: Final[dict[str, int]] = {"cmap": wire.MAP_DEFAULT, "stats": wire.MAP_STATS}
 
 _MAX_MSG_SIZE: Final = 64 << 10
-"""A change's message holds two values, of up to 16 KiB each (corosync's ICMAP_MAX_VALUE_LEN), and headers."""
+"""Large enough for a change notification, which has two values of up to 16 KiB (ICMAP_MAX_VALUE_LEN)."""
 
-_USUAL_ROOM: Final = 256
-"""Bytes offered for a value at first; a longer value needs a second request."""
+_INITIAL_BUFFER_SIZE: Final = 256
+"""The buffer size of the first get request. Longer values need additional requests."""
 
-_GET_ATTEMPTS: Final = 5
-"""How often to ask again for a value that has outgrown the size reported for it."""
+_MAX_GET_ATTEMPTS: Final = 5
+"""Maximum number of attempts to read a value that keeps outgrowing its reported size."""
 
-_NO_KEY: Final = "there is no key {key_name!r}"
-_READ_ONLY: Final = "{key_name!r} is read-only while corosync runs: change corosync.conf"
+_NO_KEY: Final = "key {key_name!r} does not exist"
+_READ_ONLY: Final = "{key_name!r} is read-only while corosync is running; change corosync.conf instead"
 _HINTS: Final = {
     "get NOT_EXIST": _NO_KEY,
     "delete NOT_EXIST": _NO_KEY,
@@ -71,16 +76,16 @@ _HINTS: Final = {
     "set ACCESS": _READ_ONLY,
     "delete ACCESS": _READ_ONLY,
     "adjust_int ACCESS": _READ_ONLY,
-    "set NAME_TOO_LONG": "{key_name!r} cannot be a key's name: 3 to 255 letters, digits, or any of . _ - / :",
-    "track_add NOT_SUPPORTED": "for a prefix of the statistics, follow ADD and DELETE, and nothing else",
+    "set NAME_TOO_LONG": "invalid key name {key_name!r}; use 3 to 255 letters, digits, or any of . _ - / :",
+    "track_add NOT_SUPPORTED": "tracking a prefix of the statistics requires both ADD and DELETE",
 }
 
 
 class Cmap(Handle[KeyChange]):
-    """A handle on the cmap service of the daemon on this machine.
+    """A connection to the local daemon's cmap service.
 
-    Every call raises, besides what it lists itself, what `Votequorum`'s calls do. The daemon does not answer
-    while the nodes synchronise.
+    Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls block while the
+    cluster is synchronizing.
     """
 
     STARTS_EVENTS = "track_add"
@@ -88,9 +93,9 @@ class Cmap(Handle[KeyChange]):
     def __init__(
         self, connection: Connection, notify: Callable[[KeyChange], Awaitable[None] | None] | None
     ) -> None:
-        """Not public: use `initialize`."""
+        """Use `initialize` instead of calling this directly."""
         super().__init__(connection, EVENT_DECODERS, {"KeyChange": notify}, _HINTS)
-        self._numbers = itertools.count(1)
+        self._track_numbers = itertools.count(1)
         self._track_handles: dict[int, int] = {}
 
     @classmethod
@@ -103,53 +108,71 @@ class Cmap(Handle[KeyChange]):
         address: Address = None,
         server_uids: Collection[int] | None = None,
     ) -> Cmap:
-        """Connect to one of the service's maps (cmap_initialize(3), cmap_initialize_map(3)).
+        """Connect to the service (cmap_initialize(3), cmap_initialize_map(3)).
 
-        `notify` is what `dispatch` calls after `track_add`. Other arguments and errors are
-        `Votequorum.initialize`'s; also `NotExist` if the daemon has no such map.
+        Args:
+            map: "cmap" for the configuration and runtime keys, or "stats" for the statistics.
+            notify: Called by `dispatch` for each change of a key that is tracked with `track_add`.
+            address: As for `Votequorum.initialize`.
+            server_uids: As for `Votequorum.initialize`.
+
+        Raises:
+            NotExist: The daemon has no such map.
+            NotSupported: The map is "stats" and the daemon is corosync 2.x.
+            CsError: The connection failed; see `Votequorum.initialize`.
         """
         if map not in _MAPS:
-            raise InvalidParam(f"there is no map {map!r}: the maps are 'cmap' and 'stats'")
+            raise InvalidParam(f"map must be 'cmap' or 'stats', got {map!r}")
         connection = await connect(
             SERVICE, max_msg_size=_MAX_MSG_SIZE, address=address, server_uids=server_uids
         )
         cmap = cls(connection, notify)
         if map != "cmap":
             try:
-                await cmap._call(Call(wire.SET_CURRENT_MAP, wire.SET_CURRENT_MAP_RESPONSE, map=_MAPS[map]))
+                await cmap._select_map(map)
             except BaseException:
                 await cmap._connection.aclose()
                 raise
         return cmap
+
+    async def _select_map(self, name: MapName) -> None:
+        # This request would crash corosync 2.x, which does not check request ids.
+        if await self.get_or_none(COROSYNC_2_KEY) is not None:
+            raise NotSupported(f"the {name!r} map requires corosync 3, but this daemon is corosync 2.x")
+        await self._call(Call(wire.SET_CURRENT_MAP, wire.SET_CURRENT_MAP_RESPONSE, map=_MAPS[name]))
 
     # --- reading ---
 
     async def get(self, key: str) -> Value:
         """Return the value of a key (cmap_get(3)).
 
-        Raises `NotExist` when there is no such key, `TryAgain` for a value that grows faster than it can be
-        read.
+        Raises:
+            NotExist: The key does not exist.
+            TryAgain: The value kept growing while it was being read.
         """
         return (await self.get_typed(key)).value
 
     async def get_typed(self, key: str) -> TypedValue:
-        """Return the value of a key and its type. Raises as `get` does."""
-        room = _USUAL_ROOM
-        for _ in range(_GET_ATTEMPTS):
+        """Return the value of a key together with its type. Raises the same errors as `get`."""
+        buffer_size = _INITIAL_BUFFER_SIZE
+        for _ in range(_MAX_GET_ATTEMPTS):
             try:
-                answer = await self._call(_get(key, room), response_size=wire.GET_RESPONSE.least_size + room)
-                return TypedValue(ValueType(answer.type), decode_value(answer.type, _value_bytes(answer)))
+                response = await self._call(
+                    _get(key, buffer_size), response_size=wire.GET_RESPONSE.least_size + buffer_size
+                )
+                value = decode_value(response.type, _value_bytes(response))
+                return TypedValue(ValueType(response.type), value)
             except InvalidParam:
-                # The daemon's error for too little room. Asked with no room at all, it answers with the
-                # length.
-                answer = await self._call(_get(key, 0))
-                room = answer.value_len
-        raise TryAgain(f"the value of {key!r} had grown each time it was read: try again")
+                # The buffer is too small. A request with a size of 0 returns the length of the value.
+                response = await self._call(_get(key, 0))
+                buffer_size = response.value_len
+        raise TryAgain(f"the value of {key!r} kept growing while it was being read; try again")
 
     async def keys(self, prefix: str = "") -> list[str]:
-        """Return the names of all keys that begin with `prefix`, in cmap's order (cmap_iter_init(3)).
+        """Return the names of all keys that start with `prefix`, in cmap's order (cmap_iter_init(3)).
 
-        Raises `MessageError` for more than `MAX_LISTED_KEYS` keys, or for a name without that prefix.
+        Raises:
+            MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys, or a key without the prefix.
         """
         items = await self._iteration(
             Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=_key_name(prefix, 0)),
@@ -160,41 +183,46 @@ class Cmap(Handle[KeyChange]):
         names = [item.key_name for item in items]
         for name in names:
             if not name.startswith(prefix):
-                text = f"{name!r}, where all keys begin with {prefix!r}"
+                text = f"key {name!r} does not start with {prefix!r}"
                 raise MessageError(text, field="iter_next response.key_name")
         if len(names) > MAX_LISTED_KEYS:
-            text = f"more than {MAX_LISTED_KEYS} keys begin with {prefix!r}"
+            text = f"more than {MAX_LISTED_KEYS} keys start with {prefix!r}"
             raise MessageError(text, field="iter_next response")
         return names
 
     async def items(self, prefix: str = "") -> dict[str, Value]:
-        """Return the keys that begin with `prefix`, and their values. Keys deleted meanwhile are left out."""
+        """Return all keys that start with `prefix`, with their values.
+
+        Keys that are deleted during the call are omitted.
+        """
         return await self.get_all(await self.keys(prefix))
 
     async def get_all(self, keys: Sequence[str]) -> dict[str, Value]:
-        """Return the values of several keys, asked for at once. Keys that do not exist are left out."""
-        calls = [_get(key, _USUAL_ROOM) for key in keys]
-        answers = await self._connection.request_all(
-            [call.data for call in calls], response_size=wire.GET_RESPONSE.least_size + _USUAL_ROOM
+        """Read several keys in one batch. Keys that do not exist are omitted from the result."""
+        calls = [_get(key, _INITIAL_BUFFER_SIZE) for key in keys]
+        responses = await self._connection.request_all(
+            [call.data for call in calls], response_size=wire.GET_RESPONSE.least_size + _INITIAL_BUFFER_SIZE
         )
         found: dict[str, Value] = {}
-        for key, call, raw in zip(keys, calls, answers, strict=True):
+        for key, call, raw in zip(keys, calls, responses, strict=True):
             with contextlib.suppress(NotExist):
-                found[key] = await self._value_in(key, call, raw)
+                found[key] = await self._value_from_response(key, call, raw)
         return found
 
-    async def _value_in(self, key: str, call: Call[wire.GetResponse], raw: bytes | CsError) -> Value:
-        """Return the value in the response to `call`. May ask again. Raises as `get` does."""
+    async def _value_from_response(
+        self, key: str, call: Call[wire.GetResponse], raw: bytes | CsError
+    ) -> Value:
+        """Decode one response in a batch, falling back to `get` if the request must be repeated."""
         try:
             if isinstance(raw, CsError):
                 raise raw
-            answer = self._decoded(call, raw)
-        except (InvalidParam, TryAgain):  # it needs more room, or flow control held it up
+            response = self._decoded(call, raw)
+        except (InvalidParam, TryAgain):  # The buffer was too small, or flow control was on.
             return await self.get(key)
-        return decode_value(answer.type, _value_bytes(answer))
+        return decode_value(response.type, _value_bytes(response))
 
     async def get_or_none(self, key: str) -> Value | None:
-        """Return the value of a key; None if there is no such key."""
+        """Return the value of a key, or None if the key does not exist."""
         try:
             return await self.get(key)
         except NotExist:
@@ -202,57 +230,83 @@ class Cmap(Handle[KeyChange]):
 
     # --- writing ---
 
-    async def set(self, key: str, value: Value, kind: ValueType | None = None) -> None:
-        """Set a key, creating it if needed (cmap_set(3) and its variants).
+    async def set(self, key: str, value: Value | Buffer, kind: ValueType | None = None) -> None:
+        """Set a key, creating it if necessary (cmap_set(3) and its variants).
 
-        `kind` can be left out for text (STRING) and bytes (BINARY). Raises `InvalidParam` for a number
-        without a type, a value that its type cannot hold, or one of more than `VALUE_MAXLEN` bytes, `Access`
-        for a key that cannot be changed while corosync runs, `NameTooLong` for an invalid name. In the
-        statistics only `stats.clear.*` can be set.
+        In the statistics map, only `stats.clear.*` can be set.
+
+        Args:
+            key: The name of the key.
+            value: A number, a string or a bytes-like object.
+            kind: The cmap type, which is required for numbers. Defaults to STRING for a string and to BINARY
+                for a bytes-like object.
+
+        Raises:
+            InvalidParam: A number has no type, or the value does not fit its type or exceeds `VALUE_MAXLEN`
+                bytes.
+            Access: The key is read-only while corosync is running.
+            NameTooLong: The name is not a valid key name.
         """
-        kind = _type_of(value, kind)
-        raw = encode_value(kind, value)
+        if kind is None:
+            kind = _default_type(value)
+        raw = encode_value(kind, cast(Value, value))
         if len(raw) > VALUE_MAXLEN:
-            raise InvalidParam(f"a value has at most {VALUE_MAXLEN} bytes; this has {len(raw)}")
+            raise InvalidParam(f"value must be at most {VALUE_MAXLEN} bytes, got {len(raw)}")
         await self._call(
             Call(wire.SET, wire.SET_RESPONSE, key_name=_key_name(key), type=int(kind), value=raw)
         )
 
     async def delete(self, key: str) -> None:
-        """Delete a key (cmap_delete(3)). Raises `NotExist` if there is none, and `Access` as `set` does."""
+        """Delete a key (cmap_delete(3)).
+
+        Raises:
+            NotExist: The key does not exist.
+            Access: The key is read-only.
+        """
         await self._call(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
 
     async def adjust_int(self, key: str, step: int) -> None:
-        """Add an int32 to an integer, which wraps around as in C (cmap_inc(3) with another step).
+        """Add `step` to an integer value, wrapping around on overflow. This generalizes cmap_inc(3).
 
-        Raises `NotExist` when there is no such key, `InvalidParam` when its value is not an integer or the
-        step is not an int32, `Access` as `set` does.
+        Raises:
+            NotExist: The key does not exist.
+            InvalidParam: The value is not an integer, or `step` is not an int32.
+            Access: The key is read-only.
         """
         if not -(1 << 31) <= step < 1 << 31:
-            raise InvalidParam(f"a step is an int32, not {step}")
+            raise InvalidParam(f"step must be an int32, got {step}")
         await self._call(Call(wire.ADJUST_INT, wire.ADJUST_INT_RESPONSE, key_name=_key_name(key), step=step))
 
     async def inc(self, key: str) -> None:
-        """Add 1 to an integer (cmap_inc(3)). Raises as `adjust_int` does."""
+        """Increment an integer value (cmap_inc(3)). Raises the same errors as `adjust_int`."""
         await self.adjust_int(key, 1)
 
     async def dec(self, key: str) -> None:
-        """Subtract 1 from an integer (cmap_dec(3)). Raises as `adjust_int` does."""
+        """Decrement an integer value (cmap_dec(3)). Raises the same errors as `adjust_int`."""
         await self.adjust_int(key, -1)
 
-    # --- following ---
+    # --- tracking ---
 
     async def track_add(self, key: str, changes: TrackType) -> int:
-        """Follow a key, or all keys with a prefix: each change becomes a `KeyChange` (cmap_track_add(3)).
+        """Track a key or a prefix, so that each change produces a `KeyChange` event (cmap_track_add(3)).
 
-        Returns a number, which the events carry and `track_delete` takes. If cancelled, it leaves nothing in
-        the daemon, but an event may have come before. Raises `InvalidParam` for invalid
-        `changes`, and `NotSupported` for a prefix of the statistics unless `changes` includes ADD and
-        DELETE: for those corosync reports only that keys come and go.
+        A cancelled call leaves no tracker in the daemon, but may already have produced events.
+
+        Args:
+            key: The name of a key, or a prefix if `changes` includes PREFIX.
+            changes: The kinds of change to report.
+
+        Returns:
+            A number that identifies the tracker in `KeyChange.track` and for `track_delete`.
+
+        Raises:
+            InvalidParam: `changes` is invalid.
+            NotSupported: `key` is a prefix in the statistics map and `changes` lacks ADD or DELETE. For such
+                prefixes, corosync only reports added and deleted keys.
         """
         self._events_started = True
-        number = next(self._numbers)
-        answer = await self._call(
+        number = next(self._track_numbers)
+        response = await self._call(
             Call(
                 wire.TRACK_ADD,
                 wire.TRACK_ADD_RESPONSE,
@@ -260,18 +314,26 @@ class Cmap(Handle[KeyChange]):
                 track_type=int(changes),
                 track_inst_handle=number,
             ),
-            undo=lambda added: _track_delete(added.track_handle),
+            undo=lambda response: _track_delete(response.track_handle),
         )
-        self._track_handles[number] = answer.track_handle
+        self._track_handles[number] = response.track_handle
         return number
 
     async def track_delete(self, number: int) -> None:
-        """End what `track_add` began (cmap_track_delete(3)). Raises `InvalidParam` for an unknown number."""
-        if number not in self._track_handles:
-            raise InvalidParam(f"track_add did not return the number {number}, or it has been deleted")
-        handle = self._track_handles[number]
-        await self._call(_track_delete(handle))
-        del self._track_handles[number]
+        """Remove a tracker that was created by `track_add` (cmap_track_delete(3)).
+
+        Raises:
+            InvalidParam: There is no tracker with this number.
+        """
+        # Remove the entry first, so that a concurrent call for the same number is rejected.
+        handle = self._track_handles.pop(number, None)
+        if handle is None:
+            raise InvalidParam(f"unknown tracker {number}; it was never added or is already deleted")
+        try:
+            await self._call(_track_delete(handle))
+        except BaseException:
+            self._track_handles[number] = handle
+            raise
 
 
 def _get(key: str, buffer_size: int) -> Call[wire.GetResponse]:
@@ -290,50 +352,54 @@ def _track_delete(track_handle: int) -> Call[Any]:
     return Call(wire.TRACK_DELETE, wire.TRACK_DELETE_RESPONSE, track_handle=track_handle)
 
 
-def _value_bytes(answer: wire.GetResponse) -> bytes:
-    # The answer's length is that of the room that was offered.
-    if answer.value_len > len(answer.value):
+def _value_bytes(response: wire.GetResponse) -> bytes:
+    # The response contains the entire requested buffer, of which `value_len` bytes are used.
+    if response.value_len > len(response.value):
         raise MessageError(
-            f"{answer.value_len}, but only {len(answer.value)} bytes are there",
+            f"length {response.value_len} exceeds the {len(response.value)} bytes received",
             field="get response.value_len",
         )
-    value: bytes = answer.value[: answer.value_len]
-    return value
+    return response.value[: response.value_len]
 
 
-def _type_of(value: Value, type_: ValueType | None) -> ValueType:
-    if type_ is not None:
-        return type_
+def _default_type(value: Value | Buffer) -> ValueType:
     if isinstance(value, str):
         return ValueType.STRING
-    if isinstance(value, bytes):
-        return ValueType.BINARY
-    raise InvalidParam(f"a number needs a type, such as ValueType.UINT32, to be written: {value!r}")
+    if isinstance(value, numbers.Number):
+        raise InvalidParam(f"a number needs a type such as ValueType.UINT32, got {value!r} without one")
+    return ValueType.BINARY
 
 
-def _key_name(key: str, shortest: int = 1) -> str:
+def _key_name(key: str, min_length: int = 1) -> str:
     size = len(encode_text(key, "key"))
-    if not shortest <= size <= KEYNAME_MAXLEN:
-        raise InvalidParam(f"a key's name has {shortest} to {KEYNAME_MAXLEN} bytes: {key!r}")
+    if not min_length <= size <= KEYNAME_MAXLEN:
+        raise InvalidParam(f"key name must be {min_length} to {KEYNAME_MAXLEN} bytes, got {key!r}")
     return key
 
 
 def _key_change(event: wire.NotifyCallback) -> KeyChange:
     new = _value_or_none(event.new_value_type, event.new_value)
     old = _value_or_none(event.old_value_type, event.old_value)
-    types = [(new, event.new_value_type), (old, event.old_value_type)]
+    kind = None
+    if new is not None:
+        kind = ValueType(event.new_value_type)
+    elif old is not None:
+        kind = ValueType(event.old_value_type)
     return KeyChange(
         track=event.track_inst_handle,
         key=event.key_name,
         change=TrackType(event.event & int(ALL_TRACK_TYPES)),
         old=old,
         new=new,
-        type=next((ValueType(type_) for value, type_ in types if value is not None), None),
+        type=kind,
     )
 
 
 def _value_or_none(type_: int, raw: bytes) -> Value | None:
-    return decode_value(type_, raw) if raw else None
+    # An absent value has type 0 and no bytes. Only a binary value can be present and empty.
+    if not raw and type_ != ValueType.BINARY:
+        return None
+    return decode_value(type_, raw)
 
 
 EVENT_DECODERS: Final = event_decoder(wire.NOTIFY_CALLBACK, _key_change)

@@ -1,31 +1,45 @@
-"""The cpg service: closed process groups. Programs on several nodes find each other and send messages, which
-all members receive in one order.
+"""Client for the cpg service: closed process groups with totally ordered multicast.
 
-Strategy: each call of the C library is a method of its name. A handle joins one group, once, as in corosync.
-Messages and changes of membership are events, and all members see them in the same order. So a message is
-sent when it comes back to its sender, not when `mcast` returns.
+Each function of libcpg has a corresponding method. As in corosync, a handle can join only one group, and only
+once. Messages and membership changes are events, which all members see in the same order. A message takes its
+place in that order when it is delivered back to its sender, not when `mcast` returns.
 
-A message that does not fit a request goes in fragments, whole or not at all: corosync refuses the next
-fragment when the group has changed in between, and the sender starts again. Receivers put fragments together
-by sender, and drop what they have of a sender that leaves.
+A message that does not fit in one request is sent in fragments, and is delivered completely or not at all. If
+the group changes between two fragments, corosync rejects the next one and the sender starts over. Receivers
+reassemble fragments per sender, and discard the fragments of a sender that leaves.
 
-Sources: corosync's include/corosync/cpg.h, lib/cpg.c, exec/cpg.c, man cpg_*(3), cpg_overview(3).
+See corosync's include/corosync/cpg.h, lib/cpg.c and exec/cpg.c, cpg_*(3) and cpg_overview(3).
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import weakref
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final, TypeVar
 
-from .errors import Busy, CsError, Exist, Interrupt, InvalidParam, MessageError, NotExist, TooBig, TryAgain
+from .errors import (
+    BadHandle,
+    Busy,
+    CsError,
+    Exist,
+    Interrupt,
+    InvalidParam,
+    Library,
+    MessageError,
+    NotExist,
+    Timeout,
+    TooBig,
+    TryAgain,
+)
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
 from .ipc.backend import move_on_after, sleep
 from .ipc.connecting import connecting
 from .retry import Backoff
 from .types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgReason, CpgTotemConfchg
+from .types.buffers import Buffer, buffer_size
 from .wire import cpg as wire
 from .wire.call import Call
 
@@ -34,72 +48,75 @@ T = TypeVar("T")
 SERVICE: Final = "cpg"
 
 MAX_MESSAGE_SIZE: Final = 64 << 20
-"""The most bytes of a message. corosync has no limit; a member holds up to this much for each sender."""
+"""Maximum size of a message, in bytes. corosync has no limit, but a receiver may have to buffer this much for
+each sender."""
 
 MAX_UNFINISHED_SIZE: Final = 16 * MAX_MESSAGE_SIZE
-"""The most bytes that a member holds of messages whose last part is still to come."""
+"""Maximum total size of the partly received messages that a handle buffers, in bytes."""
 
-_OVERHEAD: Final = 1024
-"""What a sender counts for, in bytes, however little it has sent."""
+_REASSEMBLY_OVERHEAD: Final = 1024
+"""Bytes charged against `MAX_UNFINISHED_SIZE` for each partly received message, in addition to its data."""
 
-_FRAGMENT: Final = wire.MAX_MSG_SIZE - 1024
-"""The most bytes of a message in one request, as in the C library."""
+_FRAGMENT_SIZE: Final = wire.MAX_MSG_SIZE - 1024
+"""Maximum payload of one request, as in libcpg."""
 
-_FIRST_PAUSE: Final = 0.001
-_LONGEST_PAUSE: Final = 0.05
-"""Seconds between two attempts while the daemon is busy: at first, and at most."""
+# The backoff while the daemon is busy, in seconds.
+_INITIAL_DELAY: Final = 0.001
+_MAX_DELAY: Final = 0.05
 
-_GOODBYE: Final = 5.0
-"""Seconds that a daemon may take to confirm the last messages at the end of a `with` block."""
+_CLOSE_TIMEOUT: Final = 5.0
+"""How long to wait for the daemon at the end of a `with` block, in seconds."""
 
-_MAX_PID: Final = 1 << 22
-"""Linux gives processes lower ids than this (PID_MAX_LIMIT)."""
+_PID_MAX_LIMIT: Final = 1 << 22
+"""Linux process ids are always below this value."""
 
 _HINTS: Final = {
     "join EXIST": (
-        "a handle joins one group, once, and two handles of a process cannot be in the same group: finalize "
-        "the handle that joined before, even if it has left, and initialize another one"
+        "a handle can join only once, and a process can have only one handle per group; finalize the handle "
+        "that joined earlier, even if it has left, and initialize a new one"
     ),
-    "leave NOT_EXIST": "this handle is in no group",
+    "leave NOT_EXIST": "this handle is not in a group",
 }
 
 
 class Cpg(Handle[CpgEvent]):
-    """A handle on the cpg service of the daemon on this machine.
+    """A connection to the local daemon's cpg service.
 
-    Any number of tasks may call at once. Cancelling a call leaves the handle usable. While the daemon is busy
-    or the nodes synchronise, calls wait, for as long as their caller allows. Each call raises, besides what
-    it lists: `Library` when the daemon is gone, `BadHandle` when the handle was finalized, `MessageError` for
-    an answer that cannot be decoded.
+    Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. While the daemon
+    is busy or the cluster is synchronizing, calls wait and retry until they are cancelled. In addition to the
+    errors it lists, every call can raise `Library` if the connection is lost, `BadHandle` if the handle has
+    been finalized, and `MessageError` if a response is malformed.
+
+    Leaving an `async with` block waits up to five seconds for the daemon to accept pending messages, and
+    raises `Timeout` if some may have been lost.
     """
 
     member: CpgAddress | None = None
-    """This handle as all members see it; None before it has joined."""
+    """This handle's address in its group, or None if it has not joined one."""
 
     def __init__(
         self, connection: Connection, callbacks: dict[str, Callable[[Any], Any] | None], flags: int
     ) -> None:
-        """Not public: use `initialize`."""
+        """Use `initialize` instead of calling this directly."""
         events: dict[int, Callable[[bytes], CpgEvent | None]] = {
-            **event_decoder(
-                wire.DELIVER_CALLBACK,
-                lambda event: CpgMessage(event.group_name, _sender(event), event.message),
-            ),
+            **event_decoder(wire.DELIVER_CALLBACK, self._deliver),
             **event_decoder(wire.PARTIAL_DELIVER_CALLBACK, self._add_fragment),
             **event_decoder(wire.CONFCHG_CALLBACK, self._confchg),
-            **event_decoder(
-                wire.TOTEM_CONFCHG_CALLBACK, lambda event: CpgTotemConfchg(event.ring_id, event.member_list)
-            ),
+            **event_decoder(wire.TOTEM_CONFCHG_CALLBACK, _totem_confchg),
         }
         super().__init__(connection, events, callbacks, _HINTS)
         self._flags = flags
         self._group: str | None = None
         """The group that this handle has joined, or may have joined."""
         self._pid = os.getpid()
+        self._join_in_progress = False
+        self._leave_requested = False
         self._has_left = False
-        self._sends_fragments = False
-        self._begun: dict[CpgAddress, bytearray] = {}
-        """What has arrived of messages whose last fragment is still to come."""
+        self._closing = False
+        self._sending_fragments = False
+        self._pending_messages = 0
+        """The number of unacknowledged `mcast` requests that have not been delivered back yet."""
+        self._partial_messages: dict[CpgAddress, bytearray] = {}
 
     @classmethod
     @connecting
@@ -115,10 +132,20 @@ class Cpg(Handle[CpgEvent]):
     ) -> Cpg:
         """Connect to the service (cpg_initialize(3), cpg_model_initialize(3)).
 
-        `dispatch` calls the callbacks, which are plain or async functions of one event. Each change of the
-        cluster's membership brings a `CpgTotemConfchg`; with `deliver_initial_totem_conf` the current one
-        comes right after the `CpgConfchg` of joining. Other arguments and errors are
-        `Votequorum.initialize`'s. A connection takes 3 MiB of /dev/shm, as in C.
+        As in C, a connection uses 3 MiB of /dev/shm. The callbacks are run by `dispatch`. Each is a regular
+        or async function that takes one event.
+
+        Args:
+            deliver: Called for each message to the group.
+            confchg: Called when processes join or leave the group.
+            totem_confchg: Called when the cluster's membership changes.
+            deliver_initial_totem_conf: Whether to send a `CpgTotemConfchg` with the current membership right
+                after the `CpgConfchg` for this handle's join.
+            address: As for `Votequorum.initialize`.
+            server_uids: As for `Votequorum.initialize`.
+
+        Raises:
+            CsError: The connection failed; see `Votequorum.initialize`.
         """
         connection = await connect(
             SERVICE, max_msg_size=wire.MAX_MSG_SIZE, address=address, server_uids=server_uids
@@ -129,109 +156,171 @@ class Cpg(Handle[CpgEvent]):
         return cls(connection, callbacks, flags)
 
     async def finalize(self) -> None:
-        """End the connection and free everything, after the daemon has taken all messages (cpg_finalize(3)).
+        """Wait until the daemon has accepted all messages, then close the connection (cpg_finalize(3)).
 
-        A member that has not left leaves with `CpgReason.PROCDOWN`. If cancelled, the last messages may be
-        lost. Raises `BadHandle` the second time, as in C; leaving the block afterwards does not.
+        If the handle is still in a group, it leaves with `CpgReason.PROCDOWN`. The connection is closed even
+        if this call fails or is cancelled, but the last messages may then be lost.
+
+        Raises:
+            BadHandle: The handle has already been finalized, as in C. Leaving the `async with` block after
+                `finalize` is not an error.
+            Library: The connection was lost with messages still pending, and no earlier call has noticed.
         """
+        if self._finalized:
+            await super().finalize()
+            return
+        self._closing = True
         try:
-            if not self._finalized:
-                await self._call(Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
-        except CsError:
-            pass  # the daemon is gone, and this handle with it
+            # Requests are handled in order, so the response confirms all earlier messages.
+            await self._retry(self._call, Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
+            self._pending_messages = 0
+        except CsError as error:
+            self._count_delivered_messages()
+            if self._pending_messages:
+                raise Library(f"{self._describe_pending()}: {error}") from error
+        except BaseException:
+            self._count_delivered_messages()
+            raise
         finally:
+            self._closing = False
             await super().finalize()
 
     async def __aexit__(self, *exc_info: object) -> None:
-        with move_on_after(_GOODBYE):
-            await super().__aexit__(*exc_info)
+        try:
+            with move_on_after(_CLOSE_TIMEOUT) as scope:
+                await super().__aexit__(*exc_info)
+            if scope.cancelled_caught and self._pending_messages:
+                raise Timeout(
+                    f"{self._describe_pending()}: corosync did not respond within {_CLOSE_TIMEOUT:g} s; "
+                    "call finalize() to wait longer"
+                )
+        except (Library, Timeout):
+            # Do not replace an exception that is already propagating.
+            if not exc_info or exc_info[0] is None:
+                raise
+
+    def _count_delivered_messages(self) -> None:
+        """Update `_pending_messages` by consuming the events that have already arrived."""
+        with contextlib.suppress(CsError):
+            while self._pending_messages and self.next_event_nowait() is not None:
+                pass
+
+    def _describe_pending(self) -> str:
+        if self._pending_messages == 1:
+            return "the last message may have been lost"
+        return f"the last {self._pending_messages} messages may have been lost"
 
     # --- groups ---
 
     async def join(self, group: str) -> None:
-        """Join a group (cpg_join(3)). The `CpgConfchg` that follows has this process in `joined`.
+        """Join a group (cpg_join(3)). The next `CpgConfchg` lists this process in `joined`.
 
-        A name has 1 to 128 bytes. Many C programs count the NUL at the end: their group is "name\\0" here.
-        Raises `Exist` if this handle has joined a group before, even if it has left it, or if another handle
-        of this process has joined this group. If cancelled, call it again to finish joining.
+        If this call is cancelled, call it again to finish joining.
+
+        Args:
+            group: The group name, 1 to 128 bytes. Many C programs include the terminating NUL in the name;
+                use "name\\0" to join their group.
+
+        Raises:
+            Exist: This handle has joined a group before, even if it has since left, or another handle in this
+                process has joined this group.
         """
         if not group:
-            # The daemon takes it, but does not tell the other members when this one ends.
-            raise InvalidParam("a group's name has at least 1 byte")
-        if self.member is not None or self._group not in (None, group):
+            # corosync accepts an empty name, but then does not notify the others when this member exits.
+            raise InvalidParam("group name must not be empty")
+        if self._join_in_progress or self.member is not None or self._group not in (None, group):
             raise Exist(_HINTS["join EXIST"])
-        nodeid = await self.local_get()
-        may_have_joined, self._group = self._group is not None, group
+        self._join_in_progress = True
+        try:
+            nodeid = await self.local_get()
+            await self._join(group)
+        finally:
+            self._join_in_progress = False
+        self.member = CpgAddress(nodeid, self._pid)
+        _joined_handles.add(self)
+
+    async def _join(self, group: str) -> None:
+        may_have_joined = self._group is not None  # An earlier call was cancelled.
+        self._group = group
         try:
             try:
-                await self._join(group)
+                await self._send_join(group)
             except Exist:
                 if self._has_sibling_in(group):
                     raise
                 if not may_have_joined:
-                    # A process in another container has the same id.
-                    self._pid = _MAX_PID + int.from_bytes(os.urandom(3))
-                    await self._join(group)
+                    # A process in another pid namespace has the same pid. Use one that no process can have.
+                    self._pid = _PID_MAX_LIMIT + int.from_bytes(os.urandom(3))
+                    await self._send_join(group)
         except CsError:
             self._group = None
             raise
-        self.member = CpgAddress(nodeid, self._pid)
-        _members.add(self)
 
-    async def _join(self, group: str) -> None:
+    async def _send_join(self, group: str) -> None:
         call = Call(wire.JOIN, wire.JOIN_RESPONSE, group_name=group, pid=self._pid, flags=self._flags)
-        await self._patiently(self._call, call)
+        await self._retry(self._call, call)
 
     def _has_sibling_in(self, group: str) -> bool:
-        """Return whether another handle of this process is in the group, at the same daemon."""
-        return any(
-            each._group == group and each._connection.server_pid == self._connection.server_pid
-            for each in _members
-            if not each._finalized
-        )
+        """Return whether another handle in this process has joined the group on the same daemon."""
+        for other in _joined_handles:
+            same_daemon = other._connection.server_pid == self._connection.server_pid
+            if same_daemon and other._group == group and not other._finalized:
+                return True
+        return False
 
     async def leave(self) -> None:
-        """Leave the group (cpg_leave(3)). The `CpgConfchg` that follows has this process in `left`.
+        """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Raises `NotExist` if this handle is in no group. To join again, initialize another handle.
+        Once this has been called, `mcast` raises `NotExist`. If this call is cancelled, call it again to
+        finish leaving. To rejoin, initialize a new handle.
+
+        Raises:
+            NotExist: This handle is not in a group.
         """
         if self._group is None or self._has_left:
             raise NotExist(_HINTS["leave NOT_EXIST"])
+        self._leave_requested = True
         call = Call(wire.LEAVE, wire.LEAVE_RESPONSE, group_name=self._group, pid=self._pid)
         try:
-            await self._patiently(self._call, call)
+            await self._retry(self._call, call)
         except NotExist:
             if self.member is None:
+                # A cancelled join never reached corosync, so the handle can still join.
+                self._leave_requested = False
                 raise
-            # An earlier call was cancelled after corosync had got it.
+            if self._has_left:
+                raise
+            # An earlier call was cancelled after corosync had received its request.
         self._has_left = True
 
     async def membership_get(self, group: str) -> tuple[CpgAddress, ...]:
         """Return the members of any group, ordered by node id and pid (cpg_membership_get(3))."""
-        answer = await self._call(Call(wire.MEMBERSHIP, wire.MEMBERSHIP_RESPONSE, group_name=group))
-        size, raw = wire.ADDRESS.sizeof(), answer.member_list
-        if answer.member_count * size > len(raw):
-            raise MessageError(f"{answer.member_count} in {len(raw)} bytes", field="membership.member_count")
-        members = wire.ADDRESS[answer.member_count].parse(raw)
+        response = await self._call(Call(wire.MEMBERSHIP, wire.MEMBERSHIP_RESPONSE, group_name=group))
+        raw = response.member_list
+        if response.member_count * wire.ADDRESS.sizeof() > len(raw):
+            text = f"{response.member_count} members do not fit in {len(raw)} bytes"
+            raise MessageError(text, field="membership.member_count")
+        members = wire.ADDRESS[response.member_count].parse(raw)
         return tuple(CpgAddress(member.nodeid, member.pid) for member in members)
 
     async def local_get(self) -> int:
-        """Return this node's id (cpg_local_get(3))."""
-        answer = await self._call(Call(wire.LOCAL_GET, wire.LOCAL_GET_RESPONSE))
-        return int(answer.local_nodeid)
+        """Return the local node's id (cpg_local_get(3))."""
+        response = await self._call(Call(wire.LOCAL_GET, wire.LOCAL_GET_RESPONSE))
+        return response.local_nodeid
 
     async def groups(self) -> list[str]:
         """Return the names of all groups that have members (cpg_iteration_initialize(3))."""
-        return [item.group for item in await self._items(wire.ITERATION_NAME_ONLY)]
+        return [item.group for item in await self._iterate(wire.ITERATION_NAME_ONLY)]
 
     async def members(self) -> dict[str, tuple[CpgAddress, ...]]:
         """Return the members of all groups (cpg_iteration_initialize(3))."""
         groups: dict[str, tuple[CpgAddress, ...]] = {}
-        for item in await self._items(wire.ITERATION_ALL):
-            groups[item.group] = (*groups.get(item.group, ()), CpgAddress(item.nodeid, item.pid))
+        for item in await self._iterate(wire.ITERATION_ALL):
+            member = CpgAddress(item.nodeid, item.pid)
+            groups[item.group] = (*groups.get(item.group, ()), member)
         return groups
 
-    async def _items(self, kind: int) -> list[wire.IterationNextResponse]:
+    async def _iterate(self, kind: int) -> list[wire.IterationNextResponse]:
         begin = Call(
             wire.ITERATION_INITIALIZE, wire.ITERATION_INITIALIZE_RESPONSE, group_name=b"", iteration_type=kind
         )
@@ -239,94 +328,136 @@ class Cpg(Handle[CpgEvent]):
 
     # --- sending ---
 
-    async def mcast(self, message: bytes) -> None:
-        """Send a message to all members of the group, this one included (cpg_mcast_joined(3)).
+    async def mcast(self, message: Buffer) -> None:
+        """Send a message to all members of the group, including this one (cpg_mcast_joined(3)).
 
-        The message is delivered, and has its place in the order, when it comes back as an event, and not when
-        this returns. Raises `NotExist` if this handle is in no group, `TooBig` for more than
-        `MAX_MESSAGE_SIZE` bytes. If cancelled, the message may be delivered or not, but never in part.
+        Waits while corosync applies flow control. The message has been delivered when it comes back as an
+        event, not when this call returns. If the call is cancelled, the message may or may not be delivered,
+        but it is never delivered in part.
+
+        Args:
+            message: Any bytes-like object.
+
+        Raises:
+            NotExist: This handle is not in a group.
+            TooBig: The message is larger than `MAX_MESSAGE_SIZE` bytes.
         """
-        if self.member is None or self._has_left:
-            raise NotExist("only members send to a group: join it first")
-        if len(message) > MAX_MESSAGE_SIZE:
-            raise TooBig(f"{len(message)} bytes, but a message has at most {MAX_MESSAGE_SIZE}")
-        if len(message) <= _FRAGMENT:
-            request = wire.MCAST.encode(guarantee=wire.AGREED, message=message)
-            await self._patiently(self._connection.send, request)
+        self._check_can_send()
+        size = buffer_size(message, "message")
+        if size > MAX_MESSAGE_SIZE:
+            raise TooBig(f"message must be at most {MAX_MESSAGE_SIZE} bytes, got {size}")
+        if size <= _FRAGMENT_SIZE:
+            request = wire.MCAST.encode(guarantee=wire.AGREED, message=bytes(message))
+            await self._retry(self._send_message, request)
         else:
-            await self._patiently(self._mcast_fragments, message)
+            await self._retry(self._send_fragments, bytes(message))
 
-    async def _mcast_fragments(self, message: bytes) -> None:
-        if self._sends_fragments:
-            raise TryAgain("another task sends fragments, and receivers cannot tell them apart")
-        self._sends_fragments = True
+    def _check_can_send(self) -> None:
+        # corosync silently drops a message that follows a leave request, and may never read one that follows
+        # a finalize request.
+        if self.member is None or self._leave_requested:
+            raise NotExist("this handle is not in a group; call join first")
+        if self._closing:
+            raise BadHandle("this handle has been finalized")
+
+    async def _send_message(self, request: bytes) -> None:
+        self._check_can_send()
+        self._pending_messages += 1
+        try:
+            await self._connection.send(request)
+        except CsError:
+            self._pending_messages -= 1
+            raise
+
+    async def _send_fragments(self, message: bytes) -> None:
+        if self._sending_fragments:
+            # Receivers could not tell the fragments of two messages from the same sender apart.
+            raise TryAgain("another task is sending a fragmented message")
+        self._sending_fragments = True
         try:
             start = 0
             while start < len(message):
-                end = start + _FRAGMENT
-                type_ = wire.PARTIAL_LAST if end >= len(message) else wire.PARTIAL_CONTINUED
+                end = start + _FRAGMENT_SIZE
+                if start == 0:
+                    fragment_type = wire.PARTIAL_FIRST
+                elif end < len(message):
+                    fragment_type = wire.PARTIAL_CONTINUED
+                else:
+                    fragment_type = wire.PARTIAL_LAST
+                call = Call(
+                    wire.PARTIAL_MCAST,
+                    wire.PARTIAL_MCAST_RESPONSE,
+                    guarantee=wire.AGREED,
+                    msglen=len(message),
+                    type=fragment_type,
+                    message=message[start:end],
+                )
                 try:
-                    call = Call(
-                        wire.PARTIAL_MCAST,
-                        wire.PARTIAL_MCAST_RESPONSE,
-                        guarantee=wire.AGREED,
-                        msglen=len(message),
-                        type=type_ if start else wire.PARTIAL_FIRST,
-                        message=message[start:end],
-                    )
-                    await self._patiently(self._call, call)
+                    await self._retry(self._call, call)
                     start = end
                 except Interrupt:
-                    # The group changed. The first fragment makes the receivers drop what they have.
+                    # The group changed. Start over; a first fragment makes receivers discard what they have.
                     start = 0
         finally:
-            self._sends_fragments = False
+            self._sending_fragments = False
 
-    async def _patiently(self, call: Callable[..., Awaitable[T]], *args: Any) -> T:
-        """Make a call, and repeat it while the daemon is busy."""
-        backoff = Backoff(_FIRST_PAUSE, _LONGEST_PAUSE)
+    async def _retry(self, call: Callable[..., Awaitable[T]], *args: Any) -> T:
+        """Make a call, retrying with backoff while the daemon is busy."""
+        backoff = Backoff(_INITIAL_DELAY, _MAX_DELAY)
         while True:
             try:
                 return await call(*args)
-            except (TryAgain, Busy):  # Busy while the join is still on its way round the cluster
+            except (TryAgain, Busy):  # Busy means that the join has not completed yet.
                 await sleep(backoff.pause())
 
     # --- events ---
 
+    def _deliver(self, event: wire.DeliverCallback) -> CpgMessage:
+        sender = _sender(event)
+        if self._pending_messages and sender == self.member:
+            self._pending_messages -= 1
+        return CpgMessage(event.group_name, sender, event.message)
+
     def _add_fragment(self, event: wire.PartialDeliverCallback) -> CpgMessage | None:
-        """Return the message whose last fragment this is, or None."""
+        """Store a fragment. Return the reassembled message if it was the last one, otherwise None."""
         sender = _sender(event)
         if event.type == wire.PARTIAL_FIRST:
-            self._begun[sender] = bytearray()
-        if sender not in self._begun:
-            # It began before this process joined.
+            self._partial_messages[sender] = bytearray()
+        if sender not in self._partial_messages:
+            # The first fragment was sent before this process joined.
             return None
-        message = self._begun[sender]
+        message = self._partial_messages[sender]
         message += event.message
-        if sum(len(begun) + _OVERHEAD for begun in self._begun.values()) > MAX_UNFINISHED_SIZE:
-            del self._begun[sender]
-            text = f"more than {MAX_UNFINISHED_SIZE} bytes of messages wait for their last parts"
+
+        buffered = sum(len(partial) + _REASSEMBLY_OVERHEAD for partial in self._partial_messages.values())
+        if buffered > MAX_UNFINISHED_SIZE:
+            del self._partial_messages[sender]
+            text = f"partly received messages exceed {MAX_UNFINISHED_SIZE} bytes"
             raise MessageError(text, field="partial_deliver_callback")
-        complete = event.type == wire.PARTIAL_LAST
-        if len(message) > min(event.msglen, MAX_MESSAGE_SIZE) or (complete and len(message) < event.msglen):
-            del self._begun[sender]
-            text = f"{event.msglen}, but {len(message)} bytes have come, and at most {MAX_MESSAGE_SIZE} may"
+
+        is_last = event.type == wire.PARTIAL_LAST
+        too_long = len(message) > min(event.msglen, MAX_MESSAGE_SIZE)
+        too_short = is_last and len(message) < event.msglen
+        if too_long or too_short:
+            del self._partial_messages[sender]
+            text = f"expected {event.msglen} bytes (limit {MAX_MESSAGE_SIZE}), got {len(message)}"
             raise MessageError(text, field="partial_deliver_callback.msglen")
-        if not complete:
+
+        if not is_last:
             return None
-        del self._begun[sender]
+        del self._partial_messages[sender]
         return CpgMessage(event.group_name, sender, bytes(message))
 
     def _confchg(self, event: wire.ConfchgCallback) -> CpgConfchg:
         left = _changes(event.left_list)
         for member in left:
-            self._begun.pop(member, None)
+            self._partial_messages.pop(member, None)
         members = tuple(CpgAddress(nodeid, pid) for nodeid, pid, _ in event.member_list)
         return CpgConfchg(event.group_name, members, _changes(event.joined_list), left)
 
 
-_members: Final = weakref.WeakSet[Cpg]()
-"""The handles of this process that have joined a group."""
+_joined_handles: Final = weakref.WeakSet[Cpg]()
+"""All handles in this process that have joined a group."""
 
 
 def _changes(addresses: tuple[tuple[int, int, int], ...]) -> dict[CpgAddress, CpgReason]:
@@ -334,6 +465,10 @@ def _changes(addresses: tuple[tuple[int, int, int], ...]) -> dict[CpgAddress, Cp
         return {CpgAddress(nodeid, pid): CpgReason(reason) for nodeid, pid, reason in addresses}
     except ValueError as error:
         raise MessageError(str(error), field="confchg_callback.reason") from None
+
+
+def _totem_confchg(event: wire.TotemConfchgCallback) -> CpgTotemConfchg:
+    return CpgTotemConfchg(event.ring_id, event.member_list)
 
 
 def _iteration_next(iterator: wire.IterationInitializeResponse) -> Call[wire.IterationNextResponse]:

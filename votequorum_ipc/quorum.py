@@ -1,8 +1,9 @@
-"""The quorum service: is this partition quorate, who is in it, who joined or left. Works with any provider.
+"""Client for the quorum service, which reports quorum and membership for any quorum provider.
 
-Strategy: as in `votequorum`, a method for each call of the C library. A handle speaks model 0, whose one
-notification has a ring sequence and the members, or model 1 (corosync 3.1.0 and newer), which adds full ring
-ids and a node list with joined and left nodes. Sources: corosync's quorum.h, man quorum_*(3).
+Each function of libquorum has a method of the same name. A handle uses one of two notification models. Model
+0 has a single notification, with the ring sequence number and the members. Model 1 (corosync 3.1.0 and later)
+adds full ring ids and a node list notification with the nodes that joined and left. See corosync's quorum.h
+and the quorum_*(3) man pages.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final, Literal
 
+from ._probe import DaemonProbe
 from .errors import InvalidParam, MessageError
 from .handle import Handle, event_decoder
 from .ipc import Address, connect
@@ -27,24 +29,26 @@ from .wire.call import Call
 
 SERVICE: Final = "quorum"
 
+_MODEL_1_REQUIREMENT: Final = "quorum model 1 requires corosync 3.1.0 or later (use model=0)"
+
 _HINTS: Final = {
-    "trackstart EXIST": "this handle tracks already; the current state was sent again",
-    "model_gettype INVALID_PARAM": "the daemon is older than 3.1.0: initialize with model=0",
+    "trackstart EXIST": "this handle is already tracking; the current state was sent again",
+    "model_gettype INVALID_PARAM": _MODEL_1_REQUIREMENT,
 }
 
 
 class Quorum(Handle[QuorumEvent]):
-    """A handle on the quorum service of the daemon on this machine.
+    """A connection to the local daemon's quorum service.
 
-    Any number of tasks may call at once. Cancelling a call leaves the handle usable. Each call raises,
-    besides what it lists: `Library` when the daemon is gone, `BadHandle` when the handle was
-    finalized, `MessageError` for an answer that cannot be decoded.
+    Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. In addition to
+    the errors it lists, every call can raise `Library` if the connection is lost, `BadHandle` if the handle
+    has been finalized, and `MessageError` if a response is malformed.
     """
 
     STARTS_EVENTS = "trackstart"
 
     quorum_type: QuorumType
-    """Whether the daemon has a quorum provider (`SET`) or always calls itself quorate (`FREE`)."""
+    """Whether the daemon has a quorum provider (`SET`) or always reports quorum (`FREE`)."""
 
     @classmethod
     @connecting
@@ -59,15 +63,27 @@ class Quorum(Handle[QuorumEvent]):
     ) -> Quorum:
         """Connect to the service (quorum_initialize(3), quorum_model_initialize(3)).
 
-        `dispatch` calls the callbacks, which are plain or async functions of one event: `quorum_notify` with
-        a `QuorumV0Notification` or a `QuorumV1Notification`, depending on the model; `nodelist_notify` with
-        model 1 only. `address` is None for corosync on this machine; see `votequorum_ipc.ipc.connect` for
-        others, and for `server_uids`. Raises `Library` when it is not running, `Access` when this user may
-        not use it, `Security` when another user's program answers in its place, `TryAgain` while it starts,
-        `InvalidParam` for another model or one that the daemon does not know.
+        The callbacks are run by `dispatch`. Each is a regular or async function that takes one event.
+
+        Args:
+            model: The notification model. Model 1 requires corosync 3.1.0 or later, so it briefly connects
+                to cmap to check that the daemon is not corosync 2.x, which the request would crash.
+            quorum_notify: Called with a `QuorumV0Notification` or a `QuorumV1Notification`, depending on the
+                model.
+            nodelist_notify: Called when a new membership is formed. Model 1 only.
+            address: Where to connect. The default is the local corosync; see `votequorum_ipc.ipc.connect`.
+            server_uids: The users that the server may run as; see `votequorum_ipc.ipc.connect`.
+
+        Raises:
+            Library: corosync is not running.
+            Access: This user is not allowed to connect.
+            Security: The server runs as an untrusted user.
+            TryAgain: corosync is still starting.
+            InvalidParam: The model is invalid, or it is 1 and the daemon is corosync 3.0.x.
+            NotSupported: The model is 1 and the daemon is corosync 2.x.
         """
         if model not in (wire.MODEL_V0, wire.MODEL_V1):
-            raise InvalidParam(f"the models are 0 and 1, not {model!r}")
+            raise InvalidParam(f"model must be 0 or 1, got {model!r}")
         connection = await connect(SERVICE, address=address, server_uids=server_uids)
         callbacks = {
             "QuorumV0Notification": quorum_notify,
@@ -76,40 +92,45 @@ class Quorum(Handle[QuorumEvent]):
         }
         quorum = cls(connection, EVENT_DECODERS, callbacks, _HINTS)
         try:
-            quorum.quorum_type = await quorum._open(model)
+            if model == wire.MODEL_V1:
+                await DaemonProbe(connection, address, server_uids).reject_version_2(_MODEL_1_REQUIREMENT)
+            quorum.quorum_type = await quorum._select_model(model)
         except BaseException:
             await connection.aclose()
             raise
         return quorum
 
-    async def _open(self, model: int) -> QuorumType:
-        answer: wire.GettypeResponse | wire.ModelGettypeResponse
+    async def _select_model(self, model: int) -> QuorumType:
+        response: wire.GettypeResponse | wire.ModelGettypeResponse
         if model == wire.MODEL_V0:
-            answer = await self._call(Call(wire.GETTYPE, wire.GETTYPE_RESPONSE))
+            response = await self._call(Call(wire.GETTYPE, wire.GETTYPE_RESPONSE))
         else:
-            answer = await self._call(Call(wire.MODEL_GETTYPE, wire.MODEL_GETTYPE_RESPONSE, model=model))
+            response = await self._call(Call(wire.MODEL_GETTYPE, wire.MODEL_GETTYPE_RESPONSE, model=model))
         try:
-            return QuorumType(answer.quorum_type)
+            return QuorumType(response.quorum_type)
         except ValueError:
-            raise MessageError(f"{answer.quorum_type} is unknown", field="quorum_type") from None
+            raise MessageError(f"unknown quorum type {response.quorum_type}", field="quorum_type") from None
 
     async def getquorate(self) -> bool:
         """Return whether this node's partition is quorate (quorum_getquorate(3))."""
-        answer = await self._call(Call(wire.GETQUORATE, wire.GETQUORATE_RESPONSE))
-        return bool(answer.quorate)
+        response = await self._call(Call(wire.GETQUORATE, wire.GETQUORATE_RESPONSE))
+        return bool(response.quorate)
 
     async def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES) -> None:
-        """Ask for events (quorum_trackstart(3)).
+        """Subscribe to events (quorum_trackstart(3)).
 
-        With CURRENT or CHANGES the daemon first sends the current state: a quorum notification, and with
-        model 1 a node list before it. Raises `Exist` if this handle already tracks; the current state is sent
-        anyway.
+        Args:
+            flags: With CURRENT or CHANGES, the daemon first sends the current state: a node list (model 1
+                only), then a quorum notification.
+
+        Raises:
+            Exist: This handle is already tracking. The current state is sent anyway.
         """
         self._events_started = True
         await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=flags))
 
     async def trackstop(self) -> None:
-        """Stop the events (quorum_trackstop(3)). Does nothing if this handle does not track."""
+        """Unsubscribe from events (quorum_trackstop(3)). Does nothing if this handle is not tracking."""
         await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
 
 

@@ -1,8 +1,7 @@
-"""The votequorum service: ask for votes and quorum, change them, follow them, and be a quorum device.
+"""Client for the votequorum service: query and change votes, track quorum, and act as a quorum device.
 
-Strategy: each call of the C library is a method of the same name that encodes one request and decodes one
-response. The C library checks a device's name before it sends it, and so does this module. Sources:
-corosync's include/corosync/votequorum.h and the man pages votequorum_*(3).
+Each function of libvotequorum has a method of the same name. See corosync's include/corosync/votequorum.h and
+the votequorum_*(3) man pages.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ import functools
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Final
 
+from ._probe import DaemonProbe
 from .errors import CsError, InvalidParam
 from .handle import Handle, event_decoder, warn
 from .ipc import Address, connect
@@ -30,54 +30,55 @@ from .types import (
     TrackFlags,
     VotequorumEvent,
 )
+from .types.buffers import Buffer, buffer_size
 from .wire import votequorum as wire
 from .wire.call import Call
 from .wire.text import encode_text
 
 SERVICE: Final = "votequorum"
 
-_NO_DEVICE = "no quorum device is registered on this node: call qdevice_register first"
-_OTHER_DEVICE = "the device registered on this node is not called {name!r}: getinfo tells its name"
-_NO_NODE = "this node does not know a node {nodeid}: votequorum-ipc status lists the members"
-_MAY_NOT = (
-    "corosync's configuration leaves no room for a quorum device: the line 'configuration error' in its log "
-    "says why. two_node rules a device out; so do last_man_standing, auto_tie_breaker and allow_downscale "
-    "if they were on when corosync started, and missing or too many votes for the device"
+_NO_DEVICE = "no quorum device is registered on this node; call qdevice_register first"
+_OTHER_DEVICE = "the registered device is not named {name!r}; getinfo reports its name"
+_NO_NODE = "unknown node {nodeid}; run 'votequorum-ipc status' to list the members"
+_DEVICE_NOT_ALLOWED = (
+    "corosync's configuration does not allow a quorum device; see 'configuration error' in its log. Possible "
+    "causes: two_node; last_man_standing, auto_tie_breaker or allow_downscale enabled at startup; missing or "
+    "too many device votes"
 )
-_NEWER_DAEMON = "this daemon does not know the call; extra info is newer than corosync 3.1.10"
+_EXTRA_INFO_REQUIREMENT = "extra info requires a corosync newer than 3.1.10"
 
 _HINTS: Final = {
     "getinfo NOT_EXIST": _NO_NODE,
     "setexpected INVALID_PARAM": "{expected_votes} is below the votes present, or would lose quorum",
     "setvotes NAME_NOT_FOUND": _NO_NODE,
-    "setvotes INVALID_PARAM": "{votes} votes for node {nodeid} would lose quorum: bring up more nodes first",
-    "trackstart EXIST": "this handle already tracks; the current state was sent again",
-    "trackstop NOT_EXIST": "this handle does not track",
-    "qdevice_register ACCESS": _MAY_NOT,
-    "qdevice_register EXIST": "a device with another name than {name!r} is registered: getinfo tells which",
-    "qdevice_register TRY_AGAIN": "another registration is under way: try again",
+    "setvotes INVALID_PARAM": "{votes} votes for node {nodeid} would lose quorum; start more nodes first",
+    "trackstart EXIST": "this handle is already tracking; the current state was sent again",
+    "trackstop NOT_EXIST": "this handle is not tracking",
+    "qdevice_register ACCESS": _DEVICE_NOT_ALLOWED,
+    "qdevice_register EXIST": "a device other than {name!r} is already registered; getinfo reports its name",
+    "qdevice_register TRY_AGAIN": "another registration is in progress; try again",
     "qdevice_unregister NOT_EXIST": _NO_DEVICE,
     "qdevice_unregister INVALID_PARAM": _OTHER_DEVICE,
     "qdevice_update NOT_EXIST": _NO_DEVICE,
-    "qdevice_update INVALID_PARAM": "the device here is not called {oldname!r}: getinfo tells its name",
-    "qdevice_poll ACCESS": _MAY_NOT,
+    "qdevice_update INVALID_PARAM": "the registered device is not named {oldname!r}; see getinfo",
+    "qdevice_poll ACCESS": _DEVICE_NOT_ALLOWED,
     "qdevice_poll NOT_EXIST": _NO_DEVICE,
     "qdevice_poll INVALID_PARAM": _OTHER_DEVICE,
-    "qdevice_poll MESSAGE_ERROR": "{ring_id} is not the current ring id, which the last node list has",
-    "qdevice_master_wins ACCESS": _MAY_NOT,
+    "qdevice_poll MESSAGE_ERROR": "{ring_id} is not the current ring id; use the one in the latest node list",
+    "qdevice_master_wins ACCESS": _DEVICE_NOT_ALLOWED,
     "qdevice_master_wins NOT_EXIST": _NO_DEVICE,
     "qdevice_master_wins INVALID_PARAM": _OTHER_DEVICE,
-    "qdevice_set_extra_info INVALID_PARAM": _NEWER_DAEMON,
-    "qdevice_get_extra_info INVALID_PARAM": _NEWER_DAEMON,
+    "qdevice_set_extra_info INVALID_PARAM": _EXTRA_INFO_REQUIREMENT,
+    "qdevice_get_extra_info INVALID_PARAM": _EXTRA_INFO_REQUIREMENT,
 }
 
 _flags: Final = functools.lru_cache(maxsize=64)(InfoFlags)
 _STATES: Final = {int(state): state for state in NodeState}
-"""Several times faster than calling the enumeration, which matters for lists of hundreds of nodes."""
+"""A dict lookup is several times faster than `NodeState(value)`, which matters for long node lists."""
 
 
 class Votequorum(Handle[VotequorumEvent]):
-    """A handle on the votequorum service of the daemon on this machine.
+    """A connection to the local daemon's votequorum service.
 
     ```python
     async with Votequorum.initialize() as vq:
@@ -85,12 +86,14 @@ class Votequorum(Handle[VotequorumEvent]):
         print(info.total_votes, info.quorum, InfoFlags.QUORATE in info.flags)
     ```
 
-    Any number of tasks may call at once. Cancelling a call leaves the handle usable. Each call raises,
-    besides what it lists: `Library` when the daemon is gone, `TryAgain` while it cannot answer,
-    `BadHandle` when the handle was finalized, `MessageError` for an answer that cannot be decoded.
+    Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. In addition to
+    the errors it lists, every call can raise `Library` if the connection is lost, `TryAgain` if the daemon is
+    busy, `BadHandle` if the handle has been finalized, and `MessageError` if a response is malformed.
     """
 
     STARTS_EVENTS = "trackstart"
+
+    _probe: DaemonProbe
 
     @classmethod
     @connecting
@@ -106,11 +109,21 @@ class Votequorum(Handle[VotequorumEvent]):
     ) -> Votequorum:
         """Connect to the service (votequorum_initialize(3)).
 
-        `dispatch` calls the callbacks, which are plain or async functions of one event. `address` is None for
-        corosync on this machine; see `votequorum_ipc.ipc.connect` for others, and for `server_uids`, the
-        users whose server is trusted. Raises `Library` when it is not running, or runs without votequorum,
-        `Access` when this user may not use it, `Security` when another user's program answers in its place,
-        `TryAgain` while it starts.
+        The callbacks are run by `dispatch`. Each is a regular or async function that takes one event.
+
+        Args:
+            quorum_notify: Called when quorum is gained or lost, and after each membership change.
+            nodelist_notify: Called when a new membership is formed.
+            expectedvotes_notify: Called when the expected votes change.
+            extra_info_notify: Called when a quorum device changes its extra info.
+            address: Where to connect. The default is the local corosync; see `votequorum_ipc.ipc.connect`.
+            server_uids: The users that the server may run as; see `votequorum_ipc.ipc.connect`.
+
+        Raises:
+            Library: corosync is not running, or does not use votequorum.
+            Access: This user is not allowed to connect.
+            Security: The server runs as an untrusted user.
+            TryAgain: corosync is still starting.
         """
         connection = await connect(SERVICE, address=address, server_uids=server_uids)
         callbacks = {
@@ -119,22 +132,33 @@ class Votequorum(Handle[VotequorumEvent]):
             "ExpectedVotesNotification": expectedvotes_notify,
             "QdeviceExtraInfoNotification": extra_info_notify,
         }
-        return cls(connection, EVENT_DECODERS, callbacks, _HINTS)
+        handle = cls(connection, EVENT_DECODERS, callbacks, _HINTS)
+        handle._probe = DaemonProbe(connection, address, server_uids)
+        return handle
 
     async def getinfo(self, nodeid: int = 0) -> NodeInfo:
-        """Return what this node knows about a node and about the cluster (votequorum_getinfo(3)).
+        """Return the local daemon's information about a node and the cluster (votequorum_getinfo(3)).
 
-        `nodeid` 0 is this node. Raises `NotExist` for a node that this daemon has never seen as a member.
+        Args:
+            nodeid: The node to query. 0 means the local node.
+
+        Raises:
+            NotExist: The daemon has never seen this node as a member.
         """
         return _node_info(await self._call(Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=nodeid)))
 
     async def getinfo_all(
         self, nodeids: Sequence[int], *, context: int | None = None
     ) -> list[NodeInfo | CsError]:
-        """Ask `getinfo` about several nodes at once. An error is returned in its node's place.
+        """Call `getinfo` for several nodes in one batch.
 
-        With a `context`, corosync also sends its current state, in two events with this context. They come
-        after the answer for the first node.
+        Args:
+            nodeids: The nodes to query.
+            context: If given, corosync also sends its current state as two events with this context, after
+                the response for the first node.
+
+        Returns:
+            For each node, its `NodeInfo` or the error that `getinfo` would have raised.
         """
         calls: list[Call[Any]] = []
         for nodeid in nodeids:
@@ -144,87 +168,127 @@ class Votequorum(Handle[VotequorumEvent]):
                 wire.TRACKSTART, wire.STATUS_RESPONSE, context=context, track_flags=TrackFlags.CURRENT
             )
             calls.insert(1, track)
+        responses = await self._call_all(calls)
         results: list[NodeInfo | CsError] = []
-        for call, response in zip(calls, await self._call_all(calls), strict=True):
-            if call.request is wire.GETINFO:
-                results.append(response if isinstance(response, CsError) else _node_info(response))
+        for call, response in zip(calls, responses, strict=True):
+            if call.request is not wire.GETINFO:
+                continue
+            if isinstance(response, CsError):
+                results.append(response)
+            else:
+                results.append(_node_info(response))
         return results
 
     async def setexpected(self, expected_votes: int) -> None:
-        """Change how many votes the cluster expects (votequorum_setexpected(3)).
+        """Set the cluster's expected votes (votequorum_setexpected(3)).
 
-        Raises `InvalidParam` when that is below the votes present or would lose quorum.
+        Raises:
+            InvalidParam: The value is lower than the votes present, or would cause a loss of quorum.
         """
         await self._call(Call(wire.SETEXPECTED, wire.STATUS_RESPONSE, expected_votes=expected_votes))
 
     async def setvotes(self, nodeid: int, votes: int) -> None:
-        """Change how many votes a node has (votequorum_setvotes(3)).
+        """Set the number of votes of a node (votequorum_setvotes(3)).
 
-        Raises `NameNotFound` for an unknown node, `InvalidParam` when quorum would be lost.
+        Raises:
+            NameNotFound: The node is unknown.
+            InvalidParam: The partition would not be quorate afterwards.
         """
         await self._call(Call(wire.SETVOTES, wire.STATUS_RESPONSE, nodeid=nodeid, votes=votes))
 
     async def trackstart(self, context: int = 0, flags: TrackFlags = TrackFlags.CHANGES) -> None:
-        """Ask for events (votequorum_trackstart(3)); `context`, a uint64, comes back in each of them.
+        """Subscribe to events (votequorum_trackstart(3)).
 
-        With CURRENT or CHANGES the daemon first sends the current state: a node list, then a quorum
-        notification. Raises `Exist` if this handle already tracks; the current state is sent anyway.
+        Args:
+            context: A uint64 that is passed back in each event.
+            flags: With CURRENT or CHANGES, the daemon first sends the current state: a node list, then a
+                quorum notification.
+
+        Raises:
+            Exist: This handle is already tracking. The current state is sent anyway.
         """
         if isinstance(context, TrackFlags):
-            warn(f"the context comes first: trackstart(flags=TrackFlags.{context.name})")
+            warn(f"the first argument is the context; use trackstart(flags=TrackFlags.{context.name})")
         self._events_started = True
         await self._call(Call(wire.TRACKSTART, wire.STATUS_RESPONSE, context=context, track_flags=flags))
 
     async def trackstop(self) -> None:
-        """Stop the events (votequorum_trackstop(3)). Raises `NotExist` if this handle does not track."""
+        """Unsubscribe from events (votequorum_trackstop(3)).
+
+        Raises:
+            NotExist: This handle is not tracking.
+        """
         await self._call(Call(wire.TRACKSTOP, wire.STATUS_RESPONSE))
 
-    # --- being a quorum device ---
+    # --- quorum devices ---
 
     async def qdevice_register(self, name: str) -> None:
         """Register a quorum device on this node (votequorum_qdevice_register(3)).
 
-        `votequorum_ipc.qdevice.run_qdevice` does this, and everything that has to follow.
+        Returns once the cluster has confirmed the registration. Registering the same name again is allowed.
+        `votequorum_ipc.qdevice.run_qdevice` handles registration and polling for you.
 
-        Returns when the cluster has confirmed it. `name` has 1 to 254 bytes in UTF-8, else `InvalidParam`.
-        The same name can be registered again. Raises `Exist` when a device with another name is registered
-        here or elsewhere in the cluster, `Access` when the configuration does not allow a device, `TryAgain`
-        while another registration is under way.
+        Args:
+            name: The device name, 1 to 254 bytes in UTF-8.
+
+        Raises:
+            InvalidParam: The name is invalid.
+            Exist: A device with a different name is registered on this or another node.
+            Access: The configuration does not allow a quorum device.
+            TryAgain: Another registration is in progress.
         """
         await self._call(
             Call(wire.QDEVICE_REGISTER, wire.STATUS_RESPONSE, name=_device_name(name)), deferred=True
         )
 
     async def qdevice_unregister(self, name: str) -> None:
-        """Withdraw the device and its vote (votequorum_qdevice_unregister(3)).
+        """Unregister the device and withdraw its vote (votequorum_qdevice_unregister(3)).
 
-        Raises `NotExist` when no device is registered, `InvalidParam` when it has another name.
+        Raises:
+            NotExist: No device is registered.
+            InvalidParam: The registered device has a different name.
         """
         await self._call(Call(wire.QDEVICE_UNREGISTER, wire.STATUS_RESPONSE, name=_device_name(name)))
 
     async def qdevice_update(self, oldname: str, newname: str) -> None:
         """Rename the device (votequorum_qdevice_update(3)).
 
-        Raises `NotExist` when no device is registered, `InvalidParam` when it is not called `oldname`.
+        Raises:
+            NotExist: No device is registered.
+            InvalidParam: The registered device is not named `oldname`.
         """
-        old, new = _device_name(oldname), _device_name(newname)
-        await self._call(Call(wire.QDEVICE_UPDATE, wire.STATUS_RESPONSE, oldname=old, newname=new))
+        await self._call(
+            Call(
+                wire.QDEVICE_UPDATE,
+                wire.STATUS_RESPONSE,
+                oldname=_device_name(oldname),
+                newname=_device_name(newname),
+            )
+        )
 
     async def qdevice_poll(self, name: str, cast_vote: bool | int, ring_id: RingId) -> None:
-        """Report that the device is alive, and whether it votes (votequorum_qdevice_poll(3)).
+        """Report that the device is alive, and whether it casts its vote (votequorum_qdevice_poll(3)).
 
-        `votequorum_ipc.qdevice.run_qdevice` makes this call in time, with the right ring id.
+        The vote expires unless this call is repeated within quorum.device.timeout (10 s by default), or
+        within quorum.device.sync_timeout (30 s) after a membership change.
+        `votequorum_ipc.qdevice.run_qdevice` polls on time and keeps track of the ring id.
 
-        The vote is lost unless this is repeated within quorum.device.timeout (10 s by default), and after a
-        membership change within quorum.device.sync_timeout (30 s). `cast_vote` is a uint32, as in C: the
-        device votes unless it is 0. `ring_id` is that of the last `NodelistNotification`; an older one raises
-        `MessageError`. Raises `NotExist` when no device is registered, `InvalidParam` when it has another
-        name or the vote is no uint32, `Access` when the configuration does not allow a device.
+        Args:
+            name: The name of the registered device.
+            cast_vote: A bool or, as in C, a uint32. The device votes unless this is 0.
+            ring_id: The ring id from the latest `NodelistNotification`.
+
+        Raises:
+            MessageError: The ring id is outdated.
+            NotExist: No device is registered.
+            InvalidParam: The device has a different name, or `cast_vote` is out of range.
+            Access: The configuration does not allow a quorum device.
         """
         try:
-            vote = int.from_bytes(int(cast_vote).to_bytes(4), signed=True)  # the message has an int32
+            # The C function takes a uint32, but the field in the request is an int32.
+            vote = int.from_bytes(int(cast_vote).to_bytes(4), signed=True)
         except OverflowError:
-            raise InvalidParam(f"cast_vote is a uint32, not {cast_vote}") from None
+            raise InvalidParam(f"cast_vote must be a uint32, got {cast_vote}") from None
         await self._call(
             Call(
                 wire.QDEVICE_POLL,
@@ -236,35 +300,42 @@ class Votequorum(Handle[VotequorumEvent]):
         )
 
     async def qdevice_master_wins(self, name: str, allow: bool) -> None:
-        """Say whether the partition with the device's vote is quorate, however many votes it lacks
-        (votequorum_qdevice_master_wins(3)).
+        """Let the device's vote alone make a partition quorate (votequorum_qdevice_master_wins(3)).
 
-        Raises `NotExist`, `InvalidParam` and `Access` as `qdevice_poll` does.
+        If `allow` is true, the partition that has the device's vote is quorate however many votes it lacks.
+        Raises `NotExist`, `InvalidParam` and `Access` like `qdevice_poll`.
         """
         await self._call(
             Call(wire.QDEVICE_MASTER_WINS, wire.STATUS_RESPONSE, name=_device_name(name), allow=int(allow))
         )
 
-    async def qdevice_set_extra_info(self, data: bytes) -> None:
-        """Publish up to 4096 bytes about this node's device. Needs a corosync newer than 3.1.10.
+    async def qdevice_set_extra_info(self, data: Buffer) -> None:
+        """Publish up to 4096 bytes about this node's device. Requires a corosync newer than 3.1.10.
 
-        Raises `InvalidParam` for more bytes, and on a daemon that does not know the call.
+        Raises:
+            InvalidParam: The data is too long, or the daemon is a corosync 3 without this call.
+            NotSupported: The daemon is corosync 2.x.
         """
-        if len(data) > QDEVICE_EXTRA_INFO_MAXSIZE:
-            raise InvalidParam(f"extra info has at most {QDEVICE_EXTRA_INFO_MAXSIZE} bytes, not {len(data)}")
-        await self._call(Call(wire.QDEVICE_SET_EXTRA_INFO, wire.STATUS_RESPONSE, extra_info=data))
+        size = buffer_size(data, "extra info")
+        if size > QDEVICE_EXTRA_INFO_MAXSIZE:
+            raise InvalidParam(f"extra info must be at most {QDEVICE_EXTRA_INFO_MAXSIZE} bytes, got {size}")
+        await self._probe.reject_version_2(_EXTRA_INFO_REQUIREMENT)
+        await self._call(Call(wire.QDEVICE_SET_EXTRA_INFO, wire.STATUS_RESPONSE, extra_info=bytes(data)))
 
     async def qdevice_get_extra_info(self, nodeid: int) -> bytes:
-        """Return what a node's device has published. Needs a corosync newer than 3.1.10.
+        """Return the data that a node's device has published. Requires a corosync newer than 3.1.10.
 
-        Raises `InvalidParam` on a daemon that does not know the call.
+        Raises:
+            InvalidParam: The daemon is a corosync 3 without this call.
+            NotSupported: The daemon is corosync 2.x.
         """
-        most = wire.QDEVICE_GET_EXTRA_INFO_RESPONSE.least_size + QDEVICE_EXTRA_INFO_MAXSIZE
-        answer = await self._call(
+        await self._probe.reject_version_2(_EXTRA_INFO_REQUIREMENT)
+        max_size = wire.QDEVICE_GET_EXTRA_INFO_RESPONSE.least_size + QDEVICE_EXTRA_INFO_MAXSIZE
+        response = await self._call(
             Call(wire.QDEVICE_GET_EXTRA_INFO, wire.QDEVICE_GET_EXTRA_INFO_RESPONSE, nodeid=nodeid),
-            response_size=most,
+            response_size=max_size,
         )
-        return bytes(answer.extra_info)
+        return bytes(response.extra_info)
 
 
 def _node_info(response: wire.GetinfoResponse) -> NodeInfo:
@@ -283,13 +354,14 @@ def _node_info(response: wire.GetinfoResponse) -> NodeInfo:
 
 
 def _device_name(name: str) -> str:
+    """Validate a device name before it is sent, as libvotequorum does, and return it."""
     if not isinstance(name, str):
-        raise InvalidParam(f"a quorum device's name is a str, not {name!r}")
+        raise InvalidParam(f"device name must be a str, got {name!r}")
     size = len(encode_text(name, "name"))
-    if not 0 < size < QDEVICE_MAX_NAME_LEN or "\0" in name:
-        raise InvalidParam(
-            f"a quorum device's name has 1 to {QDEVICE_MAX_NAME_LEN - 1} bytes and no NUL; this has {size}"
-        )
+    if not 0 < size < QDEVICE_MAX_NAME_LEN:
+        raise InvalidParam(f"device name must be 1 to {QDEVICE_MAX_NAME_LEN - 1} bytes, got {size}")
+    if "\0" in name:
+        raise InvalidParam(f"device name must not contain a NUL character, got {name!r}")
     return name
 
 

@@ -144,9 +144,9 @@ async def test_extra_info_is_unknown_up_to_3_1_10(both: tuple[Votequorum, CVoteq
     ours, _ = both
     if knows_extra_info():
         pytest.skip("this corosync knows the calls")
-    with pytest.raises(InvalidParam, match=r"newer than corosync 3\.1\.10"):
+    with pytest.raises(InvalidParam, match=r"corosync newer than 3\.1\.10"):
         await ours.qdevice_set_extra_info(b"data")
-    with pytest.raises(InvalidParam, match=r"newer than corosync 3\.1\.10"):
+    with pytest.raises(InvalidParam, match=r"corosync newer than 3\.1\.10"):
         await ours.qdevice_get_extra_info(1)
     assert (await ours.getinfo()).node_id == 1
 
@@ -241,7 +241,7 @@ async def test_the_quorum_service_gives_what_the_c_library_gives(daemon: Daemon,
 
 @every_way()
 async def test_an_unknown_model_is_an_invalid_parameter() -> None:
-    with pytest.raises(InvalidParam, match="the models are 0 and 1"):
+    with pytest.raises(InvalidParam, match="model must be 0 or 1"):
         await Quorum.initialize(model=2)  # type: ignore[arg-type]
 
 
@@ -264,8 +264,14 @@ async def test_a_devices_name_is_checked_before_anything_is_sent(
         ours.qdevice_poll(name, True, RingId(1, 1)),
         ours.qdevice_master_wins(name, True),
     ):
-        with pytest.raises(InvalidParam, match="1 to 254 bytes"):
+        with pytest.raises(InvalidParam, match=r"1 to 254 bytes|NUL character"):
             await call
+
+
+async def test_extra_info_is_measured_in_bytes(shm_daemon):
+    async with Votequorum.initialize() as vq:
+        with pytest.raises(InvalidParam, match="at most 4096 bytes, got 4100"):
+            await vq.qdevice_set_extra_info(memoryview(bytes(4100)).cast("I"))
 
 
 @pytest.mark.parametrize("name", ["d", LONGEST, "Gerät"])
@@ -285,9 +291,9 @@ async def test_a_number_that_no_field_holds_is_an_invalid_parameter(
     both: tuple[Votequorum, CVotequorum], number: int
 ) -> None:
     ours, _ = both
-    with pytest.raises(InvalidParam, match=r"nodeid cannot be .*: .*(range|0 <= number <= 4294967295)"):
+    with pytest.raises(InvalidParam, match=rf"nodeid.*{number}"):
         await ours.getinfo(number)
-    with pytest.raises(InvalidParam, match="expected_votes cannot be"):
+    with pytest.raises(InvalidParam, match=rf"expected_votes.*{number}"):
         await ours.setexpected(number)
     assert (await ours.getinfo()).node_id == 1
 
@@ -323,7 +329,7 @@ async def test_cmap_reads_and_lists_what_the_c_library_does(daemon: Daemon) -> N
                 for key in keys if prefix else keys[:50]:
                     value = await ours.get_or_none(key)
                     assert (CS_OK, value) == theirs.get(key) or "stats" in key
-            with pytest.raises(NotExist, match=r"there is no key 'no\.such\.key'"):
+            with pytest.raises(NotExist, match=r"key 'no\.such\.key' does not exist"):
                 await ours.get("no.such.key")
 
 
@@ -359,7 +365,7 @@ async def test_cmap_reads_a_value_that_grows_between_the_requests_for_its_length
                 assert await ours.get("test.growing") == values[times]
             assert theirs.set("test.growing", values[0]) == CS_OK
             growing = values[1:]
-            with pytest.raises(TryAgain, match=r"the value of 'test\.growing' had grown each time"):
+            with pytest.raises(TryAgain, match=r"the value of 'test\.growing' kept growing"):
                 await ours.get("test.growing")
 
 

@@ -1,0 +1,68 @@
+"""Requests that were added in corosync 3 are never sent to corosync 2.x, which they would crash."""
+
+import re
+from dataclasses import dataclass
+
+import pytest
+
+from tests.real.config import Config
+from votequorum_ipc import Cfg, Cmap, NotSupported, Quorum, Votequorum
+
+VERSION_2_KEY = "runtime.totem.pg.mrp.srp.mtt_rx_token"
+"""Set by `corosync_totem_stats_init` in corosync 2.4."""
+
+
+@dataclass(frozen=True)
+class PosingAsVersion2(Config):
+    """Clients cannot write under `runtime.totem.`, but the configuration file can."""
+
+    def render(self, state_dir):
+        *sections, name = VERSION_2_KEY.split(".")
+        opening = "".join(f"{section} {{\n" for section in sections)
+        return super().render(state_dir) + opening + f"{name}: 0\n" + "}\n" * len(sections)
+
+
+def requests_received(node, service_id):
+    """The number of requests on each open connection to a service, according to corosync."""
+    printed = node.run(["corosync-cmapctl", "-m", "stats", f"stats.ipcs.service{service_id}."], check=True)
+    return [int(count) for count in re.findall(r"\.requests \(u64\) = (\d+)", printed.stdout)]
+
+
+async def test_only_requests_that_version_2_knows_are_sent(start_daemon):
+    node = start_daemon(PosingAsVersion2())
+    with node.namespace():
+        with pytest.raises(NotSupported, match=r"model 1 requires corosync 3\.1\.0 .* is corosync 2\.x"):
+            await Quorum.initialize()
+        with pytest.raises(NotSupported, match="'stats' map requires corosync 3"):
+            await Cmap.initialize(map="stats")
+
+        async with Cfg.initialize() as cfg, Votequorum.initialize() as vq:
+            for call in (
+                cfg.node_status_get(1),
+                cfg.node_status_get_all([1]),
+                cfg.trackstart(),
+                cfg.trackstop(),
+                cfg.reopen_log_files(),
+                vq.qdevice_set_extra_info(b"x"),
+                vq.qdevice_get_extra_info(1),
+            ):
+                with pytest.raises(NotSupported, match=r"corosync 2\.x"):
+                    await call
+            assert requests_received(node, 1) == [0]
+            assert await cfg.local_get() == 1
+            assert (await vq.getinfo()).quorate
+
+        async with Quorum.initialize(model=0) as quorum, Cmap.initialize() as cmap:
+            assert await quorum.getquorate()
+            assert await cmap.get("totem.version") == 2
+
+
+async def test_another_daemon_at_the_same_address_is_not_mistaken_for_ours(start_daemon, shm_daemon):
+    async with Cfg.initialize() as cfg:
+        with start_daemon(PosingAsVersion2()).namespace():
+            assert (await cfg.node_status_get(1)).nodeid == 1
+
+
+async def test_a_connected_socket_works_without_cmap(shm_daemon):
+    async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
+        assert await quorum.getquorate()

@@ -1,0 +1,63 @@
+"""Lets the other clients read their daemon's cmap, mainly to avoid requests that would crash corosync.
+
+corosync 2.x does not check request ids, so a request that was added in corosync 3 crashes it. The protocol
+has no version negotiation, but only 2.x has keys under `runtime.totem.pg.`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from .addresses import Address, sibling
+from .cmap import COROSYNC_2_KEY, Cmap
+from .errors import InvalidParam, Library, NotSupported
+from .ipc import Connection
+from .ipc.handshake import nothing_listens
+from .types import Value
+
+
+class DaemonProbe:
+    """Queries the cmap service of the daemon behind `connection`, which was opened at `address`.
+
+    Each query opens a new connection, because corosync serves new connections even while it is synchronizing.
+    """
+
+    def __init__(self, connection: Connection, address: Address, server_uids: Collection[int] | None) -> None:
+        self._server_pid = connection.server_pid
+        self._address = address
+        self._server_uids = server_uids
+        self._is_version_2: bool | None = None
+
+    async def read(self, keys: Sequence[str]) -> dict[str, Value] | None:
+        """Return the values of those keys that exist, or None if the address does not lead to the cmap.
+
+        Raises:
+            CsError: The cmap service exists but could not be queried.
+        """
+        try:
+            address = sibling(self._address, "cmap")
+        except InvalidParam:
+            return None
+        try:
+            cmap = await Cmap.initialize(address=address, server_uids=self._server_uids)
+        except Library as error:
+            if nothing_listens(error):
+                return None
+            raise
+        async with cmap:
+            if cmap.connection.server_pid != self._server_pid:
+                # corosync has restarted, or the caller has moved to another network namespace.
+                return None
+            return await cmap.get_all(keys)
+
+    async def is_version_2(self) -> bool:
+        """Return whether the daemon is known to be corosync 2.x. The result is cached."""
+        if self._is_version_2 is None:
+            values = await self.read([COROSYNC_2_KEY])
+            self._is_version_2 = values is not None and COROSYNC_2_KEY in values
+        return self._is_version_2
+
+    async def reject_version_2(self, requirement: str) -> None:
+        """Raise `NotSupported` on corosync 2.x. `requirement` says which version the caller needs."""
+        if await self.is_version_2():
+            raise NotSupported(f"{requirement}, but this daemon is corosync 2.x")
