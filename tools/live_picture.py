@@ -34,7 +34,7 @@ async def picture(cluster: SimulatedClusterProxy) -> str:
     """The screen after part of the day."""
     seconds, played = 0.0, scenes(cluster)
     clock = ScreenClock(lambda: MORNING + seconds, lambda: seconds)
-    app = LiveApp(None, patience=_PATIENCE, clock=clock)
+    app = LiveApp(None, timeout=_PATIENCE, clock=clock)
 
     async def pass_time(span: float) -> None:
         nonlocal seconds
@@ -42,8 +42,8 @@ async def picture(cluster: SimulatedClusterProxy) -> str:
         while seconds < until:
             seconds = min(seconds + _PATIENCE, until)
             overview = await observer.read()
-            app.take_view(replace(overview.view, asked_at=seconds))
-        app.take_links(overview.links, overview.statistics)
+            app.update_view(replace(overview.view, asked_at=seconds))
+        app.update_links(overview.links, overview.statistics)
 
     async with (
         app.run_test(size=SIZE) as pilot,

@@ -72,8 +72,8 @@ class Stage:
     async def ask(self) -> None:
         """Query quorum and links, and show the answers."""
         overview = await self._observer.read()
-        self.app.take_view(replace(overview.view, asked_at=self.clock.seconds))
-        self.app.take_links(overview.links, overview.statistics)
+        self.app.update_view(replace(overview.view, asked_at=self.clock.seconds))
+        self.app.update_links(overview.links, overview.statistics)
         await self.pilot.pause()
 
     async def press(self, *keys: str) -> None:
@@ -84,7 +84,7 @@ class Stage:
     async def pass_time(self, seconds: float) -> None:
         """Let time pass, and let the screen read the clock as it does every second."""
         self.clock.pass_time(seconds)
-        self.app.look()
+        self.app.redraw()
         await self.pilot.pause()
 
     def rows(self) -> list[str]:
@@ -110,7 +110,7 @@ async def staged(
 ) -> AsyncIterator[Stage]:
     """A screen of this size that has queried the node at this address once."""
     clock = TestClock()
-    app = LiveApp(None, patience=patience, clock=clock, directory=directory)
+    app = LiveApp(None, timeout=patience, clock=clock, directory=directory)
     async with app.run_test(size=size) as pilot:
         stage = Stage(app, pilot, clock)
         try:

@@ -19,7 +19,7 @@ from tests.real.waiting import DEADLINE, DeadlineError, eventually_async
 from votequorum_ipc import Library, Lost, QuorumState, QuorumView
 from votequorum_ipc.live.app import SPANS, LiveApp, Pane
 from votequorum_ipc.live.demo import demo_cluster, scenes
-from votequorum_ipc.live.standing import TICK
+from votequorum_ipc.live.freshness import POLL_INTERVAL
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.node.watch import watch_quorum
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
@@ -82,7 +82,7 @@ async def test_t_changes_the_length_of_time_shown(three: SimulatedClusterProxy) 
 @pytest.mark.parametrize("key", ["q", "ctrl+c"])
 @in_asyncio
 async def test_the_quit_keys_end_it(key: str) -> None:
-    app = LiveApp(None, patience=1)
+    app = LiveApp(None, timeout=1)
     async with app.run_test() as pilot:
         await pilot.press(key)
         await pilot.pause()
@@ -108,7 +108,7 @@ async def test_s_saves_the_timeline_and_shows_where(three: SimulatedClusterProxy
 async def test_the_saved_picture_is_xml_and_loads_nothing_from_the_network(tmp_path: Path) -> None:
     async with staged(directory=tmp_path) as stage:
         lost = Lost(Library("\x1b[2J<b>&\x00\udcff<script>"))
-        stage.app.take_view(QuorumView(QuorumState.UNKNOWN, 0.0, None, (lost,), 0, lost.error))
+        stage.app.update_view(QuorumView(QuorumState.UNKNOWN, 0.0, None, (lost,), 0, lost.error))
         await stage.press("s")
     [svg] = tmp_path.glob("*.svg")
     text = svg.read_text()
@@ -122,7 +122,7 @@ async def test_the_saved_picture_is_xml_and_loads_nothing_from_the_network(tmp_p
 async def test_if_nothing_can_be_written_it_says_so_and_continues(tmp_path: Path) -> None:
     async with staged(directory=tmp_path / "missing") as stage:
         await stage.press("s")
-        assert "The timeline was not saved: [Errno 2] No such file or directory" in " ".join(stage.rows())
+        assert "Cannot save the timeline: [Errno 2] No such file or directory" in " ".join(stage.rows())
 
 
 # --- answers that get old ---
@@ -132,10 +132,10 @@ async def test_if_nothing_can_be_written_it_says_so_and_continues(tmp_path: Path
 async def test_an_old_answer_is_not_shown_as_quorate(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1), patience=5) as stage:
         await stage.pass_time(3)
-        assert stage.rows()[0].startswith(" QUORATE  since 12:00:00  (no answer for 3 s)")
-        await stage.pass_time(5 + 2 * TICK - 3 + 0.1)
+        assert stage.rows()[0].startswith(" QUORATE  since 12:00:00  (no response for 3 s)")
+        await stage.pass_time(5 + 2 * POLL_INTERVAL - 3 + 0.1)
         assert_nothing_reads_as_quorate(stage)
-        assert "Why     asking again: no answer for 7 s; it was quorate then" in stage.rows()
+        assert "Why     retrying: no response for 7 s; last state: quorate" in stage.rows()
         assert "If alpha failed: unknown" in stage.rows()
 
 
@@ -172,7 +172,7 @@ async def test_the_time_in_which_the_screen_was_suspended_is_unknown(three: Simu
 
 def assert_nothing_reads_as_quorate(stage: Stage) -> None:
     """No text above the timeline, which shows the past, says that there is quorum."""
-    above = "\n".join(stage.rows()).split("Last ")[0].replace("it was quorate then", "")
+    above = "\n".join(stage.rows()).split("Last ")[0].replace("last state: quorate", "")
     assert above.startswith(" UNKNOWN ")
     for word in ("QUORATE", "quorate", "█", "member ", "survives", "stay"):
         assert word not in above, above
@@ -184,16 +184,16 @@ def assert_nothing_reads_as_quorate(stage: Stage) -> None:
 class SignallingApp(LiveApp):
     """Tells a test when it has read its clock."""
 
-    tick = links_pause = 0.1
+    poll_interval = link_poll_interval = 0.1
 
     def __init__(self, address: str | None, *, patience: float = 20) -> None:
         observer = Observer(watcher=watch_quorum(address, patience=patience))
-        super().__init__(observer, patience=patience)
+        super().__init__(observer, timeout=patience)
         self.looked = asyncio.Event()
 
-    def look(self) -> None:
+    def redraw(self) -> None:
         """Tell it."""
-        super().look()
+        super().redraw()
         self.looked.set()
 
     async def until(self, state: QuorumState, text: str = "") -> list[str]:
@@ -229,7 +229,7 @@ async def test_it_follows_a_cluster_through_the_daemons_death_and_restart(
         three.heal()
         await app.until(QuorumState.QUORATE)
         three.kill(1)
-        await app.until(QuorumState.UNKNOWN, "asking again")
+        await app.until(QuorumState.UNKNOWN, "retrying")
         await app.until(QuorumState.UNKNOWN, "nothing listens")
         three.up(1)
         await app.until(QuorumState.QUORATE, "3 of 3, 2 needed")
@@ -308,7 +308,7 @@ _SEEN = (
     (QuorumState.QUORATE, "link 1 to beta is down"),
     (QuorumState.NOT_QUORATE, "beta, gamma, delta are missing"),
     (QuorumState.QUORATE, "5 of 5, 3 needed"),
-    (QuorumState.UNKNOWN, "asking again"),
+    (QuorumState.UNKNOWN, "retrying"),
     (QuorumState.QUORATE, "5 of 5, 3 needed"),
 )
 """What the screen shows after each scene."""
@@ -316,8 +316,8 @@ _SEEN = (
 
 @in_asyncio
 async def test_the_screen_tells_the_story() -> None:
-    app = LiveApp(None, patience=1, scenes=(f"sentence {number}." for number in itertools.count()))
-    app.scene_seconds = 0.01
+    app = LiveApp(None, timeout=1, scenes=(f"sentence {number}." for number in itertools.count()))
+    app.scene_interval = 0.01
     async with app.run_test() as pilot:
         await _until_shown(pilot, "Demo: sentence")
 

@@ -75,11 +75,11 @@ def test_the_demo_runs_on_a_terminal_and_leaves_it_as_it_was(end: str) -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (("--live",), "--live needs a terminal"),
-        (("--live", "--json"), "--json and this screen cannot be combined"),
-        (("--live", "--exec", "true"), "--exec and this screen cannot be combined"),
-        (("--live", "--demo", "--address", "@x-votequorum"), "--address and this screen cannot be combined"),
-        (("--demo",), "--demo is for --live"),
+        (("--live",), "--live requires a terminal"),
+        (("--live", "--json"), "--json cannot be combined with --live"),
+        (("--live", "--exec", "true"), "--exec cannot be combined with --live"),
+        (("--live", "--demo", "--address", "@x-votequorum"), "--address cannot be combined with --demo"),
+        (("--demo",), "--demo requires --live"),
     ],
 )
 def test_wrong_usage_is_one_line_with_the_next_step(arguments: tuple[str, ...], said: str) -> None:
@@ -103,10 +103,10 @@ def test_without_textual_it_says_what_to_install(
         monkeypatch.setattr(stream, "isatty", lambda: True)
     with pytest.raises(SystemExit, match="1"):
         live.run_live(1, None, live=True, demo=False, others={})
-    assert "pip install textual" in capsys.readouterr().err
+    assert "pip install 'votequorum-ipc[live]'" in capsys.readouterr().err
 
 
 def test_help_names_the_key_to_quit() -> None:
     text = " ".join(without_daemon("monitor", "--help").stdout.split())
-    assert re.search(r"--live Show a full screen: .* q ends it\.", text)
+    assert re.search(r"--live Show a full-screen .* q to quit\.", text)
     assert "--demo With --live: show a simulated cluster" in text

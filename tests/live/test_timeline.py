@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import resource
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,8 @@ import pytest
 from votequorum_ipc import InfoFlags, Library, QuorumState, QuorumType, QuorumView, RingId
 from votequorum_ipc.live.saving import save
 from votequorum_ipc.live.timeline import Timeline
-from votequorum_ipc.node.notices import Gravity, cause_of, change_notice
+from votequorum_ipc.node.links import Statistics
+from votequorum_ipc.node.notices import Severity, cause_of, change_notice
 from votequorum_ipc.types import (
     Change,
     ClusterStatus,
@@ -20,6 +22,8 @@ from votequorum_ipc.types import (
     Connected,
     DeviceChanged,
     ExpectedVotesChanged,
+    Link,
+    LinkStatus,
     Lost,
     Member,
     MembershipChanged,
@@ -28,7 +32,7 @@ from votequorum_ipc.types import (
     QuorumChanged,
 )
 
-from .stage import NOON
+from .stage import NOON, rows_of
 
 NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
 LEFT = MembershipChanged(RingId(1, 9), (1,), (), (2, 3))
@@ -103,18 +107,18 @@ def test_each_of_two_changes_of_quorum_has_its_own_cause() -> None:
 @pytest.mark.parametrize(
     ("change", "gravity"),
     [
-        (Lost(Library("gone")), Gravity.UNKNOWN),
-        (QuorumChanged(True), Gravity.GOOD),
-        (QuorumChanged(False), Gravity.BAD),
-        (LEFT, Gravity.BAD),
-        (JOINED, Gravity.GOOD),
-        (DeviceChanged(1, "dev", CASTS), Gravity.GOOD),
-        (DeviceChanged(1, "dev", InfoFlags(0)), Gravity.BAD),
-        (ExpectedVotesChanged(3), Gravity.NOTE),
+        (Lost(Library("gone")), Severity.UNKNOWN),
+        (QuorumChanged(True), Severity.GOOD),
+        (QuorumChanged(False), Severity.BAD),
+        (LEFT, Severity.BAD),
+        (JOINED, Severity.GOOD),
+        (DeviceChanged(1, "dev", CASTS), Severity.GOOD),
+        (DeviceChanged(1, "dev", InfoFlags(0)), Severity.BAD),
+        (ExpectedVotesChanged(3), Severity.NOTE),
     ],
 )
-def test_good_news_and_bad_news_have_different_signs(change: Change, gravity: Gravity) -> None:
-    assert change_notice(change, NAMES).gravity is gravity
+def test_good_news_and_bad_news_have_different_signs(change: Change, gravity: Severity) -> None:
+    assert change_notice(change, NAMES).severity is gravity
 
 
 # --- what is kept ---
@@ -123,7 +127,7 @@ def test_good_news_and_bad_news_have_different_signs(change: Change, gravity: Gr
 def test_the_oldest_lines_are_dropped_and_counted() -> None:
     timeline = Timeline(limit=10)
     for number in range(25):
-        timeline.note_view(view(ExpectedVotesChanged(number)), NOON + number)
+        timeline.record_view(view(ExpectedVotesChanged(number)), NOON + number)
     # One line more than changes: the first shows the state.
     assert (len(timeline.lines), timeline.dropped) == (10, 16)
     assert [line.text for line in timeline.lines] == [f"expected votes: {number}" for number in range(15, 25)]
@@ -132,7 +136,7 @@ def test_the_oldest_lines_are_dropped_and_counted() -> None:
 def test_periods_are_limited_too() -> None:
     timeline = Timeline(limit=10)
     for number in range(50):
-        timeline.note_view(view(members=(1, 2, 3) if number % 2 else (1,)), NOON + number)
+        timeline.record_view(view(members=(1, 2, 3) if number % 2 else (1,)), NOON + number)
     assert [period.since - NOON for period in timeline.periods] == [*range(40, 50)]
     assert [*timeline.cells(NOON + 38, NOON + 42, 4)] == [
         None,
@@ -144,14 +148,14 @@ def test_periods_are_limited_too() -> None:
 
 def test_changes_that_the_watcher_dropped_are_reported() -> None:
     timeline = Timeline()
-    timeline.note_view(view(dropped=7), NOON)
-    assert timeline.lines[0].text == "7 changes came too fast to be kept"
+    timeline.record_view(view(dropped=7), NOON)
+    assert timeline.lines[0].text == "7 changes dropped: too many were queued"
 
 
 def test_a_restart_between_two_queries_is_a_loss_and_a_new_state() -> None:
     timeline = Timeline()
-    timeline.note_view(view(Connected()), NOON)
-    timeline.note_view(view(Lost(Library("gone")), Connected()), NOON + 1)
+    timeline.record_view(view(Connected()), NOON)
+    timeline.record_view(view(Lost(Library("gone")), Connected()), NOON + 1)
     assert [line.text for line in timeline.lines] == [
         "quorate: 3 of 3 votes, 2 needed",
         "quorum unknown: gone",
@@ -161,20 +165,20 @@ def test_a_restart_between_two_queries_is_a_loss_and_a_new_state() -> None:
 
 def test_a_daemon_that_stays_down_is_reported_once() -> None:
     timeline = Timeline()
-    timeline.note_view(unknown(Lost(Library("gone"))), NOON)
-    timeline.note_view(unknown(), NOON + 1)
-    timeline.note_silence(NOON + 2)
+    timeline.record_view(unknown(Lost(Library("gone"))), NOON)
+    timeline.record_view(unknown(), NOON + 1)
+    timeline.record_silence(NOON + 2)
     assert [line.text for line in timeline.lines] == ["quorum unknown: gone"]
 
 
 def test_a_cell_shows_the_worst_state_of_its_time() -> None:
     timeline = Timeline()
-    timeline.note_view(view(), NOON)
-    timeline.note_view(unknown(), NOON + 15)
-    timeline.note_view(view(), NOON + 16)
-    timeline.note_view(view(members=(1,)), NOON + 25)
-    timeline.note_view(unknown(), NOON + 26)
-    timeline.note_view(view(), NOON + 27)
+    timeline.record_view(view(), NOON)
+    timeline.record_view(unknown(), NOON + 15)
+    timeline.record_view(view(), NOON + 16)
+    timeline.record_view(view(members=(1,)), NOON + 25)
+    timeline.record_view(unknown(), NOON + 26)
+    timeline.record_view(view(), NOON + 27)
     assert [*timeline.cells(NOON - 10, NOON + 40, 5)] == [
         None,
         QuorumState.QUORATE,
@@ -186,9 +190,9 @@ def test_a_cell_shows_the_worst_state_of_its_time() -> None:
 
 def test_a_loss_of_quorum_that_is_over_before_a_query_is_on_the_strip() -> None:
     timeline = Timeline()
-    timeline.note_view(view(), NOON)
-    timeline.note_view(view(LEFT, QuorumChanged(False), JOINED, QuorumChanged(True)), NOON + 15)
-    timeline.note_view(view(Lost(Library("gone")), Connected()), NOON + 25)
+    timeline.record_view(view(), NOON)
+    timeline.record_view(view(LEFT, QuorumChanged(False), JOINED, QuorumChanged(True)), NOON + 15)
+    timeline.record_view(view(Lost(Library("gone")), Connected()), NOON + 25)
     assert [*timeline.cells(NOON, NOON + 40, 4)] == [
         QuorumState.QUORATE,
         QuorumState.NOT_QUORATE,
@@ -199,29 +203,27 @@ def test_a_loss_of_quorum_that_is_over_before_a_query_is_on_the_strip() -> None:
 
 def test_a_period_never_begins_before_the_one_that_it_follows() -> None:
     timeline = Timeline()
-    timeline.note_view(view(), NOON + 3)
-    timeline.note_silence(NOON)
+    timeline.record_view(view(), NOON + 3)
+    timeline.record_silence(NOON)
     assert [period.since - NOON for period in timeline.periods] == [3, 3]
     assert [*timeline.cells(NOON, NOON + 6, 2)] == [None, QuorumState.UNKNOWN]
 
 
 # --- what is saved ---
 
-PICTURE = "<svg>" + " " * 1000 + "</svg>"
-
 
 def hostile() -> Timeline:
     """A timeline with names and errors that contain markup and control characters."""
     timeline = Timeline()
-    timeline.note_view(unknown(Lost(Library("\x1b[2J<b>&\x00\udcff"))), NOON)
-    timeline.note_view(view(DeviceChanged(1, "\x1b]0;x\x07<script>", CASTS)), NOON + 1)
+    timeline.record_view(unknown(Lost(Library("\x1b[2J<b>&\x00\udcff"))), NOON)
+    timeline.record_view(view(DeviceChanged(1, "\x1b]0;x\x07<script>", CASTS)), NOON + 1)
     return timeline
 
 
 def test_the_json_has_every_change_as_monitor_prints_it(tmp_path: Path) -> None:
     timeline = hostile()
-    timeline.note_view(view(LEFT, QuorumChanged(False), members=(1,)), NOON + 2)
-    _, file = save(timeline, PICTURE, tmp_path, NOON + 2.5)
+    timeline.record_view(view(LEFT, QuorumChanged(False), members=(1,)), NOON + 2)
+    _, file = save(timeline, tmp_path, NOON + 2.5, 3600)
     saved: dict[str, Any] = json.loads(file.read_text())
     assert saved["time"] == "2026-11-20T12:00:02.500Z"
     assert [change["event"] for change in saved["changes"]] == [
@@ -246,7 +248,7 @@ def test_nothing_is_overwritten_not_even_through_a_link(tmp_path: Path) -> None:
     target = tmp_path / "precious"
     (tmp_path / f"{name}.svg").symlink_to(target)
     (tmp_path / f"{name}-2.json").write_text("mine")
-    svg, _ = save(hostile(), PICTURE, tmp_path, NOON)
+    svg, _ = save(hostile(), tmp_path, NOON, 3600)
     assert svg.name == f"{name}-3.svg"
     assert not target.exists()
     assert (tmp_path / f"{name}-2.json").read_text() == "mine"
@@ -258,7 +260,45 @@ def test_what_cannot_be_written_completely_is_removed(tmp_path: Path) -> None:
     resource.setrlimit(resource.RLIMIT_FSIZE, (1000, limits[1]))
     try:
         with pytest.raises(OSError, match="File too large"):
-            save(hostile(), PICTURE, tmp_path, NOON)
+            save(hostile(), tmp_path, NOON, 3600)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_the_picture_has_every_line_of_a_long_timeline(tmp_path: Path) -> None:
+    timeline = Timeline()
+    for number in range(30):
+        timeline.record_view(view(LEFT, QuorumChanged(False), members=(1,)), NOON + 2 * number)
+        timeline.record_view(view(JOINED, QuorumChanged(True)), NOON + 2 * number + 1)
+    svg, _ = save(timeline, tmp_path, NOON + 60, 3600)
+    assert sum("quorum lost" in row for row in rows_of(svg.read_text())) == 30
+
+
+def test_links_to_one_node_share_a_line_but_are_saved_separately(tmp_path: Path) -> None:
+    def links(*down: tuple[int, int]) -> list[Link]:
+        return [
+            Link(node, number, LinkStatus(True, (node, number) not in down, False, 1397, "", ""), None)
+            for node in (2, 3)
+            for number in (0, 1)
+        ]
+
+    timeline = Timeline()
+    timeline.record_view(replace(view(), reported=view().status), NOON)
+    for state in (links(), links((2, 0), (2, 1), (3, 1)), links((3, 1))):
+        timeline.record_links(state, Statistics(None, ()), NOON)
+    assert [line.text for line in timeline.lines][1:] == [
+        "links 0, 1 to beta are down",
+        "link 1 to gamma is down",
+        "links 0, 1 to beta are connected",
+    ]
+    _, file = save(timeline, tmp_path, NOON, 3600)
+    saved = json.loads(file.read_text())["changes"][1:]
+    assert [(change["node_id"], change["link"], change["connected"]) for change in saved] == [
+        (2, 0, False),
+        (2, 1, False),
+        (3, 1, False),
+        (2, 0, True),
+        (2, 1, True),
+    ]
+    assert {change["time"] for change in saved} == {"2026-11-20T12:00:00.000Z"}

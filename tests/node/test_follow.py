@@ -266,7 +266,7 @@ def falsify(monkeypatch: pytest.MonkeyPatch, change: Callable[[NodeInfo, int], N
 
 @pytest.fixture
 def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(follow, "_ATTEMPT_DELAY", 0)
+    monkeypatch.setattr(follow, "_RETRY_DELAY", 0)
 
 
 ALIVE = InfoFlags.QDEVICE_ALIVE
@@ -296,9 +296,9 @@ async def test_if_two_other_nodes_change_between_their_answers_there_is_no_statu
 
     falsify(monkeypatch, change)
     async with simulated_cluster(3) as cluster:
-        with pytest.raises(TryAgain, match="did not agree"):
+        with pytest.raises(TryAgain, match="inconsistent"):
             await cluster_status(cluster.address(1))
-    assert collections == 2 * follow._ATTEMPTS
+    assert collections == 2 * follow._MAX_ATTEMPTS
 
 
 @pytest.mark.usefixtures("no_pauses")
@@ -308,7 +308,7 @@ async def test_conflicting_answers_raise_try_again_and_are_never_mixed(
 ) -> None:
     falsify(monkeypatch, DISAGREEING[how])
     async with simulated_cluster(2) as cluster:
-        with pytest.raises(TryAgain, match="did not agree"):
+        with pytest.raises(TryAgain, match="inconsistent"):
             await cluster_status(cluster.address(1))
 
 
@@ -320,7 +320,7 @@ async def test_quorum_with_too_few_votes_gives_no_status_unless_a_flag_allows_it
     flags = InfoFlags.QUORATE
     falsify(monkeypatch, lambda info, _: info._replace(total_votes=1, quorum=2, flags=flags))
     async with simulated_cluster(2) as cluster:
-        with pytest.raises(TryAgain, match="did not agree"):
+        with pytest.raises(TryAgain, match="inconsistent"):
             await cluster_status(cluster.address(1))
         for more in (InfoFlags.AUTO_TIE_BREAKER, InfoFlags.QDEVICE_MASTER_WINS):
             flags = InfoFlags.QUORATE | more

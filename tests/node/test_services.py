@@ -9,22 +9,22 @@ import trio.testing
 from tests.real.daemon import Daemon
 from tests.support import nothing_left
 from votequorum_ipc import Access, BadHandle, Cfg, InvalidParam, Library
-from votequorum_ipc.node.services import Patience, Reconnecting, Services
+from votequorum_ipc.node.services import ReconnectBackoff, Reconnecting, Services
 from votequorum_ipc.testing import simulated_cluster
 
 
 async def test_a_question_after_a_restart_is_answered_on_a_new_connection() -> None:
     async with simulated_cluster(2) as cluster:
         services = Services(cluster.address(1))
-        assert await services.cfg.ask(Cfg.local_get) == 1
+        assert await services.cfg.call(Cfg.local_get) == 1
         cluster.kill(1)
         with pytest.raises(Library):
-            await services.cfg.ask(Cfg.local_get)
+            await services.cfg.call(Cfg.local_get)
         cluster.up(1)
-        assert await services.cfg.ask(Cfg.local_get) == 1
+        assert await services.cfg.call(Cfg.local_get) == 1
         cluster.kill(1)
         cluster.up(1)
-        assert await services.cfg.ask(Cfg.local_get) == 1
+        assert await services.cfg.call(Cfg.local_get) == 1
         await services.aclose()
 
 
@@ -43,7 +43,7 @@ async def test_an_unanswered_question_is_asked_again_on_a_new_connection_also_fo
             return await cfg.local_get()
 
         async def ask() -> None:
-            assert await services.cfg.ask(held_back) == 1
+            assert await services.cfg.call(held_back) == 1
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ask)
@@ -60,13 +60,13 @@ async def test_tasks_that_ask_at_once_share_a_connection_and_nothing_is_left(shm
                 nursery.start_soon(services.cfg.ask, Cfg.local_get)
         await services.aclose()
         with pytest.raises(BadHandle):
-            await services.cfg.ask(Cfg.local_get)
+            await services.cfg.call(Cfg.local_get)
 
 
 async def test_an_address_of_votequorum_alone_leads_to_no_other_service() -> None:
     services = Services("@votequorum-alone")
     with pytest.raises(InvalidParam):
-        await services.cfg.ask(Cfg.local_get)
+        await services.cfg.call(Cfg.local_get)
     await services.aclose()
 
 
@@ -81,11 +81,11 @@ async def test_after_a_refusal_all_connections_wait_longer_and_longer(
         attempts += 1
         raise Access("refused")
 
-    patience = Patience()
-    connections = [Reconnecting(patience, refused, Cfg.finalize) for _ in range(3)]
+    backoff = ReconnectBackoff()
+    connections = [Reconnecting(backoff, refused, Cfg.finalize) for _ in range(3)]
     while trio.current_time() < 60:
         for connection in connections:
             with pytest.raises(Access):
-                await connection.ask(Cfg.local_get)
+                await connection.call(Cfg.local_get)
         await trio.sleep(0.1)
     assert attempts < 20

@@ -95,6 +95,13 @@ def test_only_quorate_is_true() -> None:
     assert [bool(state) for state in QuorumState] == [True, False, False]
 
 
+@pytest.mark.parametrize("state", QuorumState)
+def test_a_view_is_always_true_but_testing_it_warns(state: QuorumState) -> None:
+    with pytest.warns(RuntimeWarning, match="view.state") as caught:
+        assert QuorumView(state, 0.0, None, (), 0, None)
+    assert caught[0].filename == __file__
+
+
 # --- with a real daemon ---
 
 
@@ -320,8 +327,8 @@ async def test_a_status_never_contradicts_itself_while_a_devices_vote_comes_and_
 ) -> None:
     """One of two nodes and its device: quorate with the device's vote, and not without it."""
     # Conflicting answers are requested again at once: more reads coincide with a vote.
-    monkeypatch.setattr(follow, "_ATTEMPT_DELAY", 0.001)
-    monkeypatch.setattr(follow, "_ATTEMPTS", 10_000)
+    monkeypatch.setattr(follow, "_RETRY_DELAY", 0.001)
+    monkeypatch.setattr(follow, "_MAX_ATTEMPTS", 10_000)
     nodes = (Node(1), Node(2, address="192.0.2.2"))
     daemon = start_daemon(Config(nodes=nodes, device=Device(timeout=100_000)))
     seen: set[bool] = set()
@@ -646,7 +653,7 @@ async def test_a_watcher_that_was_not_asked_during_hundreds_of_memberships_knows
 async def test_after_more_announcements_than_one_question_reads_the_daemon_is_followed_anew(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(follow, "_MOST_UNREAD", 20)
+    monkeypatch.setattr(follow, "_MAX_BACKLOG", 20)
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

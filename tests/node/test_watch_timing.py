@@ -17,7 +17,6 @@ from votequorum_ipc import (
     Quorum,
     QuorumChanged,
     QuorumState,
-    RingId,
     Timeout,
     TryAgain,
     Votequorum,
@@ -202,7 +201,7 @@ async def test_a_busy_daemon_is_asked_again_every_tenth_of_a_second(
 async def test_a_connection_whose_answers_never_agree_is_replaced_after_patience(
     patience: float, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ask = Follower._ask
+    ask = Follower._query
     async with (
         simulated_cluster(2) as cluster,
         watch_quorum(cluster.address(1), patience=patience) as watcher,
@@ -213,7 +212,7 @@ async def test_a_connection_whose_answers_never_agree_is_replaced_after_patience
         async def disagree(follower: Follower) -> Any:
             return None if follower is first else await ask(follower)
 
-        monkeypatch.setattr(Follower, "_ask", disagree)
+        monkeypatch.setattr(Follower, "_query", disagree)
         lost = await watcher.current()
         assert (lost.state, type(lost.error)) == (QuorumState.UNKNOWN, Timeout)
         with trio.fail_after(100):
@@ -229,7 +228,7 @@ async def test_conflicting_answers_are_requested_again_for_a_second(
     async def disagree(_: Follower) -> None:
         times.append(trio.current_time())
 
-    monkeypatch.setattr(Follower, "_ask", disagree)
+    monkeypatch.setattr(Follower, "_query", disagree)
     async with simulated_cluster(2) as cluster:
         with pytest.raises(TryAgain):
             await cluster_status(cluster.address(1))
@@ -243,7 +242,7 @@ async def test_a_query_waits_until_the_quorum_of_the_membership_is_announced(
     """Nodes are synchronising if quorum was decided on another ring than that of now."""
     async with simulated_cluster(3) as cluster, open_follower(cluster.address(1)) as follower:
         await follower.read()
-        follower._announced.decided = RingId(0, 0)
+        follower._announced.decided_seq = 0
         with trio.move_on_after(100):
             pytest.fail(f"{await follower.read()}")
         cluster.reform(1)

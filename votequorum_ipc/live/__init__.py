@@ -1,6 +1,6 @@
-"""`votequorum-ipc monitor --live`: the full screen for operators.
+"""The full-screen terminal interface of `votequorum-ipc monitor --live`. Requires the `live` extra.
 
-Strategy: `timeline` keeps what happened. `standing` decides what is shown as current, and `outlook` says what
-would happen if a node failed. `panes` turns all of that into text for a given size. Only `app` imports
-textual, so everything else is tested without a terminal.
+`timeline` records the history, `freshness` decides whether a view is recent enough to display, and `outlook`
+predicts the effect of a node failure. `panes` renders all of these as text. Only `app` imports textual, so
+the other modules can be tested without a terminal.
 """

@@ -1,7 +1,7 @@
-"""The textual program: it keeps the last answers, the timeline and the user's choices.
+"""The textual application, which holds the latest responses, the timeline and the user's selections.
 
-Strategy: every second, and at every piece of news, it draws everything again from the current data. So an old
-answer leaves the screen even if nothing else happens.
+The whole screen is redrawn every second and on every update, so a stale view disappears even if nothing else
+happens.
 """
 
 from __future__ import annotations
@@ -27,40 +27,40 @@ from ..node.links import Statistics
 from ..node.overview import Observer
 from ..types import ClusterStatus, Link, QuorumState, QuorumView
 from . import panes
+from .freshness import INITIAL_VIEW, POLL_INTERVAL, displayed_view
 from .outlook import outlook
 from .saving import save
-from .standing import NOT_ASKED, TICK, known_now
 from .timeline import Timeline
 
 SPANS: Final = (900.0, 3600.0, 4 * 3600.0, 24 * 3600.0)
-"""The choices for how many seconds the strip shows."""
+"""The selectable time spans of the history bar, in seconds."""
 
 _KEYS: Final = "q Quit   Up/Down Node   PgUp/PgDn Timeline   t Time span   s Save timeline"
 
-_LEGEND_HEIGHT: Final = 30
-"""With fewer lines there is no room for the strip's legend."""
+_MIN_HEIGHT_FOR_LEGEND: Final = 30
 
-_NARROWEST: Final = 20
-"""Columns that every part has room in. A narrower terminal cuts them off."""
+_MIN_WIDTH: Final = 20
+"""Panes are laid out for at least this many columns, and truncated on narrower terminals."""
 
 
 @dataclass
 class ScreenClock:
-    """The two clocks of the screen: the time of day, and the clock for ages."""
+    """The clocks that the screen uses: wall-clock time for display, and elapsed time for the age of views."""
 
     time_of_day: Callable[[], float] = time.time
     elapsed: Callable[[], float] = boottime
 
 
 class Pane(Widget):
+    """A widget that displays the lines returned by `draw(width, height)`."""
+
     def __init__(self, draw: Callable[[int, int], Iterable[Text]], name: str) -> None:
-        """`draw` returns the lines for a width and a height."""
         super().__init__(id=name)
         self._draw = draw
 
     def draw(self, width: int, height: int) -> list[Text]:
-        """Return the lines, cut at the width."""
-        return [line[:width] for line in self._draw(max(width, _NARROWEST), height)]
+        """Return the pane's lines, truncated to `width`."""
+        return [line[:width] for line in self._draw(max(width, _MIN_WIDTH), height)]
 
     def render(self) -> Text:
         return Text("\n", no_wrap=True).join(self.draw(self.size.width, self.size.height))
@@ -70,11 +70,21 @@ class Pane(Widget):
 
 
 class LiveApp(App[None]):
-    tick = TICK
-    links_pause = 2.0
-    """Seconds between two questions about links, which corosync does not announce."""
-    scene_seconds = 6.0
-    """Seconds between two scenes of a demonstration."""
+    """The live screen.
+
+    Args:
+        observer: The source of the data. If None, nothing is queried.
+        timeout: The response timeout (`patience`) of the observer's watcher, in seconds.
+        directory: Where to save the timeline. Defaults to the current directory.
+        scenes: The steps of a demo; see `demo.scenes`.
+        clock: Replaces the real clocks in tests.
+    """
+
+    poll_interval = POLL_INTERVAL
+    link_poll_interval = 2.0
+    """Seconds between link queries. corosync sends no notifications for links."""
+    scene_interval = 6.0
+    """Seconds between two steps of the demo."""
 
     ENABLE_COMMAND_PALETTE = False
     CSS = """
@@ -100,95 +110,93 @@ class LiveApp(App[None]):
         self,
         observer: Observer | None,
         *,
-        patience: float,
+        timeout: float,
         directory: Path | None = None,
         scenes: Iterator[str] | None = None,
         clock: ScreenClock | None = None,
     ) -> None:
-        """The `observer` has a watcher with this `patience`. Without one there is no news.
-
-        `scenes` plays a demonstration. The timeline is saved in `directory`, the current one by default.
-        """
-        # For NO_COLOR, textual leaves out the terminal's own colours. Others become greys, some too dark.
+        # With NO_COLOR, textual drops ANSI colors but turns its own into grays, some too dark to read.
         super().__init__(ansi_color=bool(os.environ.get("NO_COLOR")) or None)
         self.timeline = Timeline()
-        self.known = NOT_ASKED
-        """The data that the screen shows."""
+        self.displayed = INITIAL_VIEW
+        """The view on the screen. Its state is UNKNOWN if the latest view is stale."""
         self._observer = observer
-        self._limit = patience + 2 * TICK
-        """How many seconds old a view may be."""
+        self._max_age = timeout + 2 * POLL_INTERVAL
         self._directory = directory or Path.cwd()
         self._scenes = scenes
         self._clock = clock or ScreenClock()
         self._view: QuorumView | None = None
         self._links: Sequence[Link] | None = None
-        self._last: ClusterStatus | None = None
-        """The last known status, for the names of nodes."""
+        self._last_status: ClusterStatus | None = None
+        """The last known status, which supplies node names while quorum is unknown."""
         self._selected: int | None = None
         self._offset = 0
         self._span = SPANS[1]
         self._message = ""
 
-    # --- news ---
+    # --- Updates ---
 
-    async def _follow(self, observer: Observer) -> None:
-        """Ask corosync until cancelled. Quorum waits for nothing else, so links have their own task."""
+    async def _watch(self, observer: Observer) -> None:
+        """Watch quorum until cancelled. Links are polled in a separate task, so that they cannot delay it."""
         async with observer, asyncio.TaskGroup() as tasks:
-            self.take_view(await observer.watcher.current())
-            tasks.create_task(self._follow_links(observer))
+            self.update_view(await observer.watcher.current())
+            tasks.create_task(self._poll_links(observer))
             while True:
                 try:
-                    async with asyncio.timeout(self.tick):
+                    async with asyncio.timeout(self.poll_interval):
                         view = await anext(observer.watcher)
-                except TimeoutError:  # corosync does not announce everything, and an old answer must not stay
+                except TimeoutError:
+                    # Some changes cause no notification, and the displayed view must stay fresh.
                     view = await observer.watcher.current()
-                self.take_view(view)
+                self.update_view(view)
 
-    async def _follow_links(self, observer: Observer) -> None:
+    async def _poll_links(self, observer: Observer) -> None:
         while True:
             overview = await observer.read(self._view)
-            self.take_links(overview.links, overview.statistics)
-            await asyncio.sleep(self.links_pause)
+            self.update_links(overview.links, overview.statistics)
+            await asyncio.sleep(self.link_poll_interval)
 
-    def take_view(self, view: QuorumView) -> None:
+    def update_view(self, view: QuorumView) -> None:
         at = self._clock.time_of_day()
-        if self._view is not None and view.asked_at - self._view.asked_at > self._limit:
-            self._note_silence()
+        if self._view is not None and view.asked_at - self._view.asked_at > self._max_age:
+            self._record_silence()
         self._view = view
-        self._last = view.status or self._last
-        self.timeline.note_view(view, at)
-        self.look()
+        self._last_status = view.status or self._last_status
+        self.timeline.record_view(view, at)
+        self.redraw()
 
-    def take_links(self, links: Sequence[Link] | None, statistics: Statistics | None) -> None:
+    def update_links(self, links: Sequence[Link] | None, statistics: Statistics | None) -> None:
         self._links = links
-        self.timeline.note_links(links, statistics, self._clock.time_of_day())
-        self.look()
+        self.timeline.record_links(links, statistics, self._clock.time_of_day())
+        self.redraw()
 
-    def look(self) -> None:
-        """Decide what is known at this moment, and draw it."""
-        self.known = known_now(self._view, self._clock.elapsed(), self._limit)
-        if self.known.state is QuorumState.UNKNOWN and self._view is not None:
-            self._note_silence()
+    def redraw(self) -> None:
+        """Check the age of the latest view, and redraw all panes."""
+        self.displayed = displayed_view(self._view, self._clock.elapsed(), self._max_age)
+        if self.displayed.state is QuorumState.UNKNOWN and self._view is not None:
+            self._record_silence()
         rows = self._rows()
         if rows and self._selected not in {row.node_id for row in rows}:
             self._selected = rows[0].node_id
         for pane in self.query(Pane):
             pane.refresh(layout=True)
 
-    def _note_silence(self) -> None:
-        self.timeline.note_silence(self._clock.time_of_day() - self._age())
+    def _record_silence(self) -> None:
+        self.timeline.record_silence(self._clock.time_of_day() - self._age())
 
     def _age(self) -> float:
-        return self._clock.elapsed() - self._view.asked_at if self._view else 0.0
+        if self._view is None:
+            return 0.0
+        return self._clock.elapsed() - self._view.asked_at
 
-    # --- drawing ---
+    # --- Drawing ---
 
     def compose(self) -> ComposeResult:
         parts = {
             "quorum": self._draw_quorum,
             "nodes": lambda width, height: panes.nodes_table(self._rows(), self._selected, width, height),
             "outlook": self._draw_outlook,
-            "hours": self._draw_hours,
+            "hours": self._draw_history,
             "timeline": self._draw_timeline,
             "message": lambda width, height: panes.message(self._message, width),
             "keys": lambda width, height: [Text(_KEYS)],
@@ -198,72 +206,72 @@ class LiveApp(App[None]):
 
     def on_mount(self) -> None:
         if self._observer is not None:
-            self.run_worker(self._follow(self._observer))
-        self.set_interval(1, self.look)
+            self.run_worker(self._watch(self._observer))
+        self.set_interval(1, self.redraw)
         if self._scenes is not None:
             self._message = "Demo: a simulated cluster with an event every few seconds."
-            self.set_interval(self.scene_seconds, self._tell)
+            self.set_interval(self.scene_interval, self._next_scene)
 
-    def _tell(self) -> None:
+    def _next_scene(self) -> None:
         assert self._scenes is not None
         self._message = f"Demo: {next(self._scenes)}"
-        self.look()
+        self.redraw()
 
     def _draw_quorum(self, width: int, height: int) -> Iterable[Text]:
-        known, status = self.known, self.known.status
+        view = self.displayed
         since = self.timeline.periods[-1].since if self.timeline.periods else None
-        yield panes.heading(known, self._age(), since, self._clock.time_of_day(), width)
-        yield panes.votes_bar(status, width)
-        yield from panes.reason(known, width)
+        yield panes.heading(view, self._age(), since, self._clock.time_of_day(), width)
+        yield panes.votes_bar(view.status, width)
+        yield from panes.reason(view, width)
 
     def _draw_outlook(self, width: int, height: int) -> Iterable[Text]:
-        text = outlook(self.known.status, self._selected, self._last.names if self._last else {})
-        yield Text(text, "bold")
+        names = self._last_status.names if self._last_status else {}
+        yield Text(outlook(self.displayed.status, self._selected, names), "bold")
 
-    def _draw_hours(self, width: int, height: int) -> Iterable[Text]:
-        yield panes.hours(self.timeline, self._clock.time_of_day(), self._span, width)
-        if self.size.height >= _LEGEND_HEIGHT:
+    def _draw_history(self, width: int, height: int) -> Iterable[Text]:
+        yield panes.history_bar(self.timeline, self._clock.time_of_day(), self._span, width)
+        if self.size.height >= _MIN_HEIGHT_FOR_LEGEND:
             yield panes.LEGEND
 
     def _draw_timeline(self, width: int, height: int) -> Iterable[Text]:
         return panes.timeline_pane(self.timeline, self._offset, self._clock.time_of_day(), width, height)
 
     def _rows(self) -> list[panes.NodeRow]:
-        return panes.node_rows(self.known, self._last, self._links)
+        return panes.node_rows(self.displayed, self._last_status, self._links)
 
-    # --- keys ---
+    # --- Key bindings ---
 
     def action_select(self, step: int) -> None:
         nodes = [row.node_id for row in self._rows()]
         if self._selected in nodes:
-            position = min(max(nodes.index(self._selected) + step, 0), len(nodes) - 1)
+            position = panes.clamp(nodes.index(self._selected) + step, len(nodes) - 1)
             self._selected = nodes[position]
-        self.look()
+        self.redraw()
 
     def action_scroll(self, step: int) -> None:
-        self._offset = min(max(self._offset + step, 0), max(len(self.timeline.lines) - 1, 0))
-        self.look()
+        self._offset = panes.clamp(self._offset + step, len(self.timeline.lines) - 1)
+        self.redraw()
 
     def action_span(self) -> None:
         self._span = SPANS[(SPANS.index(self._span) + 1) % len(SPANS)]
-        self.look()
+        self.redraw()
 
     def action_save(self) -> None:
         try:
-            picture = self.export_screenshot(title="votequorum-ipc monitor --live")
-            svg, json = save(self.timeline, picture, self._directory, self._clock.time_of_day())
+            svg, json = save(self.timeline, self._directory, self._clock.time_of_day(), self._span)
         except OSError as error:
-            text = printable(str(error))
-            self._message = f"The timeline was not saved: {text}. Start this program in a writable directory"
+            self._message = printable(
+                f"Cannot save the timeline: {error}. Run monitor in a writable directory."
+            )
         else:
             self._message = printable(f"Saved as {svg} and {json.name}")
-        self.look()
+        self.redraw()
 
 
 def run_on_terminal(app: LiveApp) -> int:
-    """Run the screen until the user ends it, and return the exit code.
+    """Run the application until the user quits, and return the exit status.
 
-    textual restores the terminal only when its program ends by itself, so SIGTERM ends it as a key does.
+    textual restores the terminal only on a regular exit, so SIGTERM is handled like the quit key.
     """
 
     async def run() -> None:

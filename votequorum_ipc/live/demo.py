@@ -1,4 +1,4 @@
-"""`monitor --live --demo`: a simulated cluster with failures, which the screen watches like any corosync."""
+"""`monitor --live --demo`: a simulated cluster that goes through a series of failures."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ..testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
 
 def scenes(cluster: SimulatedClusterProxy) -> Iterator[str]:
-    """Play one scene after another for ever, and yield a sentence about each."""
+    """Apply one fault or repair per iteration, in an endless loop, and yield its description."""
     while True:
         cluster.kill(4)
         yield "node delta crashes."
@@ -23,24 +23,25 @@ def scenes(cluster: SimulatedClusterProxy) -> Iterator[str]:
         cluster.up(3, 4)
         yield "gamma and delta are back."
         cluster.link(1, 2, 1, connected=False)
-        yield "link 1 to beta breaks."
+        yield "link 1 to beta goes down."
         cluster.partition({1}, {2, 3, 4})
-        yield "the network breaks: alpha is alone with its device."
+        yield "the network is partitioned: alpha is isolated with its device."
         cluster.heal()
         yield "the network is repaired."
         cluster.kill(1)
         yield "corosync on alpha crashes."
         cluster.up(1)
         cluster.qdevice(1, True, name="witness")
-        yield "corosync on alpha runs again."
+        yield "corosync on alpha is restarted."
 
 
 @contextlib.contextmanager
 def demo_cluster() -> Iterator[SimulatedClusterProxy]:
-    nodes = (
-        NodeConfig(number, 1, name, (f"192.0.2.{number}", f"198.51.100.{number}"))
-        for number, name in enumerate(("alpha", "beta", "gamma", "delta"), 1)
-    )
+    """Run a cluster of four nodes with two links each and a quorum device."""
+    nodes = []
+    for node_id, name in enumerate(["alpha", "beta", "gamma", "delta"], start=1):
+        addresses = (f"192.0.2.{node_id}", f"198.51.100.{node_id}")
+        nodes.append(NodeConfig(node_id, 1, name, addresses))
     config = ClusterConfig(tuple(nodes), device=DeviceConfig(votes=1))
     with simulated_cluster_in_thread(config=config, keep_time=True) as cluster:
         cluster.qdevice(1, True, name="witness")

@@ -1,11 +1,12 @@
-"""The screen's parts as text: each is a pure function of the data and a width.
+"""Renders the panes of the live screen. Each pane is a pure function of its data and size.
 
-Strategy: words and signs carry the meaning, and colour only repeats it. So the screen can be read without
-colour.
+Words and symbols carry all of the information, so the screen is readable without color.
 """
 
 from __future__ import annotations
 
+import itertools
+import math
 import textwrap
 import time
 from collections.abc import Iterator, Sequence
@@ -30,7 +31,7 @@ from ..types import (
     QuorumState,
     QuorumView,
 )
-from .standing import TICK
+from .freshness import POLL_INTERVAL
 from .timeline import Timeline
 
 STATE_STYLES: Final = {
@@ -44,85 +45,110 @@ _CELLS: Final = {
     QuorumState.UNKNOWN: ("?", "yellow"),
     None: ("·", "dim"),
 }
-"""A moment of the last hours: its sign and its colour."""
+"""The symbol and style of each state in the history bar."""
 
-_REASON_LINES: Final = 2
+LEGEND: Final = Text(" " * 10 + "█ quorate   x not quorate   ? unknown   · not watched", "dim")
+"""The legend of `history_bar`."""
 
-_LATE_SECONDS: Final = 2 * TICK + 0.5
-"""From this age on, an answer's age is shown."""
+_MAX_REASON_LINES: Final = 2
+
+_LATE_AFTER: Final = 2 * POLL_INTERVAL + 0.5
+"""The age, in seconds, above which the heading shows how old the view is."""
+
+_MIN_COUNTS_WIDTH: Final = 20
+"""Columns reserved for the vote counts, so that the bar keeps its length when they change."""
+
+_COLUMN_WIDTHS: Final = {"node": 24, "state": 10, "votes": 7, "device": 16}
 
 Lines = list[Text]
 
 
-# --- quorum ---
+# --- Quorum ---
 
 
-def heading(known: QuorumView, age: float, since: float | None, now: float, width: int) -> Text:
-    """Return the first line: the state, its beginning, the node that was asked, and the time."""
-    left = Text.assemble((f" {known.state.value.upper()} ", f"{STATE_STYLES[known.state]} reverse"))
+def heading(view: QuorumView, age: float, since: float | None, now: float, width: int) -> Text:
+    """Render the top line: the state and when it began, the local node, and the time."""
+    line = Text.assemble((f" {view.state.value.upper()} ", f"{STATE_STYLES[view.state]} reverse"))
     if since is not None:
-        left.append(f" since {clock_text(since, now)}")
-    if (status := known.status) is not None and age > _LATE_SECONDS:
-        left.append(f"  (no answer for {age:.0f} s)", "bold yellow")
+        line.append(f" since {clock_text(since, now)}")
+    status = view.status
+    if status is not None and age > _LATE_AFTER:
+        line.append(f"  (no response for {age:.0f} s)", "bold yellow")
     elif status is not None:
-        left.append(printable(f"  {name_of(status.node_id, status.names)}, ring {status.ring_id}"), "dim")
+        line.append(printable(f"  {name_of(status.node_id, status.names)}, ring {status.ring_id}"), "dim")
     clock = time.strftime(" %H:%M:%S", time.localtime(now))
-    left.truncate(max(width - len(clock), 0), overflow="ellipsis", pad=True)
-    return _cut(left.append(clock), width)
+    line.truncate(max(width - len(clock), 0), overflow="ellipsis", pad=True)
+    line.append(clock)
+    return _truncate(line, width)
 
 
 def votes_bar(status: ClusterStatus | None, width: int) -> Text:
-    """Draw the votes that are present as a bar, with a mark where quorum begins."""
-    info = status.info if status else None
-    figures = f"{info.total_votes} of {info.node_expected_votes}, {info.quorum} needed" if info else "unknown"
-    room = width - 8 - 1 - 2 - max(len(figures), 20)
-    if info is None:
-        return Text.assemble("Votes   ", ("?" * room, "yellow"), "  ", figures)
-    needed, present, device = _bar_lengths(info, room)
+    """Render the votes present as a bar, with a mark at the quorum threshold."""
+    label = "Votes   "
+    mark = "│"
+    gap = "  "
+    available = width - len(label) - len(mark) - len(gap)
+    if status is None or status.info is None:
+        return Text.assemble(label, ("?" * (available - _MIN_COUNTS_WIDTH), "yellow"), gap, "unknown")
+
+    info = status.info
+    counts = f"{info.total_votes} of {info.node_expected_votes}, {info.quorum} needed"
+    length = available - max(len(counts), _MIN_COUNTS_WIDTH)
+    threshold, filled, device = _bar_lengths(info, length)
     style = "green" if info.quorate else "red"
-    bar = Text.assemble(
-        ("█" * (present - device), style), ("▒" * device, style), ("·" * (room - present), "dim")
-    )
-    return Text.assemble("Votes   ", bar[:needed], ("│", "bold"), bar[needed:], "  ", figures)
+    bar = Text()
+    bar.append("█" * (filled - device), style)
+    bar.append("▒" * device, style)
+    bar.append("·" * (length - filled), "dim")
+    return Text.assemble(label, bar[:threshold], (mark, "bold"), bar[threshold:], gap, counts)
 
 
-def _bar_lengths(info: NodeInfo, room: int) -> tuple[int, int, int]:
-    """Return the position of the mark, the length of the bar, and the device's part of it. However they are
-    rounded, the bar reaches the mark only if there are enough votes."""
+def _bar_lengths(info: NodeInfo, length: int) -> tuple[int, int, int]:
+    """Return the position of the threshold, the filled length, and the device's share of that length.
+
+    Regardless of rounding, the bar reaches the threshold if and only if there are enough votes.
+    """
     scale = max(info.node_expected_votes, info.total_votes, info.quorum, 1)
-    needed = -(-info.quorum * room // scale)
-    present = info.total_votes * room // scale
-    present = max(present, needed) if info.total_votes >= info.quorum else min(present, needed - 1)
-    casts_vote = InfoFlags.QDEVICE_CAST_VOTE in info.flags
-    return needed, present, min(info.qdevice_votes * room // scale, present) if casts_vote else 0
+    threshold = math.ceil(info.quorum * length / scale)
+    filled = info.total_votes * length // scale
+    enough_votes = info.total_votes >= info.quorum
+    filled = max(filled, threshold) if enough_votes else min(filled, threshold - 1)
+    device = 0
+    if InfoFlags.QDEVICE_CAST_VOTE in info.flags:
+        device = min(info.qdevice_votes * length // scale, filled)
+    return threshold, filled, device
 
 
-def reason(known: QuorumView, width: int) -> Lines:
-    """Say why there is no quorum or no answer, or which failures quorum survives. At most two lines."""
-    if known.status is None:
-        text = f"Why     asking again: {why(known)}"
-    elif known.state is QuorumState.QUORATE:
-        text = f"Margin  {_margin(known.status)}"
+def reason(view: QuorumView, width: int) -> Lines:
+    """Render the margin if the partition is quorate, or else why quorum is lost or unknown."""
+    if view.status is None:
+        text = f"Why     retrying: {why(view)}"
+    elif view.state is QuorumState.QUORATE:
+        text = f"Margin  {_margin_text(view.status)}"
     else:
-        text = f"Why     {why(known)}"
+        text = f"Why     {why(view)}"
     lines = textwrap.wrap(
-        printable(text), width, subsequent_indent=" " * 8, max_lines=_REASON_LINES, placeholder=" ..."
+        printable(text), width, subsequent_indent=" " * 8, max_lines=_MAX_REASON_LINES, placeholder=" ..."
     )
     return [Text(line) for line in lines]
 
 
-def _margin(status: ClusterStatus) -> str:
-    text = status.margin.text(status.names) if status.margin else "unknown"
-    missing = names_label((node.node_id for node in status.missing), status.names)
-    return f"{text}. Missing: {missing}" if missing else text
+def _margin_text(status: ClusterStatus) -> str:
+    text = "unknown"
+    if status.margin is not None:
+        text = status.margin.text(status.names)
+    missing = [node.node_id for node in status.missing]
+    if missing:
+        text += f". Missing: {names_label(missing, status.names)}"
+    return text
 
 
-# --- nodes ---
+# --- Nodes ---
 
 
 @dataclass(frozen=True, slots=True)
 class NodeRow:
-    """A line of the table: a node, or the quorum device."""
+    """A row of the node table, for a node or for the quorum device."""
 
     node_id: int
     name: str
@@ -133,144 +159,169 @@ class NodeRow:
     style: str = ""
 
 
-_WIDTHS: Final = {"node": 24, "state": 10, "votes": 7, "device": 16}
+def node_rows(view: QuorumView, last: ClusterStatus | None, links: Sequence[Link] | None) -> list[NodeRow]:
+    """Return a row for each node and for the quorum device.
 
-
-def node_rows(known: QuorumView, last: ClusterStatus | None, links: Sequence[Link] | None) -> list[NodeRow]:
-    """Return a row for each node and for the quorum device. While quorum is unknown, the nodes are those of
-    the `last` status."""
-    status = known.status
+    While quorum is unknown, the nodes are taken from the `last` known status.
+    """
+    status = view.status
     if status is None:
         nodes = last.nodes if last else ()
         return [NodeRow(node.node_id, _node_name(node), "unknown", "?", "?", "?", "yellow") for node in nodes]
-    rows = [_node_row(node, status, links) for node in status.nodes]
+    rows = [_node_row(node, status, links or ()) for node in status.nodes]
     if status.info is not None and (status.info.qdevice_votes or status.device):
-        rows.append(_device_row(status, status.info))
+        rows.append(_device_row(status.info))
     return rows
 
 
 def nodes_table(rows: Sequence[NodeRow], selected: int | None, width: int, height: int) -> Lines:
-    """Draw the table. If there are too many rows, it has those around the selected one."""
-    position = next((at for at, row in enumerate(rows) if row.node_id == selected), 0)
-    room = max(height - 1, 1)
-    first = min(max(position - room // 2, 0), max(len(rows) - room, 0))
-    shown = rows[first : first + room]
-    links = "Links"
-    if len(shown) < len(rows):
-        links += f"    {first + 1} to {first + len(shown)} of {len(rows)}"
-    heads = NodeRow(0, "Node", "State", "Votes", "Device", links)
-    table = [_cut(Text(_row_text(" ", heads), "bold"), width)]
-    for row in shown:
-        sign, style = (">", f"{row.style} reverse") if row.node_id == selected else (" ", row.style)
-        table.append(_cut(Text(_row_text(sign, row), style.strip()), width))
-    return table
+    """Render the node table. If the rows do not fit, show those around the selected node."""
+    node_ids = [row.node_id for row in rows]
+    position = node_ids.index(selected) if selected in node_ids else 0
+    capacity = max(height - 1, 1)
+    first = clamp(position - capacity // 2, len(rows) - capacity)
+    visible = rows[first : first + capacity]
+
+    links_title = "Links"
+    if len(visible) < len(rows):
+        links_title += f"    {first + 1} to {first + len(visible)} of {len(rows)}"
+    header = NodeRow(0, "Node", "State", "Votes", "Device", links_title)
+    table = [Text(_row_text(" ", header), "bold")]
+    for row in visible:
+        if row.node_id == selected:
+            table.append(Text(_row_text(">", row), f"{row.style} reverse".strip()))
+        else:
+            table.append(Text(_row_text(" ", row), row.style))
+    return [_truncate(line, width) for line in table]
 
 
-def _row_text(sign: str, row: NodeRow) -> str:
-    cells = zip((row.name, row.state, row.votes, row.device), _WIDTHS.values(), strict=True)
-    return f"{sign} " + "".join(set_cell_size(text, size - 1) + " " for text, size in cells) + row.links
+def _row_text(marker: str, row: NodeRow) -> str:
+    cells = [marker]
+    for text, width in zip(
+        (row.name, row.state, row.votes, row.device), _COLUMN_WIDTHS.values(), strict=True
+    ):
+        cells.append(set_cell_size(text, width - 1))
+    cells.append(row.links)
+    return " ".join(cells)
 
 
 def _node_name(node: ConfiguredNode) -> str:
     name = printable(node.name or node.address)
-    return f"{name} ({node.node_id})" if name else f"node {node.node_id}"
+    if not name:
+        return f"node {node.node_id}"
+    return f"{name} ({node.node_id})"
 
 
-def _node_row(node: ConfiguredNode, status: ClusterStatus, links: Sequence[Link] | None) -> NodeRow:
-    node_id, name = node.node_id, _node_name(node)
-    reached = _links_text([link for link in links or () if link.node_id == node_id])
+def _node_row(node: ConfiguredNode, status: ClusterStatus, links: Sequence[Link]) -> NodeRow:
+    node_id = node.node_id
+    name = _node_name(node)
     if node_id == status.node_id:
-        name, reached = f"{name} *", "this node"
-    member = next((member for member in status.members if member.node_id == node_id), None)
-    if member is None:
-        return NodeRow(node_id, name, "MISSING", "-", "-", reached, "red")
-    info = member.info
+        name += " *"
+        links_text = "this node"
+    else:
+        links_text = _links_text([link for link in links if link.node_id == node_id])
+
+    infos = {member.node_id: member.info for member in status.members}
+    if node_id not in infos:
+        return NodeRow(node_id, name, "MISSING", "-", "-", links_text, "red")
+    info = infos[node_id]
     if info is None:
-        return NodeRow(node_id, name, "member", "?", "?", reached)
+        return NodeRow(node_id, name, "member", "?", "?", links_text)
     state = "leaving" if info.node_state is NodeState.LEAVING else "member"
     device = device_state(info.flags) if InfoFlags.QDEVICE_REGISTERED in info.flags else "-"
-    return NodeRow(node_id, name, state, str(info.node_votes), device, reached)
+    return NodeRow(node_id, name, state, str(info.node_votes), device, links_text)
 
 
-def _device_row(status: ClusterStatus, info: NodeInfo) -> NodeRow:
-    state = device_state(info.flags)
-    votes = str(info.qdevice_votes) if state == "votes" else f"0 of {info.qdevice_votes}"
+def _device_row(info: NodeInfo) -> NodeRow:
     name = printable(f"device {info.qdevice_name}".strip())
-    return NodeRow(QDEVICE_NODEID, name, state, votes, "", "", "" if state == "votes" else "red")
+    state = device_state(info.flags)
+    if state == "votes":
+        return NodeRow(QDEVICE_NODEID, name, state, str(info.qdevice_votes), "", "")
+    return NodeRow(QDEVICE_NODEID, name, state, f"0 of {info.qdevice_votes}", "", "", "red")
 
 
 def _links_text(links: Sequence[Link]) -> str:
     if not links:
         return "unknown"
-    up = sum(link.status.connected for link in links)
-    down = f", {len(links) - up} DOWN" if up < len(links) else ""
+    connected = sum(link.status.connected for link in links)
+    parts = [f"{connected} up"]
+    if connected < len(links):
+        parts.append(f"{len(links) - connected} DOWN")
     latency = slowest(links)
-    return f"{up} up{down}" + ("" if latency is None else f", {latency:.1f} ms")
+    if latency is not None:
+        parts.append(f"{latency:.1f} ms")
+    return ", ".join(parts)
 
 
-# --- the last hours ---
+# --- History ---
 
 
-def hours(timeline: Timeline, now: float, seconds: float, width: int) -> Text:
-    """Draw the state at each moment of the last `seconds`, with the newest at the right."""
-    span = f"{seconds / 3600:.0f} h" if seconds >= 3600 else f"{seconds / 60:.0f} m"
-    text = Text(f"Last {span:<5}")
-    for state in timeline.cells(now - seconds, now, width - 10):
-        text.append(*_CELLS[state])
+def history_bar(timeline: Timeline, now: float, span: float, width: int) -> Text:
+    """Render the quorum state over the last `span` seconds, with the present on the right."""
+    duration = f"{span / 3600:.0f} h" if span >= 3600 else f"{span / 60:.0f} m"
+    text = Text(f"Last {duration:<5}")
+    for state in timeline.cells(now - span, now, width - len(text)):
+        symbol, style = _CELLS[state]
+        text.append(symbol, style)
     return text
 
 
-LEGEND: Final = Text(" " * 10 + "█ quorate   x not quorate   ? unknown   · not watched", "dim")
-"""The legend for `hours`."""
-
-
-# --- the timeline ---
-
-
 def timeline_pane(timeline: Timeline, offset: int, now: float, width: int, height: int) -> Lines:
-    """Return the title, then the lines from `offset` on, the newest first."""
-    facts = [pluralize(len(timeline.lines), "change"), "newest first"]
+    """Render the title and the changes, newest first, skipping the `offset` most recent ones."""
+    details = [pluralize(len(timeline.lines), "change"), "newest first"]
     if offset:
-        facts.append(f"{offset} newer above")
+        details.append(f"{offset} newer above")
     if timeline.dropped:
-        facts.append(f"{timeline.dropped} older were dropped")
-    pane = [_cut(Text.assemble(("Timeline", "bold"), f"  {', '.join(facts)}"), width)]
-    for line in list(reversed(timeline.lines))[offset:]:
+        details.append(f"{timeline.dropped} older dropped")
+    title = Text.assemble(("Timeline", "bold"), "  ", ", ".join(details))
+    pane = [_truncate(title, width)]
+    for notice in itertools.islice(reversed(timeline.lines), offset, None):
         if len(pane) >= height:
             break
-        pane += line_text(line, now, width)
+        pane += notice_lines(notice, now, width)
     return pane[:height]
 
 
-def line_text(line: Notice, now: float, width: int) -> Iterator[Text]:
-    """Yield a line of the timeline, and its cause below it."""
-    style = STYLES[line.gravity]
-    start = f"{clock_text(line.at, now)} {line.gravity.value} "
-    for number, part in enumerate(_wrapped(line.text, width - len(start))):
-        yield Text.assemble(start if not number else " " * len(start), (part, style))
-    if line.cause:
-        for part in _wrapped(f"because: {line.cause}", width - len(start) - 2):
-            yield Text(" " * (len(start) + 2) + part)
+def notice_lines(notice: Notice, now: float, width: int) -> Iterator[Text]:
+    """Render one entry of the timeline, followed by its cause."""
+    prefix = f"{clock_text(notice.at, now)} {notice.severity.value} "
+    indent = " " * len(prefix)
+    for part in _wrap(notice.text, width - len(indent)):
+        yield Text.assemble(prefix, (part, STYLES[notice.severity]))
+        prefix = indent
+    if notice.cause:
+        indent += "  "
+        for part in _wrap(f"because: {notice.cause}", width - len(indent)):
+            yield Text(indent + part)
 
 
 def clock_text(at: float, now: float) -> str:
-    """Return a time of day, with the date if it is not today's."""
-    then, today = time.localtime(at), time.localtime(now)
-    same = (then.tm_year, then.tm_yday) == (today.tm_year, today.tm_yday)
-    return time.strftime("%H:%M:%S" if same else "%b %d %H:%M:%S", then)
+    """Format a timestamp as local time, including the date if it is not today."""
+    then = time.localtime(at)
+    today = time.localtime(now)
+    if (then.tm_year, then.tm_yday) == (today.tm_year, today.tm_yday):
+        return time.strftime("%H:%M:%S", then)
+    return time.strftime("%b %d %H:%M:%S", then)
 
 
 def message(text: str, width: int) -> Lines:
-    return [Text(line, "bold cyan") for line in textwrap.wrap(text, width, max_lines=3, placeholder=" ...")]
+    """Render a status message in at most three lines."""
+    lines = textwrap.wrap(text, width, max_lines=3, placeholder=" ...")
+    return [Text(line, "bold cyan") for line in lines]
 
 
-# --- lines ---
+# --- Helpers ---
 
 
-def _wrapped(text: str, width: int) -> list[str]:
+def clamp(index: int, maximum: int) -> int:
+    """Limit an index to the range from 0 to `maximum`. Returns 0 if `maximum` is negative."""
+    return max(min(index, maximum), 0)
+
+
+def _wrap(text: str, width: int) -> list[str]:
     return textwrap.wrap(text, max(width, 1)) or [""]
 
 
-def _cut(text: Text, width: int) -> Text:
+def _truncate(text: Text, width: int) -> Text:
     text.truncate(width, overflow="ellipsis")
     return text

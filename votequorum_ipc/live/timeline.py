@@ -1,51 +1,55 @@
-"""The history in bounded memory: a line for each change, and a period for each state of quorum.
+"""A bounded history of changes and quorum states.
 
-Strategy: a time without an answer is a period of its own. It begins at the last answered question, so the
-earlier state never fills a gap.
+An interval without responses is recorded as an UNKNOWN period. It starts at the last successful query, so a
+gap is never attributed to the previous state.
 """
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from ..node.links import Statistics
-from ..node.notices import Gravity, News, Notice, notice
-from ..types import Link, Lost, QuorumChanged, QuorumState, QuorumView
+from ..node.notices import Notice, NoticeTracker, Severity, notice
+from ..types import Link, Lost, QuorumChanged, QuorumState, QuorumView, SchedulingMiss
 
-LINE_LIMIT: Final = 1_000
-"""How many lines and how many periods are kept."""
+MAX_LINES: Final = 1_000
+"""Maximum number of lines, and of periods, in a timeline."""
+
+_WORST_FIRST: Final = (QuorumState.NOT_QUORATE, QuorumState.UNKNOWN, QuorumState.QUORATE)
 
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """The beginning of a period in one state."""
+    """A quorum state that lasts until the next period starts."""
 
     since: float
-    """In seconds since the Epoch."""
+    """The start time, in seconds since the Epoch."""
     state: QuorumState
 
 
 class Timeline:
-    def __init__(self, limit: int = LINE_LIMIT) -> None:
+    """The most recent changes and periods. All times are in seconds since the Epoch."""
+
+    def __init__(self, limit: int = MAX_LINES) -> None:
         self.lines: deque[Notice] = deque(maxlen=limit)
-        """The oldest first."""
+        """The changes, oldest first."""
         self.periods: deque[Period] = deque(maxlen=limit)
-        """The oldest first. The time before the first was not watched, or is no longer remembered."""
+        """The periods, oldest first. The state before the first period is not known."""
         self.dropped = 0
-        """How many older lines were dropped."""
-        self._news = News()
+        """The number of lines that were discarded because of the limit."""
+        self._tracker = NoticeTracker()
         self._token_losses: int | None = None
-        self._missed_at: int | None = None
+        self._last_miss_timestamp: int | None = None
 
-    # --- quorum ---
-
-    def note_view(self, view: QuorumView, at: float) -> None:
-        for line in self._news.of_view(view):
+    def record_view(self, view: QuorumView, at: float) -> None:
+        """Record the changes and the state of a view."""
+        for line in self._tracker.of_view(view):
             self._add(line, at)
-        # A state that was over before anyone looked leaves its mark, unless it was good.
+        # Keep outages visible even if they began and ended between two views.
         for change in view.changes:
             if isinstance(change, Lost):
                 self._enter(QuorumState.UNKNOWN, at)
@@ -53,58 +57,69 @@ class Timeline:
                 self._enter(QuorumState.NOT_QUORATE, at)
         self._enter(view.state, at)
 
-    def note_silence(self, since: float) -> None:
-        """Add that quorum is unknown, as no answer has come `since` then."""
-        if self._news.state is not QuorumState.UNKNOWN:
-            self._news.state = QuorumState.UNKNOWN
-            text = "quorum unknown: no answer since then"
-            self._add(notice("unknown", text, Gravity.UNKNOWN, error=None), since)
-            # The last answer may have come later than it was asked for.
-            self._enter(QuorumState.UNKNOWN, max(since, self.periods[-1].since if self.periods else since))
+    def record_silence(self, since: float) -> None:
+        """Record that quorum is unknown because there has been no response since the given time."""
+        if self._tracker.state is QuorumState.UNKNOWN:
+            return
+        self._tracker.state = QuorumState.UNKNOWN
+        text = "quorum unknown: no response from corosync"
+        self._add(notice("unknown", text, Severity.UNKNOWN, error=None), since)
+        # `since` is the time of the last query, and the last period may have started with its response.
+        if self.periods:
+            since = max(since, self.periods[-1].since)
+        self._enter(QuorumState.UNKNOWN, since)
+
+    def record_links(self, links: Sequence[Link] | None, statistics: Statistics | None, at: float) -> None:
+        """Record link changes, token losses and scheduling misses. All three require statistics."""
+        if statistics is None:
+            return
+        if links is not None:
+            for line in self._tracker.of_links(links, merge=True):
+                self._add(line, at)
+        if statistics.totem is not None:
+            self._record_token_losses(statistics.totem.token_losses, at)
+        self._record_scheduling_miss(statistics.scheduling_misses, at)
+
+    def _record_token_losses(self, total: int, at: float) -> None:
+        if self._token_losses is not None and total > self._token_losses:
+            count = total - self._token_losses
+            text = "the token was lost"
+            if count > 1:
+                text += f" {count} times"
+            self._add(notice("token_lost", text, Severity.BAD, times=count), at)
+        self._token_losses = total
+
+    def _record_scheduling_miss(self, misses: Sequence[SchedulingMiss], at: float) -> None:
+        if not misses:
+            self._last_miss_timestamp = 0
+            return
+        newest = misses[0]
+        if self._last_miss_timestamp is not None and newest.timestamp > self._last_miss_timestamp:
+            text = f"corosync was not scheduled for {newest.delay / 1000:.1f} s"
+            self._add(notice("scheduling_miss", text, Severity.BAD, delay=newest.delay), at)
+        self._last_miss_timestamp = newest.timestamp
 
     def _enter(self, state: QuorumState, at: float) -> None:
         if not self.periods or state is not self.periods[-1].state:
             self.periods.append(Period(at, state))
 
-    # --- links and statistics ---
-
-    def note_links(self, links: Sequence[Link] | None, statistics: Statistics | None, at: float) -> None:
-        """Add changes of links and statistics. Without statistics, links cannot be compared."""
-        if statistics is None:
-            return
-        for line in self._news.of_links(links) if links is not None else ():
-            self._add(line, at)
-        if statistics.totem is not None:
-            before, self._token_losses = self._token_losses, statistics.totem.token_losses
-            if before is not None and (count := self._token_losses - before) > 0:
-                text = "the token was lost" + (f" {count} times" if count > 1 else "")
-                self._add(notice("token_lost", text, Gravity.BAD, times=count), at)
-        newest = statistics.scheduling_misses[0] if statistics.scheduling_misses else None
-        timestamp = newest.timestamp if newest else 0
-        if newest and self._missed_at is not None and timestamp > self._missed_at:
-            text = f"corosync was not scheduled for {newest.delay / 1000:.1f} s"
-            self._add(notice("scheduling_miss", text, Gravity.BAD, delay=newest.delay), at)
-        self._missed_at = timestamp
-
     def _add(self, line: Notice, at: float) -> None:
-        self.dropped += len(self.lines) == self.lines.maxlen
+        if len(self.lines) == self.lines.maxlen:
+            self.dropped += 1
         self.lines.append(replace(line, at=at))
 
-    # --- the last hours ---
-
     def cells(self, start: float, end: float, count: int) -> Iterator[QuorumState | None]:
-        """Cut the time from `start` to `end` into `count` parts, and yield the worst state of each. A part
-        that was not watched has None."""
+        """Divide a time range into `count` intervals, and yield the worst state in each.
+
+        Yields None for an interval that was not observed.
+        """
         width = (end - start) / count
-        ends = [*(period.since for period in self.periods), float("inf")][1:]
+        boundaries = [period.since for period in self.periods] + [math.inf]
         for number in range(count):
-            first, last = start + number * width, start + (number + 1) * width
-            states = {
-                period.state
-                for period, until in zip(self.periods, ends, strict=True)
-                if period.since < last and until > first
-            }
-            yield next((state for state in _WORST_FIRST if state in states), None)
-
-
-_WORST_FIRST: Final = (QuorumState.NOT_QUORATE, QuorumState.UNKNOWN, QuorumState.QUORATE)
+            cell_start = start + number * width
+            cell_end = start + (number + 1) * width
+            states = set()
+            for period, period_end in zip(self.periods, boundaries[1:], strict=True):
+                if period.since < cell_end and period_end > cell_start:
+                    states.add(period.state)
+            yield min(states, key=_WORST_FIRST.index, default=None)

@@ -1,6 +1,7 @@
-"""A node as programs and operators see it: quorum, links and statistics, put together from the clients.
+"""A high-level view of one node (quorum, links and statistics), built on the service clients.
 
-`follow` asks one daemon, and `announced` knows what it has said unasked. `watch` goes on through restarts,
-over connections that `services` keeps. `overview` adds links and statistics. `explain`, `notices` and
-`json_values` put all that into words for people and programs.
+- `follow` reads a consistent status from one daemon, using the notifications that `announced` accumulates.
+- `watch` does the same across daemon restarts, over connections that `services` re-establishes.
+- `overview` adds links and statistics.
+- `explain`, `notices`, `json_values` and `serialize` format the results as text and as JSON.
 """

@@ -1,60 +1,81 @@
-"""What one daemon has announced, and what has changed since its first status.
+"""Accumulates one daemon's notifications, and derives a status and a sequence of changes from them.
 
-Strategy: votequorum announces memberships, quorum and expected votes; its order is the order of changes. The
-quorum service adds who joined and left, and on which ring quorum was decided. cmap announces changes of the
-node list, from which names come, and of timeouts. corosync announces no change of a node's votes or of a
-device's state, so votequorum's answers are compared with those before.
+- votequorum reports memberships, quorum and expected votes. Its order determines the order of the changes.
+- The quorum service adds which nodes joined and left, and the ring on which quorum was decided.
+- cmap reports changes to the node list, which supplies the names, and to the timeouts.
+
+corosync sends no notification when a node's votes or its device's state change. Those changes are detected by
+comparing successive `getinfo` results.
 """
 
 from __future__ import annotations
 
 import collections
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, NamedTuple
 
-from .. import types
 from ..types import (
     DEVICE_FLAGS,
+    Change,
     ClusterStatus,
     ConfiguredNode,
+    DeviceChanged,
+    ExpectedVotesChanged,
     ExpectedVotesNotification,
     InfoFlags,
     KeyChange,
     Margin,
     Member,
+    MembershipChanged,
+    NameChanged,
     NodeInfo,
     NodelistNotification,
+    NodeVotesChanged,
+    QuorumChanged,
     QuorumNodelistNotification,
     QuorumNotification,
     QuorumType,
+    QuorumV0Notification,
     QuorumV1Notification,
     RingId,
     TieBreaker,
     Value,
+    VotesChanged,
     parse_tie_breaker,
 )
 from .margin import margin
-from .nodelist import listed_nodes, local_node_id
-
-if TYPE_CHECKING:
-    # Imported when the first change is recorded: `cluster_status` records none.
-    from ..types import Change
+from .nodelist import Nodelist
 
 _PROVIDER: Final = "quorum.provider"
 _TIE_BREAKER: Final = "runtime.votequorum.atb_type"
 _TIE_BREAKER_NODE: Final = "quorum.auto_tie_breaker_node"
 _RELOADED: Final = "config.totemconfig_reload_in_progress"
-"""This key exists from the first reload of corosync.conf on."""
+"""This key is created by the first reload of corosync.conf."""
 STATUS_KEYS: Final = (_PROVIDER, _TIE_BREAKER, _TIE_BREAKER_NODE, _RELOADED)
-"""The keys that a status needs, besides the node list."""
+"""The cmap keys that a status requires in addition to the node list."""
 
 _RING_STEP: Final = 4
-"""The difference between the sequence numbers of two rings in a row (exec/totemsrp.c)."""
+"""The increment between the sequence numbers of consecutive rings (exec/totemsrp.c)."""
+
+
+class _PolledState(NamedTuple):
+    """The properties of a node that change without a notification."""
+
+    votes: int
+    device_flags: InfoFlags
+    expected_votes: int | None
+    """None unless it differs from the last notified value, as it can after a start or a reload."""
 
 
 class Announced:
-    """A daemon's membership and quorum as it has announced them, and cmap's keys."""
+    """A daemon's membership, quorum state and cmap keys, according to its notifications.
+
+    Args:
+        record: Called with each change once `started` is set.
+        keys: The node list, `STATUS_KEYS` and the timeouts; empty if cmap is unavailable.
+        quorum_type: SET if the daemon runs votequorum.
+        by_quorum: Whether notifications also arrive from the quorum service.
+    """
 
     def __init__(
         self,
@@ -64,77 +85,78 @@ class Announced:
         *,
         by_quorum: bool,
     ) -> None:
-        """`record` is called with each change once `started` is set. `keys` are those below `PREFIX` and
-        `STATUS_KEYS`, if cmap answers. `by_quorum` says whether the quorum service announces anything."""
         self.started = False
-        """Whether there is a status to compare with, so that changes can be recorded."""
+        """Whether the first status has been read. Changes are relative to that status."""
         self.count = 0
-        """The number of announcements so far, without those of cmap."""
+        """The number of notifications so far, excluding those from cmap."""
         self.ring_id = RingId(0, 0)
         self.members: tuple[int, ...] = ()
         self.quorate = False
-        self.decided = RingId(0, 0)
-        """The ring on which quorum was decided last."""
+        self.decided_seq = 0
+        """The sequence number of the ring on which the last quorum decision was made."""
         self.decision = False
-        """What was decided there. votequorum counts anew before it decides, and `quorate` may follow that."""
+        """The result of that decision. `quorate` can differ, as votequorum recounts before it decides."""
         self.keys = keys
-        self._nodes = listed_nodes(keys)
-        self._quorum_type, self._by_quorum = quorum_type, by_quorum
-        self._by_votequorum = quorum_type is QuorumType.SET
-        self._last: tuple[Any, ClusterStatus] | None = None
-        """The last status, and the answers from which it was made; None if something was announced since."""
+        self._nodelist = Nodelist(keys)
+        self._quorum_type = quorum_type
+        self._has_quorum_service = by_quorum
+        self._has_votequorum = quorum_type is QuorumType.SET
         self._record = record
-        self._moves: collections.deque[QuorumNodelistNotification] = collections.deque()
-        """Memberships that the quorum service has announced and votequorum has not."""
+        self._cached_status: ClusterStatus | None = None
+        """The last status, unless a notification has arrived since."""
+        self._cached_infos: object = None
+        """The `getinfo` results from which `_cached_status` was built."""
+        self._pending_memberships: collections.deque[QuorumNodelistNotification] = collections.deque()
+        """Memberships that the quorum service has reported but votequorum has not yet."""
         self._expected_votes = 0
-        self._figures: tuple[int, int, int, InfoFlags] | None = None
-        """The votes present and needed, and the cluster's flags."""
-        self._known: dict[int, tuple[int, InfoFlags, int | None]] = {}
-        """What `getinfo` said last about each node, as far as corosync does not announce changes of it."""
+        self._vote_counts: tuple[int, int, int, InfoFlags] | None = None
+        """The total votes, highest expected votes, quorum threshold and cluster flags."""
+        self._polled: dict[int, _PolledState] = {}
 
     @property
     def undecided(self) -> bool:
-        """Whether there is a newer ring than the one on which quorum was decided."""
-        return self._by_votequorum and (bool(self._moves) or self.decided != self.ring_id)
+        """Whether a ring has formed since the last quorum decision."""
+        if not self._has_votequorum:
+            return False
+        return bool(self._pending_memberships) or self.decided_seq != self.ring_id.seq
 
     @property
     def rings_since(self) -> int:
-        """How many memberships have followed the one on which quorum was decided last."""
-        return max(self.ring_id.seq - self.decided.seq, 0) // _RING_STEP
+        """The number of rings that have formed since the last quorum decision."""
+        return max(self.ring_id.seq - self.decided_seq, 0) // _RING_STEP
 
-    def take(self, events: Sequence[Any]) -> None:
-        """Take note of announcements, in their order."""
+    # --- Notifications ---
+
+    def apply(self, events: Sequence[Any]) -> None:
+        """Update the state from notifications, in the given order."""
+        if not events:
+            return
+        self._cached_status = None
         for event in events:
-            if not isinstance(event, KeyChange):
-                self._take(event)
-            elif event.new is None:
-                self.keys.pop(event.key, None)
+            if isinstance(event, KeyChange):
+                self._nodelist.change(event.key, event.new)
             else:
-                self.keys[event.key] = event.new
-        if any(isinstance(event, KeyChange) for event in events):
-            before, self._nodes = self._nodes, listed_nodes(self.keys)
-            for node_id, (name, _) in self._nodes.items():
-                if name != before.get(node_id, ("",))[0]:
-                    self._change(partial(types.NameChanged, node_id, name))
-        if events:
-            self._last = None
+                self._apply_quorum_event(event)
+        for node_id, name in self._nodelist.renamed():
+            self._emit(NameChanged(node_id, name))
 
-    def _take(self, event: Any) -> None:
+    def _apply_quorum_event(self, event: Any) -> None:
         match event:
-            case QuorumNodelistNotification() if self._by_votequorum:
+            case QuorumNodelistNotification() if self._has_votequorum:
                 if event.ring_id.seq > self.ring_id.seq:
-                    self._moves.append(event)
+                    self._pending_memberships.append(event)
             case QuorumNodelistNotification():
                 self._set_members(event, event.joined, event.left)
             case NodelistNotification():
-                self._set_members(event, *self._moved(event))
+                joined, left = self._joined_and_left(event)
+                self._set_members(event, joined, left)
+            case QuorumV0Notification():
+                self._set_decision(event.ring_seq, event.quorate)
             case QuorumV1Notification():
-                self.decided, self.decision = event.ring_id, event.quorate
-                if not self._by_votequorum:
-                    self._set_quorate(event.quorate)
+                self._set_decision(event.ring_id.seq, event.quorate)
             case QuorumNotification():
-                if not self._by_quorum:
-                    self.decided, self.decision = self.ring_id, event.quorate
+                if not self._has_quorum_service:
+                    self._set_decision(self.ring_id.seq, event.quorate)
                 self._set_quorate(event.quorate)
             case ExpectedVotesNotification():
                 self._set_expected_votes(event.expected_votes)
@@ -142,33 +164,45 @@ class Announced:
                 return
         self.count += 1
 
-    def _moved(self, event: NodelistNotification) -> tuple[tuple[int, ...], tuple[int, ...]]:
-        """Who joined and who left. A node that restarted did both, which only the quorum service tells."""
-        moves: list[QuorumNodelistNotification] = []
-        if event.ring_id in [move.ring_id for move in self._moves]:
-            while not moves or moves[-1].ring_id != event.ring_id:
-                moves.append(self._moves.popleft())
-            joined = dict.fromkeys(node for move in moves for node in move.joined)
-            return tuple(joined), tuple(dict.fromkeys(node for move in moves for node in move.left))
-        return (
-            tuple(node for node in event.members if node not in self.members),
-            tuple(node for node in self.members if node not in event.members),
-        )
+    def _joined_and_left(self, event: NodelistNotification) -> tuple[tuple[int, ...], tuple[int, ...]]:
+        """Return the nodes that joined and the nodes that left.
 
-    # --- what votequorum answers ---
+        A node that restarted did both, which only the quorum service reports. Without its notification, the
+        member lists are compared.
+        """
+        if not any(pending.ring_id == event.ring_id for pending in self._pending_memberships):
+            joined = [node for node in event.members if node not in self.members]
+            left = [node for node in self.members if node not in event.members]
+            return tuple(joined), tuple(left)
+
+        joined = []
+        left = []
+        while True:
+            pending = self._pending_memberships.popleft()
+            joined += pending.joined
+            left += pending.left
+            if pending.ring_id == event.ring_id:
+                return _unique(joined), _unique(left)
+
+    # --- Results of getinfo ---
 
     def status(self, own: NodeInfo | None, infos: Sequence[NodeInfo | None]) -> ClusterStatus:
-        """The status from votequorum's answers about this node and each member."""
-        if self._last is None or self._last[0] != (own, infos):
-            self._last = (own, infos), self._new_status(own, infos)
-        return self._last[1]
+        """Build a status from the `getinfo` results for the local node and for each member."""
+        if self._cached_status is None or self._cached_infos != (own, infos):
+            self._cached_status = self._build_status(own, infos)
+            self._cached_infos = (own, infos)
+        return self._cached_status
 
-    def _new_status(self, own: NodeInfo | None, infos: Sequence[NodeInfo | None]) -> ClusterStatus:
-        nodes, listed_as = dict(self._nodes), local_node_id(self.keys)
-        node_id = own.node_id if own else listed_as
-        renumbered = listed_as != node_id and listed_as in nodes
-        if renumbered:
-            nodes[node_id] = nodes.pop(listed_as)
+    def _build_status(self, own: NodeInfo | None, infos: Sequence[NodeInfo | None]) -> ClusterStatus:
+        nodes = dict(self._nodelist.nodes)
+        listed_id = self._nodelist.local_node_id()
+        node_id = listed_id if own is None else own.node_id
+        next_node_id = 0
+        if listed_id != node_id and listed_id in nodes:
+            # A reload changed this node's ID, which takes effect only when corosync restarts.
+            nodes[node_id] = nodes.pop(listed_id)
+            next_node_id = listed_id
+
         members = []
         for member, info in zip(self.members, infos, strict=True):
             name, address = nodes.get(member, ("", ""))
@@ -184,51 +218,60 @@ class Announced:
             info=own,
             configured=tuple(ConfiguredNode(nodeid, *nodes[nodeid]) for nodeid in sorted(nodes)),
             margin=self._margin(own, infos),
-            next_node_id=listed_as if renumbered else 0,
+            next_node_id=next_node_id,
             quorate_before=self.decision,
         )
 
     def _margin(self, own: NodeInfo | None, infos: Sequence[NodeInfo | None]) -> Margin | None:
-        """Which further failures the partition survives."""
+        """Return the partition's margin, or None if one of its inputs is unknown."""
         known = {info.node_id: info for info in infos if info is not None}
         if own is None or own.node_id not in known or len(known) < len(infos):
             return None
         if InfoFlags.AUTO_TIE_BREAKER not in own.flags:
             return margin(known, own.node_id)
-        breaker = _tie_breaker(self.keys)
-        return None if breaker is None else margin(known, own.node_id, breaker)
+        tie_breaker = _tie_breaker(self.keys)
+        if tie_breaker is None:
+            return None
+        return margin(known, own.node_id, tie_breaker)
 
     def differs(self, info: NodeInfo) -> bool:
-        """Whether something about a node has changed that corosync does not announce."""
-        return self._unannounced(info) != self._known.get(info.node_id)
+        """Return whether a node has changed, without a notification, since the last call to `compare`."""
+        return self._polled_state(info) != self._polled.get(info.node_id)
 
     def compare(self, own: NodeInfo, infos: Iterable[NodeInfo | None]) -> None:
-        """Record changes that were not announced. `infos` are about the members, `own` about this node."""
+        """Record the changes that cause no notification.
+
+        Args:
+            own: The `getinfo` result for the local node.
+            infos: The `getinfo` result for each member.
+        """
         self._set_expected_votes(own.node_expected_votes)
         for info in infos:
             if info is not None:
                 self._compare_node(info)
         flags = own.flags & ~(DEVICE_FLAGS | InfoFlags.QUORATE)
-        figures = own.total_votes, own.highest_expected, own.quorum, flags
-        if figures != self._figures:
-            self._figures = figures
-            self._change(lambda: types.VotesChanged(own))
+        vote_counts = (own.total_votes, own.highest_expected, own.quorum, flags)
+        if vote_counts != self._vote_counts:
+            self._vote_counts = vote_counts
+            self._emit(VotesChanged(own))
 
     def _compare_node(self, info: NodeInfo) -> None:
-        votes_before, flags_before, _ = self._known.get(info.node_id, (None, InfoFlags(0), None))
-        votes, flags, _ = self._known[info.node_id] = self._unannounced(info)
-        if votes != votes_before:
-            self._change(lambda: types.NodeVotesChanged(info.node_id, votes))
-        if flags != flags_before:
-            self._change(lambda: types.DeviceChanged(info.node_id, info.qdevice_name, flags))
+        previous = self._polled.get(info.node_id)
+        state = self._polled_state(info)
+        self._polled[info.node_id] = state
+        if previous is None or state.votes != previous.votes:
+            self._emit(NodeVotesChanged(info.node_id, state.votes))
+        previous_flags = InfoFlags(0) if previous is None else previous.device_flags
+        if state.device_flags != previous_flags:
+            self._emit(DeviceChanged(info.node_id, info.qdevice_name, state.device_flags))
 
-    def _unannounced(self, info: NodeInfo) -> tuple[int, InfoFlags, int | None]:
-        """What corosync does not announce: a node's votes, its device, and its expected votes if they differ
-        from those announced, as after a start or a reload."""
-        announced = info.node_expected_votes == self._expected_votes
-        return info.node_votes, info.flags & DEVICE_FLAGS, None if announced else info.node_expected_votes
+    def _polled_state(self, info: NodeInfo) -> _PolledState:
+        expected_votes = None
+        if info.node_expected_votes != self._expected_votes:
+            expected_votes = info.node_expected_votes
+        return _PolledState(info.node_votes, info.flags & DEVICE_FLAGS, expected_votes)
 
-    # --- changes ---
+    # --- Changes ---
 
     def _set_members(
         self,
@@ -236,36 +279,49 @@ class Announced:
         joined: tuple[int, ...],
         left: tuple[int, ...],
     ) -> None:
-        self.ring_id, self.members = event.ring_id, event.members
-        self._change(lambda: types.MembershipChanged(event.ring_id, event.members, joined, left))
+        self.ring_id = event.ring_id
+        self.members = event.members
+        self._emit(MembershipChanged(event.ring_id, event.members, joined, left))
+
+    def _set_decision(self, ring_seq: int, quorate: bool) -> None:
+        self.decided_seq = ring_seq
+        self.decision = quorate
+        if not self._has_votequorum:
+            self._set_quorate(quorate)
 
     def _set_quorate(self, quorate: bool) -> None:
-        # corosync announces quorum with each membership, whether it changed or not.
+        # corosync sends a quorum notification with every membership, even if quorum did not change.
         if quorate != self.quorate:
             self.quorate = quorate
-            self._change(lambda: types.QuorumChanged(quorate))
+            self._emit(QuorumChanged(quorate))
 
     def _set_expected_votes(self, expected_votes: int) -> None:
         if expected_votes != self._expected_votes:
             self._expected_votes = expected_votes
-            self._change(lambda: types.ExpectedVotesChanged(expected_votes))
+            self._emit(ExpectedVotesChanged(expected_votes))
 
-    def _change(self, make: Callable[[], Change]) -> None:
-        # Made only if it is recorded: the first status records none, and importing these types takes time.
+    def _emit(self, change: Change) -> None:
         if self.started:
-            self._record(make())
+            self._record(change)
 
 
-def _tie_breaker(found: Mapping[str, Value]) -> TieBreaker | tuple[int, ...] | None:
-    """Which node breaks ties; None if unknown. votequorum reads the list only when it starts, so after a
-    reload of corosync.conf cmap may have another one."""
+def _unique(node_ids: Iterable[int]) -> tuple[int, ...]:
+    """Remove duplicates, preserving the order."""
+    return tuple(dict.fromkeys(node_ids))
+
+
+def _tie_breaker(keys: Mapping[str, Value]) -> TieBreaker | tuple[int, ...] | None:
+    """Return the tie-breaker mode or node list in effect, or None if it is unknown."""
     try:
-        breaker = TieBreaker(int(found[_TIE_BREAKER]))
-        if breaker is not TieBreaker.LIST:
-            return breaker
-        if _RELOADED in found:
+        mode = TieBreaker(int(keys[_TIE_BREAKER]))
+        if mode is not TieBreaker.LIST:
+            return mode
+        if _RELOADED in keys:
+            # votequorum reads the list only at startup, so after a reload cmap may hold a different one.
             return None
-        listed = parse_tie_breaker(True, str(found.get(_TIE_BREAKER_NODE, "")))
-    except (KeyError, ValueError, OverflowError):  # not a number, infinite, or thousands of digits
+        node_ids = parse_tie_breaker(True, str(keys.get(_TIE_BREAKER_NODE, "")))
+    except (KeyError, ValueError, OverflowError):  # missing, not a number, infinite, or too many digits
         return None
-    return None if isinstance(listed, TieBreaker) else listed
+    if isinstance(node_ids, TieBreaker):
+        return None
+    return node_ids

@@ -7,12 +7,10 @@ of votequorum's own decision: `are_we_quorate` in exec/votequorum.c.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from ..types import FEATURES, ClusterStatus, InfoFlags, Link, NodeInfo, QuorumType
-
-if TYPE_CHECKING:
-    from ..types import QuorumView
+from ..types import CONFIGURED_FLAGS as CONFIGURED_FLAGS  # formerly defined here
+from ..types import FEATURES, ClusterStatus, ConfiguredNode, InfoFlags, Link, NodeInfo, QuorumType, QuorumView
 
 
 def why_not_quorate(status: ClusterStatus) -> str:
@@ -96,13 +94,23 @@ def why(view: QuorumView) -> str:
     return str(view.error) if view.status is None else why_not_quorate(view.status)
 
 
+def node_label(node_id: int, name: str) -> str:
+    """Return a node's name, or a label such as "node 3" if the name is empty."""
+    return name or f"node {node_id}"
+
+
+def nodes_label(nodes: Iterable[ConfiguredNode]) -> str:
+    """Return the comma-separated labels of several nodes."""
+    return ", ".join(node_label(node.node_id, node.name) for node in nodes)
+
+
 def name_of(node_id: int, names: Mapping[int, str]) -> str:
-    """What to call a node: its name, or "node 3" where there is none."""
-    return names.get(node_id) or f"node {node_id}"
+    """Like `node_label`, but look the name up in `names`."""
+    return node_label(node_id, names.get(node_id, ""))
 
 
 def names_label(node_ids: Iterable[int], names: Mapping[int, str]) -> str:
-    """Several nodes in a sentence."""
+    """Like `nodes_label`, but look the names up in `names`."""
     return ", ".join(name_of(node_id, names) for node_id in node_ids)
 
 

@@ -1,4 +1,4 @@
-"""How long a failover takes, from the timeouts that corosync has in cmap."""
+"""Computes failover times from the timeouts that corosync publishes in cmap."""
 
 from __future__ import annotations
 
@@ -15,36 +15,42 @@ _DEVICE_TIMEOUT: Final = "quorum.device.timeout"
 _SYNC_TIMEOUT: Final = "quorum.device.sync_timeout"
 
 TIMEOUT_KEYS: Final = (_TOKEN, _CONFIGURED_TOKEN, _CONSENSUS, MODEL, _DEVICE_TIMEOUT, _SYNC_TIMEOUT)
-"""The keys from which `FailoverTimes.of` reads."""
+"""The cmap keys that `FailoverTimes.of` reads."""
 
 TIMEOUT_PREFIXES: Final = ("runtime.config.totem.", "quorum.device.")
-"""A reload of corosync.conf changes keys below these."""
+"""The prefixes to track in order to notice timeouts that change when corosync.conf is reloaded."""
+
+# Former names.
+KEYS: Final = TIMEOUT_KEYS
+PREFIXES: Final = TIMEOUT_PREFIXES
 
 _MARGIN: Final = 2.0
-"""Seconds that a busy machine may need on top, to form the ring."""
+"""Extra seconds that a busy machine may need to form a ring."""
 
 
 class FailoverTimes(NamedTuple):
     """A node's timeouts, in seconds."""
 
     token: float
-    """How long totem's token may stay away until it counts as lost."""
+    """The totem token timeout."""
     consensus: float
-    """How long the nodes may take to agree on a membership."""
+    """The totem consensus timeout."""
     device: float
-    """How long the quorum device may take to answer; 0 without one."""
+    """The quorum device's poll timeout; 0 without a device."""
     decision: float
-    """How long votequorum waits for the device's vote on a new membership; 0 without one."""
+    """How long votequorum waits for the device's vote after a membership change; 0 without a device."""
 
     @classmethod
     def of(cls, found: Mapping[str, Value]) -> Self:
-        """From the values of `TIMEOUT_KEYS`, where they are set."""
+        """Create an instance from the values of `TIMEOUT_KEYS`, using defaults for missing keys."""
 
         def seconds(key: str, default: float) -> float:
             value = found.get(key)
-            return value / 1000 if isinstance(value, int) and value > 0 else default
+            if isinstance(value, int) and value > 0:
+                return value / 1000
+            return default
 
-        # The defaults of corosync.conf(5) and votequorum(5): a simulated cluster has no such keys.
+        # The defaults are from corosync.conf(5) and votequorum(5). A simulated cluster may lack these keys.
         token = seconds(_TOKEN, seconds(_CONFIGURED_TOKEN, 3.0))
         consensus = seconds(_CONSENSUS, 1.2 * token)
         if MODEL not in found:
@@ -53,11 +59,10 @@ class FailoverTimes(NamedTuple):
 
     @property
     def lost(self) -> float:
-        """After how many seconds of this node's silence the others may go on without it."""
+        """How long this node can be unresponsive before the others may form a ring without it."""
         return self.token + self.consensus
 
     @property
     def total(self) -> float:
-        """How many seconds an ordinary failover takes at most: from the loss of a node until quorum is
-        decided again."""
+        """The maximum duration of a normal failover, from a node failure to the next quorum decision."""
         return self.lost + self.device + _MARGIN

@@ -1,13 +1,14 @@
-"""Follows one daemon: everything it reports, in order, and its current status on request.
+"""Tracks one daemon: its notifications in order, and a consistent status on request.
 
-Strategy: announcements wait in the connections until the next question, when `drain` takes them. A status
-must describe one moment, but its answers come one after another. So the first question is asked again at the
-end, and in between `trackstart` makes votequorum repeat its membership and quorum, marked with a number that
-we choose. If these and the announcements do not agree, everything is asked again.
+Notifications stay queued in the connections until `drain` reads them during the next query. A status must
+describe a single instant, but it takes several requests. The first request is therefore repeated at the end,
+and in between, `trackstart` makes votequorum resend its membership and quorum state, tagged with a context
+value of our choice. If the responses and notifications are inconsistent, the whole query is retried.
 
-From the loss of totem's token until quorum is decided on a new ring, votequorum repeats its last decision. So
-that counts only if it was made on the current ring, and if the token has come in time, which cmap's
-statistics tell. While nodes synchronise, only votequorum answers on older connections.
+From the loss of the totem token until quorum is decided on a new ring, votequorum keeps reporting its last
+decision. A decision is therefore trusted only if it was made on the current ring and cmap's statistics show
+that the token arrived in time. While nodes synchronize, only votequorum responds on existing connections.
+
 Sources: corosync's exec/votequorum.c, exec/vsf_quorum.c, exec/main.c and exec/ipc_glue.c.
 """
 
@@ -15,12 +16,12 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from ..cmap import Cmap
-from ..errors import BadHandle, CsError, InvalidParam, Library, NotExist, QueueFull, TryAgain
+from ..errors import BadHandle, CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
 from ..handle import Handle
 from ..ipc import Address, let_servers_end, sibling, wait_for_any
 from ..ipc.backend import current_time, move_on_after, sleep
@@ -28,6 +29,7 @@ from ..ipc.handshake import nothing_listens
 from ..quorum import Quorum
 from ..types import (
     ALL_TRACK_TYPES,
+    Change,
     ClusterStatus,
     InfoFlags,
     NodeInfo,
@@ -40,243 +42,288 @@ from ..votequorum import Votequorum
 from .announced import STATUS_KEYS, Announced
 from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
 from .nodelist import PREFIX
-from .services import LIMITS_OF_A_CONNECTION, Services
-
-if TYPE_CHECKING:
-    # Imported when the first change is recorded: `cluster_status` records none.
-    from ..types import Change
+from .services import ATTEMPT_TIMEOUTS, Services
 
 HandleT = TypeVar("HandleT", Quorum, Votequorum)
 
-_TOKEN_AGE: Final = "stats.srp.time_since_token_last_received"
-"""In milliseconds. corosync computes it every 1.5 seconds."""
-_TOKEN_AGE_LASTS: Final = 1.8
-"""Seconds after the last look before a new ring, for which that age may still be from the time before it."""
-_TOKEN_AGE_WRAPS: Final = 1 << 32
-"""After 49.7 days of uptime, corosync up to 3.1.8 adds a multiple of this."""
-_RINGS: Final = "stats.srp.operational_entered"
-"""How many rings there have been. corosync counts a new one at once."""
+_TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
+"""In milliseconds. corosync updates it every 1.5 seconds."""
+_TOKEN_AGE_LAG: Final = 1.8
+"""How long the token age can remain outdated after a new ring forms, in seconds from the preceding poll."""
+_TOKEN_AGE_MODULUS: Final = 1 << 32
+"""After 49.7 days of uptime, corosync 3.1.8 and earlier add a multiple of this to the token age."""
+_RING_COUNT_KEY: Final = "stats.srp.operational_entered"
+"""The number of rings formed so far. Unlike the token age, it is updated immediately."""
 
-_DECISION_AGAIN: Final = 0.2
-"""How many seconds to wait for a decision at most, if several memberships in a row have ended without one."""
+_TOKEN_POLL_INTERVAL: Final = 0.2
+"""Seconds between checks for the token after it was lost."""
 
-_TOKEN_PAUSE: Final = 0.2
-"""Seconds until the next look for the token after it was lost."""
+_UNSTABLE_DECISION_TIMEOUT: Final = 0.2
+"""Maximum seconds to wait for a quorum decision after several consecutive rings ended without one."""
 
-_MOST_UNREAD: Final = 4000
-"""How many announcements one question reads at most. 1000 memberships have that many: about 0.2 s."""
+_MAX_BACKLOG: Final = 4000
+"""Maximum number of notifications that one query reads. This covers 1000 memberships, and takes 0.2 s."""
 
-_ATTEMPTS: Final = 50
-_ATTEMPT_DELAY: Final = 0.02
-"""If answers do not agree: how often to ask again, and the pause in seconds before that."""
+# How often to try a query whose responses are inconsistent, and the seconds between attempts.
+_MAX_ATTEMPTS: Final = 50
+_RETRY_DELAY: Final = 0.02
 
 
 class Follower:
-    """The connections to a daemon, and what it has reported. Made by `connect`, ended by `aclose`."""
+    """A set of connections to one daemon, and the state that it has reported. Create it with `connect`."""
 
     def __init__(self, services: Services, record: Callable[[Change], None]) -> None:
-        """Not public: use `connect`."""
         self.services = services
-        self.disagreed = False
-        """Whether the last `read` got answers that did not agree."""
+        self.inconsistent = False
+        """Whether the last query received inconsistent responses."""
         self._record = record
         self._announced: Announced
-        self._announced_before = 0
-        """The number of announcements when the last `read` began."""
+        self._count_before_read = 0
+        """The number of notifications received before the current `read` started."""
         self._connections = contextlib.AsyncExitStack()
         self._quorum: Quorum | None = None
         self._votequorum: Votequorum | None = None
         self._cmap: Cmap | None = None
-        self._rings: int | None = None
-        """How many rings there were at the last look, while the token seemed lost."""
-        self._looked_at = self._token_after = -math.inf
-        """The time of that look; and a time after which the token has certainly been received."""
-        self._due_since = math.inf
-        """Since when a decision about quorum has been due, as far as this follower knows."""
-        self._drains = False
-        """Whether `drain` has begun and has not finished."""
-        self._number = 0
-        """The context that marks votequorum's last answer to `trackstart`; announcements have 0."""
-        self._told: dict[type, Any] = {}
-        """What votequorum repeated in that answer, by the event's type."""
+        self._has_statistics = True
+        """False if the daemon is too old to have the stats map."""
+        self._ring_count: int | None = None
+        """The number of rings at the last poll, while the token appears to be lost."""
+        self._ring_count_polled_at = -math.inf
+        self._token_seen_after = -math.inf
+        """A time after which the token is known to have been received."""
+        self._undecided_since = math.inf
+        """When this follower first found a quorum decision to be pending."""
+        self._draining = False
+        self._context = 0
+        """The context value of the latest `trackstart` request. Regular notifications have context 0."""
+        self._resent: dict[type, Any] = {}
+        """The notifications that votequorum sent in response to that request, by type."""
 
     @classmethod
     async def connect(cls, services: Services, record: Callable[[Change], None]) -> Follower:
-        """Connect and ask for announcements. `record` is called with each change after the first `read`.
+        """Connect to the daemon and subscribe to its notifications.
 
-        Raises `Library` when nothing answers at its address, `Access` when this user may not connect,
-        `TryAgain` while the daemon starts, and whatever else `votequorum_ipc.ipc.connect` raises.
+        Args:
+            services: Supplies the address, the trusted users and the connection for statistics.
+            record: Called with each change that happens after the first `read`.
+
+        Raises:
+            Library: If no daemon is listening at the address.
+            Access: If this user is not allowed to connect.
+            TryAgain: If the daemon is still starting.
+            CsError: Any other error from `votequorum_ipc.ipc.connect`.
         """
-        for limit in LIMITS_OF_A_CONNECTION:
+        for timeout in ATTEMPT_TIMEOUTS:
             follower = cls(services, record)
-            with move_on_after(limit):
+            with move_on_after(timeout):
                 async with contextlib.AsyncExitStack() as connections:
                     await follower._connect(connections)
                     follower._connections = connections.pop_all()
                 return follower
-        raise AssertionError("the last limit is infinite")
+        raise AssertionError("unreachable: the last attempt has no timeout")
 
     async def _connect(self, connections: contextlib.AsyncExitStack) -> None:
-        address = self.services.address
-
-        async def entered(initialize: Callable[..., Awaitable[HandleT]], address: Address) -> HandleT:
-            handle = await initialize(address=address, server_uids=self.services.server_uids)
+        async def track(handle: HandleT) -> HandleT:
             connections.push_async_exit(handle)
             await handle.trackstart()
             return handle
 
+        address = self.services.address
         try:
-            address_of_quorum, address = sibling(address, "quorum"), sibling(address, "votequorum")
-            self._quorum = await entered(Quorum.initialize, address_of_quorum)
-        except InvalidParam:  # the address leads to votequorum alone
-            pass
+            quorum_address = sibling(address, "quorum")
+            address = sibling(address, "votequorum")
+            self._quorum = await track(await self._initialize_quorum(quorum_address))
+        except InvalidParam:
+            pass  # The address identifies only votequorum.
         except Library as error:
             if not nothing_listens(error):
                 raise
+
+        quorum_type = QuorumType.FREE
         if self._quorum is None or self._quorum.quorum_type is QuorumType.SET:
-            self._votequorum = await entered(Votequorum.initialize, address)
+            quorum_type = QuorumType.SET
+            votequorum = await Votequorum.initialize(address=address, server_uids=self.services.server_uids)
+            self._votequorum = await track(votequorum)
+
         keys: dict[str, Value] = {}
-        with contextlib.suppress(CsError):  # quorum is known without names
-            initialize = Cmap.initialize(
-                address=sibling(self.services.address, "cmap"), server_uids=self.services.server_uids
-            )
-            async with contextlib.AsyncExitStack() as stack:
-                cmap = await stack.enter_async_context(initialize)
-                for prefix in (PREFIX, *TIMEOUT_PREFIXES):
-                    await cmap.track_add(prefix, ALL_TRACK_TYPES)
-                keys = await cmap.items(PREFIX) | await cmap.get_all([*STATUS_KEYS, *TIMEOUT_KEYS])
-                self._cmap = cmap
-                connections.push_async_exit(stack.pop_all())
-        quorum_type = QuorumType.FREE if self._votequorum is None else QuorumType.SET
+        with contextlib.suppress(CsError):  # The quorum state does not depend on cmap.
+            keys = await self._connect_cmap(connections)
         self._announced = Announced(self._record, keys, quorum_type, by_quorum=self._quorum is not None)
+
+    async def _initialize_quorum(self, address: Address) -> Quorum:
+        server_uids = self.services.server_uids
+        try:
+            return await Quorum.initialize(address=address, server_uids=server_uids)
+        except (NotSupported, InvalidParam):
+            # Model 1 requires corosync 3.1.0. Model 0 does not report which nodes joined and left.
+            return await Quorum.initialize(model=0, address=address, server_uids=server_uids)
+
+    async def _connect_cmap(self, connections: contextlib.AsyncExitStack) -> dict[str, Value]:
+        """Track the node list and the timeouts, and return the current values of the relevant keys."""
+        address = sibling(self.services.address, "cmap")
+        async with contextlib.AsyncExitStack() as stack:
+            cmap = await stack.enter_async_context(
+                Cmap.initialize(address=address, server_uids=self.services.server_uids)
+            )
+            for prefix in (PREFIX, *TIMEOUT_PREFIXES):
+                await cmap.track_add(prefix, ALL_TRACK_TYPES)
+            keys = await cmap.items(PREFIX)
+            keys |= await cmap.get_all([*STATUS_KEYS, *TIMEOUT_KEYS])
+            self._cmap = cmap
+            connections.push_async_exit(stack.pop_all())
+        return keys
 
     @property
     def failover(self) -> FailoverTimes:
-        """corosync's timeouts, as last announced."""
+        """corosync's timeouts, as last reported."""
         return FailoverTimes.of(self._announced.keys)
 
     async def aclose(self) -> None:
+        """Close all connections."""
         try:
             await let_servers_end([handle.connection for handle in self._handles()])
         finally:
             await self._connections.aclose()
 
     def _handles(self) -> list[Handle[Any]]:
-        # votequorum first. The quorum service announces a membership earlier, so it has then done so, too.
+        # The order matters to `drain`. The quorum service reports a membership before votequorum does, so
+        # reading votequorum first guarantees that the matching quorum notification is read as well.
         handles = (self._votequorum, self._quorum, self._cmap)
         return [handle for handle in handles if handle is not None]
 
-    # --- what is announced ---
+    # --- Notifications ---
 
     async def wait(self, seconds: float = math.inf) -> None:
-        """Wait until there is something to `drain`, or a connection has ended; for at most `seconds`."""
+        """Wait at most `seconds` for a notification to arrive or a connection to close."""
         await wait_for_any([handle.connection for handle in self._handles()], seconds)
 
     def drain(self) -> bool:
-        """Take everything that was announced. Returns whether any of it concerns more than names.
+        """Process all queued notifications, and return whether any of them came from a quorum service.
 
-        Raises the error of a connection that has ended, after taking everything that was announced before.
+        Raises:
+            CsError: If a connection was closed. Earlier notifications are processed first.
         """
-        if self._drains:
-            # Last time, a signal handler raised in here, perhaps just after an announcement was taken.
-            raise Library("an exception interrupted the reading of announcements: connect again")
-        self._drains = True
-        before = self._announced.count
-        lost: CsError | None = None
+        if self._draining:
+            # A signal handler raised during the previous call, so a notification may have been lost.
+            raise Library("an exception interrupted the processing of notifications; reconnect")
+        self._draining = True
+        count_before = self._announced.count
+        first_error: CsError | None = None
         events: list[Any] = []
         for handle in self._handles():
-            news: list[Any] = []
+            received: list[Any] = []
             try:
                 while (event := handle.next_event_nowait()) is not None:
                     if not isinstance(event, NodelistNotification | QuorumNotification) or not event.context:
-                        news.append(event)
-                    elif event.context == self._number:  # else the answer to a cancelled question
-                        self._told[type(event)] = event
+                        received.append(event)
+                    elif event.context == self._context:  # Other contexts belong to cancelled queries.
+                        self._resent[type(event)] = event
             except CsError as error:
-                lost = lost or error
-            events = news + events if handle is self._quorum else events + news
-        self._announced.take(events)
-        self._drains = False
-        if lost is not None:
-            raise lost
-        return self._announced.count > before
+                if first_error is None:
+                    first_error = error
+            if handle is self._quorum:
+                events = received + events
+            else:
+                events += received
+        self._announced.apply(events)
+        self._draining = False
+        if first_error is not None:
+            raise first_error
+        return self._announced.count > count_before
 
-    # --- what is asked ---
+    # --- Queries ---
 
     async def read(self, decided_within: float = math.inf) -> ClusterStatus:
-        """The current status, asked for after this call began. When it returns, nothing waits to be drained.
+        """Query the current status, and drain all notifications. Safe to cancel and call again.
 
-        Waits while quorum is being decided; after `decided_within` seconds the status says so. It may be
-        cancelled and called again. Raises `TryAgain` when the daemon cannot answer, or when its answers have
-        not agreed for a second, `BadHandle` in another thread or after a fork. Any other error means that the
-        daemon is lost.
+        Args:
+            decided_within: How long to wait for a pending quorum decision, in seconds. After that, the result
+                has `being_decided` set.
+
+        Raises:
+            TryAgain: If the daemon is busy, or its responses have been inconsistent for a second.
+            BadHandle: If called from the wrong thread or after a fork.
+            CsError: Any other error means that the connection to the daemon is lost.
         """
-        began = current_time()
-        self._announced_before = self._announced.count
+        started_at = current_time()
+        self._count_before_read = self._announced.count
         await self._catch_up()
         if self._announced.rings_since > 1 and decided_within < math.inf:
-            decided_within = min(decided_within, _DECISION_AGAIN)
+            decided_within = min(decided_within, _UNSTABLE_DECISION_TIMEOUT)
         with move_on_after(decided_within):
             return await self._read_decided()
-        if self.disagreed:
+        if self.inconsistent:
             return await self._read_decided()
-        self._due_since = min(self._due_since, began)
-        return await self._read_undecided()  # if corosync hangs, this does not return either
+        self._undecided_since = min(self._undecided_since, started_at)
+        # If the timeout expired because corosync hangs, this blocks as well.
+        return await self._read_undecided()
 
     async def _read_decided(self) -> ClusterStatus:
-        self.disagreed = False
-        for _ in range(_ATTEMPTS):
+        self.inconsistent = False
+        for _ in range(_MAX_ATTEMPTS):
             await self._catch_up()
             while self._announced.undecided:
                 await self.wait()
                 await self._catch_up()
             if not await self._has_token():
-                await self.wait(_TOKEN_PAUSE)
+                await self.wait(_TOKEN_POLL_INTERVAL)
                 continue
-            status = await self._ask()
-            self.disagreed = status is None
+            status = await self._query()
+            self.inconsistent = status is None
             if status is not None:
                 self._announced.started = True
-                self._due_since = math.inf
+                self._undecided_since = math.inf
                 return status
-            await sleep(_ATTEMPT_DELAY)
-        raise TryAgain("the daemon's answers did not agree, as the cluster is changing: try again")
+            await sleep(_RETRY_DELAY)
+        raise TryAgain("the daemon's responses are inconsistent because the cluster is changing; try again")
 
     async def _catch_up(self) -> None:
-        """Read what was announced before this call, so that `Announced.undecided` is about this moment.
+        """Read all notifications generated before this call, so that `Announced.undecided` is up to date.
 
-        corosync keeps announcements for which a connection has no room, and sends more at each question.
-        Raises `QueueFull` if there are so many that it is quicker to connect again.
+        corosync queues notifications that do not fit into a connection's buffer, and sends more of them after
+        each request.
+
+        Raises:
+            QueueFull: If the backlog is so long that reconnecting is faster.
         """
         while self.drain() and self._votequorum is not None and self._announced.undecided:
-            if self._announced.count > self._announced_before + _MOST_UNREAD:
-                raise QueueFull("too much was announced since the last question: connect again")
+            if self._announced.count > self._count_before_read + _MAX_BACKLOG:
+                raise QueueFull("too many notifications since the last query; reconnect")
             await self._votequorum.getinfo()
 
     async def _has_token(self) -> bool:
-        """Whether corosync is in a ring, as far as its statistics say."""
-        age = await self._statistic(_TOKEN_AGE)
-        if age is None or age % _TOKEN_AGE_WRAPS <= self.failover.token * 1000:
-            self._rings = None
+        """Return False if corosync's statistics show that the token is lost."""
+        age = await self._read_statistic(_TOKEN_AGE_KEY)
+        if age is None or age % _TOKEN_AGE_MODULUS <= self.failover.token * 1000:
+            self._ring_count = None
             return True
-        rings, now = await self._statistic(_RINGS), current_time()
-        if self._rings not in (None, rings):
-            self._token_after = self._looked_at
-        self._rings, self._looked_at = rings, now
-        return now - self._token_after <= max(self.failover.token, _TOKEN_AGE_LASTS)
+        # The age may be outdated. A new ring since the last poll proves that the token is back.
+        ring_count = await self._read_statistic(_RING_COUNT_KEY)
+        now = current_time()
+        if self._ring_count is not None and self._ring_count != ring_count:
+            self._token_seen_after = self._ring_count_polled_at
+        self._ring_count = ring_count
+        self._ring_count_polled_at = now
+        return now - self._token_seen_after <= max(self.failover.token, _TOKEN_AGE_LAG)
 
-    async def _statistic(self, key: str) -> int | None:
-        """One of corosync's statistics; None if it is unknown."""
+    async def _read_statistic(self, key: str) -> int | None:
+        """Return a value from the stats map, or None if it is unavailable."""
+        if not self._has_statistics:
+            return None
         try:
-            value = (await self.services.statistics.ask(lambda stats: stats.get_all([key]))).get(key)
+            values = await self.services.statistics.call(lambda stats: stats.get_all([key]))
         except BadHandle:
             raise
+        except NotSupported:
+            self._has_statistics = False
+            return None
         except CsError:
             return None
+        value = values.get(key)
         return value if isinstance(value, int) else None
 
     async def _read_undecided(self) -> ClusterStatus:
-        """The current members, with the last decision. votequorum answers even while nodes synchronise."""
+        """Return the current members with the last decision. votequorum responds even during a sync."""
         if self._votequorum is None:
             return await self._read_decided()
         members: tuple[int, ...] | None = None
@@ -284,70 +331,87 @@ class Follower:
             members = self._announced.members
             own, *infos = await _getinfo_all(self._votequorum, [0, *members])
             self.drain()
-        if own is not None and not self._announced.started:  # the first status: what follows is a change
+        if own is not None and not self._announced.started:
+            # This is the first status, and therefore the baseline for later changes.
             self._announced.compare(own, infos)
             self._announced.started = True
         rings = self._announced.rings_since
+        observed_duration = current_time() - self._undecided_since
+        minimum_duration = (rings - 1) * self.failover.consensus
         return replace(
             self._announced.status(own, infos),
             quorate=False,
             margin=None,
             being_decided=True,
             rings_since=rings,
-            undecided_for=max(current_time() - self._due_since, (rings - 1) * self.failover.consensus),
+            undecided_for=max(observed_duration, minimum_duration),
         )
 
-    async def _ask(self) -> ClusterStatus | None:
-        """Ask for everything once; None if the answers do not describe one moment."""
+    async def _query(self) -> ClusterStatus | None:
+        """Make one attempt to read the status. Returns None if the responses are inconsistent."""
         members = self._announced.members
-        quorate = await self._quorum.getquorate() if self._quorum else None
+        quorate = None
+        if self._quorum is not None:
+            quorate = await self._quorum.getquorate()
         if self._votequorum is None:
-            agrees = not self.drain() and quorate == self._announced.quorate
-            return self._announced.status(None, [None] * len(members)) if agrees else None
-        self._number += 1
-        self._told = {}
-        own, *infos, again = await _getinfo_all(self._votequorum, [0, *members, 0], self._number)
-        if own is None or own != again:
+            if self.drain() or quorate != self._announced.quorate:
+                return None
+            return self._announced.status(None, [None] * len(members))
+
+        self._context += 1
+        self._resent = {}
+        own, *infos, own_again = await _getinfo_all(self._votequorum, [0, *members, 0], self._context)
+        if own is None or own != own_again:
             return None
-        # This node is also among the members: in between, it may have changed and changed back.
-        if any(info is not None and info.node_id == own.node_id and info != own for info in infos):
+
+        # The local node is also a member. It may have changed in between, and then changed back.
+        known_infos = [info for info in infos if info is not None]
+        if any(info.node_id == own.node_id and info != own for info in known_infos):
             return None
-        # If several nodes change, one may have changed after its answer and another before its own.
-        others = [info for info in infos if info is not None and info.node_id != own.node_id]
-        changed = any(map(self._announced.differs, others))
-        if changed and len(others) > 1 and await _getinfo_all(self._votequorum, members) != infos:
+
+        # If several nodes change, one may do so after its response and another before its own.
+        remote_infos = [info for info in known_infos if info.node_id != own.node_id]
+        changed = any(self._announced.differs(info) for info in remote_infos)
+        if changed and len(remote_infos) > 1 and await _getinfo_all(self._votequorum, members) != infos:
             return None
-        if self.drain() or not self._agree(own, infos, own.quorate if quorate is None else quorate):
+
+        if quorate is None:
+            quorate = own.quorate
+        if self.drain() or not self._is_consistent(own, infos, quorate):
             return None
         self._announced.compare(own, infos)
         return self._announced.status(own, infos)
 
-    def _agree(self, own: NodeInfo, infos: Sequence[NodeInfo | None], quorate: bool) -> bool:
-        """Whether all announcements and answers describe the same membership and quorum."""
-        nodelist, quorum = self._told.get(NodelistNotification), self._told.get(QuorumNotification)
+    def _is_consistent(self, own: NodeInfo, infos: Sequence[NodeInfo | None], quorate: bool) -> bool:
+        """Return whether all notifications and responses describe the same membership and quorum state."""
+        nodelist = self._resent.get(NodelistNotification)
+        quorum = self._resent.get(QuorumNotification)
         if nodelist is None or quorum is None or nodelist.ring_id != self._announced.ring_id:
             return False
-        if {*nodelist.members} != {*self._announced.members}:
+        if set(nodelist.members) != set(self._announced.members):
             return False
         if not quorum.quorate == own.quorate == self._announced.quorate == quorate:
             return False
-        # When a device withdraws its vote, corosync counts the votes at once, but decides about quorum only
-        # after its own message about it has gone round the ring. Only these two flags let fewer votes be
-        # quorate.
-        fewer_suffice = InfoFlags.AUTO_TIE_BREAKER | InfoFlags.QDEVICE_MASTER_WINS
-        enough = own.total_votes >= own.quorum or any(info and info.flags & fewer_suffice for info in infos)
-        return enough or not own.quorate
+        if not own.quorate or own.total_votes >= own.quorum:
+            return True
+        # When a device withdraws its vote, corosync recounts immediately, but updates the quorum state only
+        # after its own message has gone around the ring. Only these two flags allow quorum with fewer votes.
+        exceptions = InfoFlags.AUTO_TIE_BREAKER | InfoFlags.QDEVICE_MASTER_WINS
+        return any(info is not None and info.flags & exceptions for info in infos)
 
 
 async def _getinfo_all(
-    votequorum: Votequorum, node_ids: Sequence[int], number: int | None = None
+    votequorum: Votequorum, node_ids: Sequence[int], context: int | None = None
 ) -> list[NodeInfo | None]:
-    """The info of each node, None if votequorum does not know it."""
+    """Return each node's `getinfo` result, or None for nodes that votequorum does not know."""
     infos: list[NodeInfo | None] = []
-    for answer in await votequorum.getinfo_all(node_ids, context=number):
-        if isinstance(answer, CsError) and not isinstance(answer, NotExist):
-            raise answer
-        infos.append(None if isinstance(answer, CsError) else answer)
+    for result in await votequorum.getinfo_all(node_ids, context=context):
+        if isinstance(result, NotExist):
+            infos.append(None)
+        elif isinstance(result, CsError):
+            raise result
+        else:
+            infos.append(result)
     return infos
 
 
@@ -357,7 +421,7 @@ async def open_follower(
     server_uids: Collection[int] | None = None,
     record: Callable[[Change], None] = lambda _: None,
 ) -> AsyncIterator[Follower]:
-    """A follower with services of its own, for those who ask once."""
+    """Open a follower with its own `Services`, for one-shot queries."""
     async with (
         contextlib.aclosing(Services(address, server_uids)) as services,
         contextlib.aclosing(await Follower.connect(services, record)) as follower,
@@ -368,16 +432,21 @@ async def open_follower(
 async def cluster_status(
     address: Address = None, *, server_uids: Collection[int] | None = None
 ) -> ClusterStatus:
-    """Connect, read the status of the cluster as this node knows it, and disconnect.
+    """Connect, read this node's view of the cluster, and disconnect.
 
-    `address` is None for corosync on this machine. An address with "{service}" in it, or one that ends with
-    the name of a service, leads to all services of a daemon; any other leads to votequorum alone.
-    `server_uids` are the users whose server is trusted; see `votequorum_ipc.ipc.connect`. Names come from the
-    node list; no name server is asked. Waits while nodes synchronise, so put a deadline around it.
+    The call waits while nodes synchronize, so use it with a timeout. Names come from the node list; there are
+    no DNS lookups.
 
-    Raises `Library` when no daemon is there or it ends meanwhile, `Access` when this user may not connect,
-    `Security` when another user's program answers in corosync's place, `TryAgain` when the daemon cannot
-    answer.
+    Args:
+        address: None for the local corosync. An address that contains "{service}" or ends with a service name
+            identifies all services of a daemon. Any other address identifies only votequorum.
+        server_uids: The user IDs whose servers are trusted; see `votequorum_ipc.ipc.connect`.
+
+    Raises:
+        Library: If the daemon is not running, or exits during the call.
+        Access: If this user is not allowed to connect.
+        Security: If the server belongs to an untrusted user.
+        TryAgain: If the daemon is temporarily unable to respond.
     """
     async with open_follower(address, server_uids) as follower:
         return await follower.read()

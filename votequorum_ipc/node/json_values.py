@@ -1,29 +1,41 @@
-"""JSON output for programs: values of the library as JSON. docs/reference/json.md documents the keys.
+"""The JSON representations that the command line prints. docs/reference/json.md documents the keys.
 
-Strategy: numbers stay numbers, names are those of the C headers, and unknown values are null. The state of
-the cluster changes values, but never which keys there are.
+Numbers stay numbers, constants use their names from the C headers, and unknown values are null. The set of
+keys does not depend on the state of the cluster.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+import enum
+from collections.abc import Mapping
+from typing import Any
 
 from ..errors import CsError
-from ..types import DEVICE_FLAGS, ClusterStatus, InfoFlags, Link, Member, NodeInfo, QuorumType, RingId
+from ..types import (
+    DEVICE_FLAGS,
+    ClusterStatus,
+    Device,
+    Link,
+    Margin,
+    Member,
+    NodeInfo,
+    QuorumType,
+    RingId,
+    TotemStatistics,
+)
 from .explain import connectivity_remarks, why_not_quorate
-
-if TYPE_CHECKING:
-    from .overview import Overview
+from .overview import Overview
 
 
 def known_quorate(status: ClusterStatus) -> bool | None:
-    """Whether there is quorum. None while that is being decided, and without a quorum provider."""
-    return None if status.being_decided or status.quorum_type is QuorumType.FREE else status.quorate
+    """Return whether the partition is quorate, or None if a decision is pending or there is no provider."""
+    if status.being_decided or status.quorum_type is QuorumType.FREE:
+        return None
+    return status.quorate
 
 
 def status_json(status: ClusterStatus) -> dict[str, Any]:
-    """The whole of `status`."""
-    device, margin = status.device, status.margin
+    """Return the object that `status --json` prints, without links and statistics."""
     return {
         "provider": status.provider,
         "quorum_type": status.quorum_type.name,
@@ -32,57 +44,79 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
         "ring_id": ring_json(status.ring_id),
         "quorate": known_quorate(status),
         "reason": why_not_quorate(status) or None,
-        "undecided": {
-            "seconds": round(status.undecided_for, 1),
-            "memberships": status.rings_since,
-            "quorate_before": status.quorate_before,
-        }
-        if status.being_decided
-        else None,
-        "votequorum": status.info and votes_json(status.info),
-        "members": [_member_json(member) for member in status.members],
-        "qdevice": device and {"name": device.name, "votes": device.votes, "casts_vote": device.casts_vote},
-        "margin": margin
-        and {
-            "text": margin.text(status.names),
-            "nodes": margin.nodes,
-            "fatal": list(margin.fatal),
-            "alone": list(margin.alone),
-            "device": margin.device,
-        },
+        "undecided": _undecided_json(status),
+        "votequorum": None if status.info is None else votes_json(status.info),
+        "members": [member_json(member) for member in status.members],
+        "qdevice": _device_json(status.device),
+        "margin": None if status.margin is None else margin_json(status.margin, status.names),
+    }
+
+
+def _undecided_json(status: ClusterStatus) -> dict[str, Any] | None:
+    if not status.being_decided:
+        return None
+    return {
+        "seconds": round(status.undecided_for, 1),
+        "memberships": status.rings_since,
+        "quorate_before": status.quorate_before,
+    }
+
+
+def _device_json(device: Device | None) -> dict[str, Any] | None:
+    if device is None:
+        return None
+    return {"name": device.name, "votes": device.votes, "casts_vote": device.casts_vote}
+
+
+def margin_json(margin: Margin, names: Mapping[int, str]) -> dict[str, Any]:
+    """Return the `margin` object of a status. `names` supplies the node names for its text."""
+    return {
+        "text": margin.text(names),
+        "nodes": margin.nodes,
+        "fatal": list(margin.fatal),
+        "alone": list(margin.alone),
+        "device": margin.device,
     }
 
 
 def overview_json(overview: Overview) -> dict[str, Any]:
-    """`status`, with links and statistics; null if they are unknown. corosync must have answered."""
-    status, links, statistics = overview.reported, overview.links, overview.statistics
+    """Return the object that `status --json` prints. `overview.reported` must not be None."""
+    status = overview.reported
     assert status is not None
-    totem = statistics and statistics.totem
-    misses = None if statistics is None else [miss._asdict() for miss in statistics.scheduling_misses]
-    if not links and len(status.configured) > 1:  # corosync reports links only with the transport knet
-        links = None
-    return {
+    result = {
         **status_json(status),
-        "links": None if links is None else [link_json(link, status) for link in links],
-        "remarks": connectivity_remarks(status, links or ()),
-        "totem": totem
-        and {
-            "token_losses": totem.token_losses,
-            "retransmits": totem.mcast_retx,
-            "consensus_timeouts": totem.consensus_timeouts,
-            "mtt_rx_token": totem.mtt_rx_token,
-        },
-        "scheduling_misses": misses,
+        "links": None,
+        "remarks": connectivity_remarks(status, overview.links or ()),
+        "totem": None,
+        "scheduling_misses": None,
+    }
+    # corosync reports links only for the knet transport. With several nodes, no links means unknown links.
+    if overview.links is not None and (overview.links or len(status.configured) <= 1):
+        result["links"] = [link_json(link, status) for link in overview.links]
+    statistics = overview.statistics
+    if statistics is not None:
+        result["scheduling_misses"] = [miss._asdict() for miss in statistics.scheduling_misses]
+        if statistics.totem is not None:
+            result["totem"] = _totem_json(statistics.totem)
+    return result
+
+
+def _totem_json(totem: TotemStatistics) -> dict[str, Any]:
+    return {
+        "token_losses": totem.token_losses,
+        "retransmits": totem.mcast_retx,
+        "consensus_timeouts": totem.consensus_timeouts,
+        "mtt_rx_token": totem.mtt_rx_token,
     }
 
 
 def ring_json(ring_id: RingId) -> dict[str, Any]:
-    """A ring id: as corosync prints it, both parts in hexadecimal, and as numbers."""
+    """Return a ring ID both in corosync's hexadecimal notation and as numbers."""
     return {"text": str(ring_id), "nodeid": ring_id.nodeid, "seq": ring_id.seq}
 
 
 def votes_json(info: NodeInfo) -> dict[str, Any]:
-    """The cluster's figures as one node sees them."""
+    """Return the cluster's vote counts and flags, as seen by one node."""
     return {
         "expected_votes": info.node_expected_votes,
         "highest_expected": info.highest_expected,
@@ -93,36 +127,43 @@ def votes_json(info: NodeInfo) -> dict[str, Any]:
 
 
 def error_json(error: CsError) -> dict[str, Any]:
-    """An error: corosync's name and number for it, and a text."""
+    """Return an error's message, and its name and number from corotypes.h."""
     return {"code": error.code.name, "number": int(error.code), "message": str(error)}
 
 
-def flag_names(flags: InfoFlags) -> list[str]:
-    """The names of all flags that are set; a flag without a name in votequorum.h is a hexadecimal number."""
-    single = [InfoFlags(1 << bit) for bit in range(int(flags).bit_length()) if flags >> bit & 1]
-    return [flag.name or hex(flag) for flag in single]
+def flag_names(flags: enum.IntFlag) -> list[str]:
+    """Return the names of the flags that are set. Unknown bits are given in hexadecimal."""
+    names = []
+    for bit in range(flags.bit_length()):
+        flag = type(flags)(1 << bit)
+        if flag in flags:
+            names.append(flag.name or hex(flag))
+    return names
 
 
-def _member_json(member: Member) -> dict[str, Any]:
-    info = member.info
-    # votequorum knows the devices of other nodes. It repeats its own options as theirs.
-    flags = info and (info.flags if member.local else info.flags & DEVICE_FLAGS)
-    return {
+def member_json(member: Member) -> dict[str, Any]:
+    """Return one entry of the `members` list of a status."""
+    result: dict[str, Any] = {
         "node_id": member.node_id,
         "name": member.name or member.address or None,
         "address": member.address or None,
         "local": member.local,
-        "votes": info and info.node_votes,
-        "state": info and info.node_state.name,
-        "flags": None if flags is None else flag_names(flags),
+        "votes": None,
+        "state": None,
+        "flags": None,
     }
+    info = member.info
+    if info is not None:
+        # For remote nodes, only the device flags are meaningful. The others are copies of the local flags.
+        flags = info.flags if member.local else info.flags & DEVICE_FLAGS
+        result.update(votes=info.node_votes, state=info.node_state.name, flags=flag_names(flags))
+    return result
 
 
 def link_json(link: Link, status: ClusterStatus) -> dict[str, Any]:
-    """One link of this node. Times are in microseconds; the statistics are null if they are unknown."""
+    """Return one entry of the `links` list. Latencies are in microseconds."""
     names = {node.node_id: node.name for node in status.configured}
-    statistics = link.statistics
-    return {
+    result: dict[str, Any] = {
         "node_id": link.node_id,
         "name": names.get(link.node_id) or None,
         "member": any(member.node_id == link.node_id for member in status.members),
@@ -131,9 +172,19 @@ def link_json(link: Link, status: ClusterStatus) -> dict[str, Any]:
         "mtu": link.status.mtu or None,
         "local": link.status.src_ipaddr or None,
         "remote": link.status.dst_ipaddr,
-        "latency_ave": (statistics and statistics.latency_ave) or None,
-        "latency_max": (statistics and statistics.latency_max) or None,
-        "down_count": statistics and statistics.down_count,
-        "lost_pings": statistics and statistics.lost_pings,
-        "tx_total_errors": statistics and statistics.tx_total_errors,
+        "latency_ave": None,
+        "latency_max": None,
+        "down_count": None,
+        "lost_pings": None,
+        "tx_total_errors": None,
     }
+    statistics = link.statistics
+    if statistics is not None:
+        result.update(
+            latency_ave=statistics.latency_ave or None,
+            latency_max=statistics.latency_max or None,
+            down_count=statistics.down_count,
+            lost_pings=statistics.lost_pings,
+            tx_total_errors=statistics.tx_total_errors,
+        )
+    return result

@@ -1,8 +1,8 @@
-"""This node's links to other nodes, what corosync has counted on them, and how they change.
+"""Reads this node's links and their statistics, and detects link changes.
 
-Strategy: links come from cfg, their statistics from cmap. corosync does not announce changes of a link, so
-two answers are compared. A link that went down and came back in between is noticed by its count. "Connected"
-means that data passes: knet's own word counts only heartbeats.
+Links come from cfg and their statistics from cmap. corosync sends no notifications for links, so successive
+results are compared; a link that went down and recovered in between is detected by its down count. A link
+counts as connected only if it carries data, whereas knet's own flag reflects only heartbeats.
 """
 
 from __future__ import annotations
@@ -26,137 +26,167 @@ from ..types import (
 )
 from .services import Services
 
-_SCHEDULING_MISSES: Final = 10
-"""How many scheduling misses corosync keeps."""
+_MAX_SCHEDULING_MISSES: Final = 10
+"""The number of scheduling misses that corosync keeps."""
 
 
 @dataclass(frozen=True, slots=True)
 class Statistics:
-    """corosync's statistics."""
+    """The daemon's statistics, other than those of individual links."""
 
     totem: TotemStatistics | None
-    """None if the daemon has none, as the embedded daemon."""
+    """None if the daemon does not provide totem statistics."""
     scheduling_misses: tuple[SchedulingMiss, ...]
-    """The latest ones, newest first."""
+    """The most recent scheduling misses, newest first."""
 
 
-_HASHES: Final = {"md5": 16, "sha1": 20, "sha256": 32, "sha384": 48, "sha512": 64}
-"""The bytes that `totem.crypto_hash` adds to each packet."""
+_HASH_SIZES: Final = {"md5": 16, "sha1": 20, "sha256": 32, "sha384": 48, "sha512": 64}
+"""The number of bytes that each `totem.crypto_hash` adds to each packet."""
 
-_ALWAYS_ENOUGH: Final = 482
-"""From this MTU on, a link carries data with any encryption."""
+_SAFE_MTU: Final = 482
+"""The smallest MTU at which a link carries data regardless of the crypto settings."""
 
 
-async def least_mtu(configuration: Cmap) -> int:
-    """The MTU below which knet 1.16 to 1.31 sends no data over a link: `calc_min_mtu` in libknet/onwire.c."""
-    found = await configuration.get_all(["totem.crypto_cipher", "totem.crypto_hash"])
-    room = _ALWAYS_ENOUGH - _HASHES.get(str(found.get("totem.crypto_hash")), 0)
-    if found.get("totem.crypto_cipher", "none") == "none":
-        return room
-    header, salt, block = 26, 16, 16
-    encrypted = room + header - salt
-    return encrypted - encrypted % block - 1 - header
+async def minimum_mtu(configuration: Cmap) -> int:
+    """Return the MTU below which knet 1.16 to 1.31 sends no data (`calc_min_mtu` in libknet/onwire.c)."""
+    crypto = await configuration.get_all(["totem.crypto_cipher", "totem.crypto_hash"])
+    mtu = _SAFE_MTU - _HASH_SIZES.get(str(crypto.get("totem.crypto_hash")), 0)
+    if crypto.get("totem.crypto_cipher", "none") == "none":
+        return mtu
+    header_size = 26
+    salt_size = 16
+    block_size = 16
+    encrypted_size = mtu + header_size - salt_size
+    return encrypted_size - encrypted_size % block_size - 1 - header_size
+
+
+least_mtu = minimum_mtu  # former name
 
 
 async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tuple[Link, ...]:
-    """The links to every other node of the node list, without statistics. Raises `CsError` if no node's links
-    can be read. corosync reports links only with the transport knet."""
-    links = await services.cfg.ask(lambda cfg: _all_links(cfg, nodes))
-    if any(0 < link.status.mtu < _ALWAYS_ENOUGH for link in links):
-        links = tuple(_without_data(links, await services.configuration.ask(least_mtu)))
-    return links
+    """Return the links to all other nodes, without statistics. corosync reports links only for knet.
+
+    Raises:
+        CsError: If the links cannot be read for any node.
+    """
+    links = await services.cfg.call(lambda cfg: _query_links(cfg, nodes))
+    if not any(0 < link.status.mtu < _SAFE_MTU for link in links):
+        return links
+    minimum = await services.configuration.call(minimum_mtu)
+    return tuple(_check_mtu(link, minimum) for link in links)
 
 
-async def _all_links(cfg: Cfg, nodes: Sequence[ConfiguredNode]) -> tuple[Link, ...]:
+async def _query_links(cfg: Cfg, nodes: Sequence[ConfiguredNode]) -> tuple[Link, ...]:
     if not nodes:
-        raise NotExist("the node list is unknown, so the links are unknown too")
-    own = await cfg.local_get()
-    links: list[Link] = []
-    refused: CsError | None = None
-    others = [node.node_id for node in nodes if node.node_id != own]
-    for status in await cfg.node_status_get_all(others):
-        if isinstance(status, FailedOperation):  # it is no longer in the daemon's configuration
-            refused = status
-        elif isinstance(status, CsError):
+        raise NotExist("cannot read the links: the node list is unknown")
+    local_id = await cfg.local_get()
+    remote_ids = [node.node_id for node in nodes if node.node_id != local_id]
+    links = []
+    failure = None
+    for status in await cfg.node_status_get_all(remote_ids):
+        if isinstance(status, FailedOperation):
+            # The node is no longer in the daemon's configuration.
+            failure = status
+            continue
+        if isinstance(status, CsError):
             raise status
-        else:
-            links += [
-                Link(status.nodeid, number, _corrected(link, status.reachable), None)
-                for number, link in enumerate(status.link_status)
-                if link.enabled
-            ]
-    if refused is not None and not links:
-        raise refused
+        for number, link in enumerate(status.link_status):
+            if link.enabled:
+                links.append(Link(status.nodeid, number, _normalize(link, status.reachable), None))
+    if failure is not None and not links:
+        raise failure
     return tuple(links)
 
 
-def _without_data(links: Iterable[Link], least: int) -> Iterator[Link]:
-    """Yield the links. Those with a smaller MTU than `least` count as not connected."""
-    for link in links:
-        small = 0 < link.status.mtu < least
-        yield replace(link, status=link.status._replace(connected=False), too_small=True) if small else link
+def _check_mtu(link: Link, minimum: int) -> Link:
+    """Mark a link as disconnected if its MTU is known and below the minimum."""
+    if 0 < link.status.mtu < minimum:
+        return replace(link, status=link.status._replace(connected=False), too_small=True)
+    return link
 
 
-def _corrected(link: LinkStatus, reachable: bool) -> LinkStatus:
-    """Return the link with its addresses in the right fields, and connected only if data passes.
-
-    With udp and udpu, corosync has the other node's address in the field for the local one. The number of an
-    interface behind an IPv6 address can change at each boot.
-    """
-    local, remote = (address.partition("%")[0] for address in (link.src_ipaddr, link.dst_ipaddr))
+def _normalize(link: LinkStatus, reachable: bool) -> LinkStatus:
+    """Normalize a link's addresses, and mark it as disconnected if the node is unreachable."""
+    # Strip IPv6 scope IDs, because interface indexes can change at every boot.
+    local = link.src_ipaddr.partition("%")[0]
+    remote = link.dst_ipaddr.partition("%")[0]
     if not remote:
-        local, remote = "", local
+        # With udp and udpu, corosync puts the remote address in the field for the local one.
+        remote = local
+        local = ""
     return link._replace(connected=link.connected and reachable, src_ipaddr=local, dst_ipaddr=remote)
 
 
 def slowest(links: Iterable[Link]) -> float | None:
-    """The latency of the slowest connected link in milliseconds; None if unknown."""
-    averages = [
-        link.statistics.latency_ave
-        for link in links
-        if link.status.connected and link.statistics and link.statistics.latency_ave
-    ]
-    return max(averages) / 1000 if averages else None
+    """Return the average latency of the slowest connected link in milliseconds, or None if unknown."""
+    latencies = []
+    for link in links:
+        if link.status.connected and link.statistics is not None and link.statistics.latency_ave:
+            latencies.append(link.statistics.latency_ave / 1000)
+    return max(latencies, default=None)
 
 
 async def read_statistics(stats: Cmap, links: Sequence[Link]) -> tuple[Statistics, tuple[Link, ...]]:
-    """Return corosync's statistics, and the links, each with its own statistics."""
-    prefixes = [f"stats.knet.node{link.node_id}.link{link.number}." for link in links]
-    misses = [f"stats.schedmiss.{number}." for number in range(_SCHEDULING_MISSES)]
-    keys = [prefix + field for prefix in prefixes for field in LinkStatistics._fields]
-    keys += ["stats.srp." + field for field in TotemStatistics._fields]
-    keys += [miss + field for miss in misses for field in SchedulingMiss._fields]
-    found = await stats.get_all(keys)
-    missed = [_fields(found, miss, SchedulingMiss) for miss in misses]
-    totem = _fields(found, "stats.srp.", TotemStatistics)
-    with_statistics = tuple(
-        replace(link, statistics=_fields(found, prefix, LinkStatistics))
-        for link, prefix in zip(links, prefixes, strict=True)
-    )
-    return Statistics(totem, tuple(miss for miss in missed if miss is not None)), with_statistics
+    """Return the daemon's statistics, and copies of `links` with their statistics filled in."""
+    link_prefixes = [f"stats.knet.node{link.node_id}.link{link.number}." for link in links]
+    miss_prefixes = [f"stats.schedmiss.{number}." for number in range(_MAX_SCHEDULING_MISSES)]
+    keys = []
+    for prefix in link_prefixes:
+        keys += _record_keys(prefix, LinkStatistics)
+    keys += _record_keys("stats.srp.", TotemStatistics)
+    for prefix in miss_prefixes:
+        keys += _record_keys(prefix, SchedulingMiss)
+    values = await stats.get_all(keys)
+
+    misses = []
+    for prefix in miss_prefixes:
+        miss = _parse_record(values, prefix, SchedulingMiss)
+        if miss is not None:
+            misses.append(miss)
+    updated_links = []
+    for link, prefix in zip(links, link_prefixes, strict=True):
+        updated_links.append(replace(link, statistics=_parse_record(values, prefix, LinkStatistics)))
+    totem = _parse_record(values, "stats.srp.", TotemStatistics)
+    return Statistics(totem, tuple(misses)), tuple(updated_links)
 
 
 FieldsT = TypeVar("FieldsT", LinkStatistics, TotemStatistics, SchedulingMiss)
 
 
-def _fields(found: dict[str, Value], prefix: str, kind: type[FieldsT]) -> FieldsT | None:
-    """The values of the keys that begin with `prefix`; None if one is missing or is not a finite number."""
-    values: list[Any] = [found.get(prefix + field) for field in kind._fields]
-    finite = all(isinstance(value, int | float) and math.isfinite(value) for value in values)
-    return kind(*values) if finite else None
+def _record_keys(prefix: str, record_type: type[FieldsT]) -> list[str]:
+    return [prefix + field for field in record_type._fields]
+
+
+def _parse_record(values: dict[str, Value], prefix: str, record_type: type[FieldsT]) -> FieldsT | None:
+    """Build a record from the keys under `prefix`. Returns None unless all of them are finite numbers."""
+    fields: list[Any] = []
+    for key in _record_keys(prefix, record_type):
+        value = values.get(key)
+        if not isinstance(value, int | float) or not math.isfinite(value):
+            return None
+        fields.append(value)
+    return record_type(*fields)
 
 
 def link_changes(before: Iterable[Link], now: Iterable[Link]) -> Iterator[LinkChanged]:
-    """What has changed between two answers; a new link is reported if it is not connected.
-
-    After a restart of corosync its counts begin at 0 and its links begin down.
-    """
-    known = {(link.node_id, link.number): link for link in before}
+    """Yield the differences between two lists of links. A new link is reported only if it is down."""
+    previous_links = {(link.node_id, link.number): link for link in before}
     for link in now:
-        earlier, times = known.get((link.node_id, link.number)), 0
-        was_connected = earlier is None or earlier.status.connected
-        if earlier is not None:
-            counts = [each.statistics.down_count if each.statistics else 0 for each in (earlier, link)]
-            times = max(counts[1] - counts[0], int(was_connected and not link.status.connected))
-        if times or was_connected != link.status.connected:
-            yield LinkChanged(link.node_id, link.number, link.status.connected, times)
+        connected = link.status.connected
+        previous = previous_links.get((link.node_id, link.number))
+        if previous is None:
+            if not connected:
+                yield LinkChanged(link.node_id, link.number, False, 0)
+            continue
+        # The difference can be negative, because restarting corosync resets its counters.
+        times_down = max(_down_count(link) - _down_count(previous), 0)
+        if previous.status.connected and not connected:
+            times_down = max(times_down, 1)
+        if times_down or connected != previous.status.connected:
+            yield LinkChanged(link.node_id, link.number, connected, times_down)
+
+
+def _down_count(link: Link) -> int:
+    if link.statistics is None:
+        return 0
+    return link.statistics.down_count

@@ -1,14 +1,14 @@
-"""Which further failures a running partition survives: a `Margin`, from what `getinfo` says of its members.
+"""Computes which further failures a partition survives, from the `getinfo` results of its members.
 
-Strategy: apply votequorum's decision to the future. Not every set of nodes is tried, because a worst set of
-each size is known: the nodes with the most votes, and among equals the one that breaks ties first. If a
-device votes for only some members, a worst set may also begin with all of these.
+The quorum rules are applied to hypothetical failures. There is no need to try every set of nodes, because the
+worst set of each size is known: the nodes with the most votes, with the tie-breaker node first among equals.
+If a device votes for only some members, the worst set may instead start with all of those members.
 
-All failures happen at the same moment. A device is assumed to keep voting for the members that it votes for
-now. With last_man_standing, a partition survives more once its window has passed.
+Failures are assumed to be simultaneous, and a device is assumed to keep voting for the same members. With
+last_man_standing, a partition survives more failures once its window has passed.
 
-These rules repeat those of `cluster.votes`, so that a program that only follows quorum does not load the
-model. Tests hold the two equal. Source: `are_we_quorate` in exec/votequorum.c of corosync 3.1.7.
+The rules duplicate those in `cluster.votes`, so that watching quorum does not require importing the model.
+Tests check that the two agree. Source: `are_we_quorate` in exec/votequorum.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -23,86 +23,122 @@ _MASTER = InfoFlags.QDEVICE_MASTER_WINS | InfoFlags.QDEVICE_CAST_VOTE
 def margin(
     infos: Mapping[int, NodeInfo], local: int, tie_breaker: TieBreaker | tuple[int, ...] = TieBreaker.NONE
 ) -> Margin:
-    """The margin of the partition of node `local`.
+    """Return the margin of the partition that contains node `local`.
 
-    `infos` has `getinfo`'s answer for each member by node id, including `local`. `tie_breaker` says which
-    node breaks ties, or lists the nodes in order of preference; it counts only where `getinfo` has the flag.
+    Args:
+        infos: The `getinfo` result for each member by node ID, including `local`.
+        local: The ID of the local node.
+        tie_breaker: The tie-breaker mode, or node IDs in order of preference. Ignored unless the
+            AUTO_TIE_BREAKER flag is set.
     """
     if not infos[local].quorate:
         return Margin(False)
     partition = _Partition(infos, infos[local], tie_breaker)
-    fatal = next(filter(None, map(partition.fatal_set, range(1, len(infos) + 1))))
-    alone = tuple(nodeid for nodeid in sorted(infos) if not partition.survives([nodeid]))
-    device = partition.survives_without_device()
-    strict = partition.loses_every(len(fatal))
-    return Margin(True, len(fatal) - 1, tuple(sorted(fatal)), alone, device, strict, partition.standby)
+    fatal = partition.smallest_fatal_set()
+    return Margin(
+        quorate=True,
+        nodes=len(fatal) - 1,
+        fatal=tuple(sorted(fatal)),
+        alone=tuple(nodeid for nodeid in sorted(infos) if not partition.survives([nodeid])),
+        device=partition.survives_without_device(),
+        strict=partition.every_set_is_fatal(len(fatal)),
+        standby=partition.standby,
+    )
 
 
 class _Partition:
-    """A quorate partition, and everything its decision depends on."""
+    """A quorate partition, with all the inputs of the quorum decision."""
 
     def __init__(
-        self, infos: Mapping[int, NodeInfo], own: NodeInfo, tie_breaker: TieBreaker | tuple[int, ...]
+        self, infos: Mapping[int, NodeInfo], local: NodeInfo, tie_breaker: TieBreaker | tuple[int, ...]
     ) -> None:
         self._votes = {nodeid: info.node_votes for nodeid, info in infos.items()}
         self._total = sum(self._votes.values())
-        self._own = own
+        self._local = local
         self._voted_for = _with_flags(infos, InfoFlags.QDEVICE_CAST_VOTE)
         self._masters = _with_flags(infos, _MASTER)
         alive = _with_flags(infos, InfoFlags.QDEVICE_ALIVE)
         self.standby = bool(self._voted_for) and not alive <= self._voted_for
         """Whether the device is alive on members for which it does not vote."""
-        self._breaker = _breaker(infos, tie_breaker) if InfoFlags.AUTO_TIE_BREAKER in own.flags else None
-        self._two_node = InfoFlags.TWONODE in own.flags
+        self._breaker = None
+        if InfoFlags.AUTO_TIE_BREAKER in local.flags:
+            self._breaker = _tie_breaker_node(infos, tie_breaker)
+        self._two_node = InfoFlags.TWONODE in local.flags
         self._worst_first = sorted(
             infos, key=lambda nodeid: (-self._votes[nodeid], nodeid != self._breaker, -nodeid)
         )
 
-    def fatal_set(self, size: int) -> list[int] | None:
-        """A fatal set of this size; None if every set of this size is survived."""
-        for first in dict.fromkeys((frozenset[int](), self._masters, self._voted_for)):
-            lost = [*first, *(nodeid for nodeid in self._worst_first if nodeid not in first)][:size]
-            if len(first) <= size and not self.survives(lost):
-                return lost
-        return None
+    def smallest_fatal_set(self) -> list[int]:
+        """Return one of the smallest sets of nodes whose failure causes a loss of quorum."""
+        failure_orders = {}
+        for first in (frozenset[int](), self._masters, self._voted_for):
+            rest = [nodeid for nodeid in self._worst_first if nodeid not in first]
+            failure_orders[first] = [*first, *rest]
+        for size in range(1, len(self._votes) + 1):
+            for first, order in failure_orders.items():
+                if len(first) <= size and not self.survives(order[:size]):
+                    return order[:size]
+        raise AssertionError("no partition survives the loss of all its nodes")
 
-    def loses_every(self, size: int) -> bool:
-        """Whether every set of this size is fatal. False if that depends on the node that breaks ties."""
-        votes = self._votes.__getitem__
-        least = sorted(self._votes, key=votes)
-        kept = [max(group, key=votes, default=None) for group in (self._voted_for, self._masters)]
-        return self._breaker is None and not any(
-            self.survives([nodeid for nodeid in least if nodeid != one][:size]) for one in (None, *kept)
-        )
+    def every_set_is_fatal(self, size: int) -> bool:
+        """Return whether every set of `size` nodes is fatal. Always False if there is a tie-breaker node."""
+        if self._breaker is not None:
+            return False
+        # The best case is to lose the nodes with the fewest votes, possibly sparing one that has the device.
+        fewest_votes_first = sorted(self._votes, key=self._votes.__getitem__)
+        spare_candidates: list[int | None] = [None]
+        for group in (self._voted_for, self._masters):
+            if group:
+                spare_candidates.append(max(group, key=self._votes.__getitem__))
+        for spared in spare_candidates:
+            lost = [nodeid for nodeid in fewest_votes_first if nodeid != spared][:size]
+            if self.survives(lost):
+                return False
+        return True
 
     def survives(self, lost: Collection[int]) -> bool:
-        """Whether some member stays quorate when these nodes fail at the same moment."""
+        """Return whether some member stays quorate if these nodes fail simultaneously."""
         if len(lost) == len(self._votes):
             return False
-        return self._decides(lost, self._voted_for.difference(lost), self._masters.difference(lost))
+        if self._masters.difference(lost):
+            return True
+        return self._has_quorum(lost, device_votes=bool(self._voted_for.difference(lost)))
 
     def survives_without_device(self) -> bool | None:
-        """Whether quorum survives the loss of the device; None if it votes for no member."""
-        return self._decides((), frozenset(), frozenset()) if self._voted_for else None
+        """Return whether quorum survives the loss of the device, or None if it votes for no member."""
+        if not self._voted_for:
+            return None
+        return self._has_quorum((), device_votes=False)
 
-    def _decides(self, lost: Collection[int], voted_for: frozenset[int], masters: frozenset[int]) -> bool:
-        left = len(self._votes) - len(lost)
-        votes = self._total - sum(self._votes[nodeid] for nodeid in lost)
-        quorum = 1 if self._two_node and left <= 2 else self._own.quorum
-        tie = votes == self._own.node_expected_votes // 2 and len(lost) < quorum
-        return (
-            bool(masters)
-            or votes + (self._own.qdevice_votes if voted_for else 0) >= quorum
-            or (tie and self._breaker is not None and self._breaker not in lost)
-        )
+    def _has_quorum(self, lost: Collection[int], *, device_votes: bool) -> bool:
+        remaining_nodes = len(self._votes) - len(lost)
+        quorum = self._local.quorum
+        if self._two_node and remaining_nodes <= 2:
+            quorum = 1
+
+        node_votes = self._total - sum(self._votes[nodeid] for nodeid in lost)
+        total_votes = node_votes
+        if device_votes:
+            total_votes += self._local.qdevice_votes
+        if total_votes >= quorum:
+            return True
+
+        is_tie = node_votes == self._local.node_expected_votes // 2 and len(lost) < quorum
+        return is_tie and self._breaker is not None and self._breaker not in lost
 
 
 def _with_flags(infos: Mapping[int, NodeInfo], flags: InfoFlags) -> frozenset[int]:
     return frozenset(nodeid for nodeid, info in infos.items() if flags in info.flags)
 
 
-def _breaker(infos: Mapping[int, NodeInfo], tie_breaker: TieBreaker | tuple[int, ...]) -> int | None:
-    """The member that breaks the next tie."""
+def _tie_breaker_node(infos: Mapping[int, NodeInfo], tie_breaker: TieBreaker | tuple[int, ...]) -> int | None:
+    """Return the member that would break the next tie, if any."""
+    if tie_breaker is TieBreaker.LOWEST:
+        return min(infos)
+    if tie_breaker is TieBreaker.HIGHEST:
+        return max(infos)
     if not isinstance(tie_breaker, TieBreaker):
-        return next((nodeid for nodeid in tie_breaker if nodeid in infos), None)
-    return {TieBreaker.LOWEST: min(infos), TieBreaker.HIGHEST: max(infos)}.get(tie_breaker)
+        for nodeid in tie_breaker:
+            if nodeid in infos:
+                return nodeid
+    return None

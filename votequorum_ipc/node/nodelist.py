@@ -1,42 +1,91 @@
-"""The node list of corosync's configuration, as cmap has it: which node has which name and address.
+"""Extracts node names and addresses from the `nodelist.` keys of cmap. See cmap_keys(7).
 
-Strategy: the table of nodes is made anew from all keys. A reload of corosync.conf that removes a node moves
-the later ones up by one place, so a name's key may then belong to another node. Source: cmap_keys(7).
+The table is always rebuilt from all keys. When a reload of corosync.conf removes a node, the following nodes
+move up by one position, so a key may then describe a different node.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ..types import Value
 
 PREFIX: Final = "nodelist."
 
-_LINKS: Final = range(8)
-"""The numbers of links; a cluster may have any of them."""
+_LINK_NUMBERS: Final = range(8)
+"""The valid link numbers. A cluster need not use link 0."""
 
-_NODEID: Final = re.compile(r"(nodelist\.node\.\d+\.)nodeid")
+_NODEID_KEY: Final = re.compile(r"(nodelist\.node\.\d+\.)nodeid")
 
 
 def listed_nodes(keys: Mapping[str, Value]) -> dict[int, tuple[str, str]]:
-    """Each node's name and first address by node id, empty if it has none."""
-
-    def text(key: str) -> str:
-        value = keys.get(key)
-        return value if isinstance(value, str) else ""
-
+    """Return each node's name and first address by node ID. A missing name or address is an empty string."""
     nodes = {}
     for key, node_id in keys.items():
-        match = _NODEID.fullmatch(key)
+        match = _NODEID_KEY.fullmatch(key)
         if match and isinstance(node_id, int):
-            addresses = (text(f"{match[1]}ring{link}_addr") for link in _LINKS)
-            nodes[node_id] = text(match[1] + "name"), next(filter(None, addresses), "")
+            prefix = match[1]
+            nodes[node_id] = (_get_string(keys, f"{prefix}name"), _first_address(keys, prefix))
     return nodes
 
 
+def _first_address(keys: Mapping[str, Value], prefix: str) -> str:
+    for number in _LINK_NUMBERS:
+        address = _get_string(keys, f"{prefix}ring{number}_addr")
+        if address:
+            return address
+    return ""
+
+
+def _get_string(keys: Mapping[str, Value], key: str) -> str:
+    value = keys.get(key)
+    return value if isinstance(value, str) else ""
+
+
 def local_node_id(keys: Mapping[str, Value]) -> int:
-    """The id of this node; 0 if the node list does not say."""
-    node_id = keys.get(f"nodelist.node.{keys.get('nodelist.local_node_pos')!r}.nodeid")
+    """Return the ID of the local node, or 0 if the node list does not identify it."""
+    position = keys.get("nodelist.local_node_pos")
+    if not isinstance(position, int):
+        return 0
+    node_id = keys.get(f"nodelist.node.{position}.nodeid")
     return node_id if isinstance(node_id, int) else 0
+
+
+class Nodelist:
+    """A node list that is updated from cmap notifications.
+
+    Args:
+        keys: All keys under `PREFIX`. The dictionary is updated in place, and may contain other keys too.
+    """
+
+    def __init__(self, keys: dict[str, Value]) -> None:
+        self._keys = keys
+        self._changed = False
+        self.nodes = listed_nodes(keys)
+        """Each node's name and first address by node ID, as of the last call to `renamed`."""
+
+    def change(self, key: str, value: Value | None) -> None:
+        """Record the new value of a key, or its deletion if `value` is None."""
+        self._changed = True
+        if value is None:
+            self._keys.pop(key, None)
+        else:
+            self._keys[key] = value
+
+    def renamed(self) -> Iterator[tuple[int, str]]:
+        """Update `nodes`, and yield the ID and new name of each node whose name changed."""
+        if not self._changed:
+            return
+        self._changed = False
+        previous = self.nodes
+        self.nodes = listed_nodes(self._keys)
+        for node_id, (name, _) in self.nodes.items():
+            previous_name, _ = previous.get(node_id, ("", ""))
+            if name != previous_name:
+                yield node_id, name
+
+    def local_node_id(self) -> int:
+        """Return the ID of the local node, or 0 if the node list does not identify it."""
+        return local_node_id(self._keys)

@@ -1,19 +1,20 @@
-"""How a change becomes a line of `votequorum-ipc monitor`, of its full screen, and of what its command gets.
+"""Describes changes for `votequorum-ipc monitor`, its `--exec` hook and its live screen.
 
-Strategy: each change is one `Notice`, with values for programs and words for people, so neither can lack one.
-corosync reports what changed, not why. So the cause of a gain or loss of quorum is the nearest change of
-members, votes or device that was reported with it. If there is none, no cause is given.
+Each change becomes one `Notice`, which holds both the human-readable text and the JSON values. corosync
+reports what changed but not why, so a gain or loss of quorum is attributed to the nearest membership, vote or
+device change in the same view. If there is none, no cause is given.
 """
 
 from __future__ import annotations
 
 import enum
+import itertools
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from .._util.printing import printable, utc_text
+from .._util.printing import pluralize, printable, utc_text
 from ..errors import CsError
 from ..types import (
     DEVICE_FLAGS,
@@ -42,8 +43,8 @@ from .overview import Overview
 Names = Mapping[int, str]
 
 
-class Gravity(enum.Enum):
-    """Whether a change is good news; the value is the sign in front of its line."""
+class Severity(enum.Enum):
+    """Whether a change is good or bad. The value is the marker printed in front of the change."""
 
     GOOD = "+"
     BAD = "!"
@@ -51,84 +52,106 @@ class Gravity(enum.Enum):
     NOTE = "-"
 
 
-STYLES: Final = {Gravity.GOOD: "green", Gravity.BAD: "red", Gravity.UNKNOWN: "yellow", Gravity.NOTE: ""}
-"""The colours, in rich's words."""
+STYLES: Final = {Severity.GOOD: "green", Severity.BAD: "red", Severity.UNKNOWN: "yellow", Severity.NOTE: ""}
+"""The rich style for each severity."""
 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A change, or the state when it is known again."""
+    """A description of a change, or of the whole state after it was unknown."""
 
     event: str
+    """The value of the JSON key `event`."""
     text: str
-    """The line for people."""
-    gravity: Gravity = Gravity.NOTE
+    """The human-readable description."""
+    severity: Severity = Severity.NOTE
     values: Mapping[str, Any] = field(default_factory=dict)
-    """What programs get besides the event."""
+    """The remaining JSON keys."""
     cause: str = ""
     """Why quorum was gained or lost; empty if unknown."""
     overview: Overview | None = None
-    """The whole state, if the notice is about that."""
+    """The complete state, for notices that report it."""
     at: float = field(default_factory=time.time)
-    """When it was noticed, in seconds since the Epoch."""
+    """When the change was detected, in seconds since the Epoch."""
+    merged: tuple[Notice, ...] = ()
+    """The individual notices, if this one summarizes several."""
 
     def line(self) -> dict[str, Any]:
-        """The JSON for programs."""
+        """Return the object that `monitor --json` prints."""
         return {"time": utc_text(self.at), "event": self.event, **self.values}
 
+    @property
+    def gravity(self) -> Severity:
+        """The former name of `severity`."""
+        return self.severity
 
-def notice(event: str, text: str, gravity: Gravity = Gravity.NOTE, /, **values: Any) -> Notice:
-    """Make a notice; its text may contain names from anywhere."""
-    return Notice(event, printable(text), gravity, values)
+
+def notice(event: str, text: str, severity: Severity = Severity.NOTE, /, **values: Any) -> Notice:
+    """Create a notice. Control characters in `text` are escaped, so it may contain untrusted names."""
+    return Notice(event, printable(text), severity, values)
 
 
-class News:
-    """What has changed since the last answer."""
+class NoticeTracker:
+    """Turns successive views and link states into notices."""
 
     def __init__(self) -> None:
         self.names: dict[int, str] = {}
-        """Names of nodes, including those that have left."""
+        """Node names by node ID, including nodes that have left."""
         self.state: QuorumState | None = None
-        """The last state that was reported; None at the start."""
+        """The most recently reported state; None before the first view."""
         self._links: Sequence[Link] = ()
 
     def of_view(self, view: QuorumView) -> Iterator[Notice]:
-        """What a view reports, and its state if no change shows that."""
-        before, self.state = self.state, view.state
-        if view.reported:
+        """Yield a notice for each change in the view, and one for its state if no change implies it."""
+        previous_state = self.state
+        self.state = view.state
+        if view.reported is not None:
             self.names |= view.reported.names
         if view.dropped:
-            text = f"{view.dropped} changes came too fast to be kept"
-            yield notice("dropped", text, Gravity.UNKNOWN, changes=view.dropped)
+            text = f"{pluralize(view.dropped, 'change')} dropped: too many were queued"
+            yield notice("dropped", text, Severity.UNKNOWN, changes=view.dropped)
         for position, change in enumerate(view.changes):
             if not isinstance(change, Connected):
                 cause = cause_of(position, view, self.names)
                 yield replace(change_notice(change, self.names), cause=printable(cause))
-        if _state_is_news(view, before):
+        if _needs_state_notice(view, previous_state):
             yield _state_notice(view)
 
-    def of_links(self, links: Sequence[Link]) -> Iterator[Notice]:
-        """The links that have changed. `links` must have their statistics."""
-        before, self._links = self._links, links
-        for change in link_changes(before, links):
-            yield _link_notice(change, self.names)
+    def of_links(self, links: Sequence[Link], *, merge: bool = False) -> Iterator[Notice]:
+        """Yield a notice for each link that changed since the previous call.
+
+        Args:
+            links: The current links, including their statistics.
+            merge: Yield a single notice for links to the same node that changed in the same way.
+        """
+        changes = link_changes(self._links, links)
+        self._links = links
+        for _, group in itertools.groupby(changes, _link_change_key):
+            similar = list(group)
+            notices = tuple(link_notice(change, self.names) for change in similar)
+            if merge and len(similar) > 1:
+                text = printable(_links_text(similar, self.names))
+                yield replace(notices[0], text=text, merged=notices)
+            else:
+                yield from notices
+
+
+# Former names.
+Gravity = Severity
+News = NoticeTracker
 
 
 def change_notice(change: Change, names: Names) -> Notice:
-    """A change; `names` are those that are known."""
+    """Describe a change, using node names where they are known."""
     match change:
         case Connected():
             return notice("connected", "connected to the daemon")
         case Lost(error):
             return _unknown_notice(error, "lost")
-        case MembershipChanged(ring_id, members, joined, left):
-            text = f"{_moves(change, names)}members: {names_label(members, names)} (ring {ring_id})"
-            gravity = Gravity.BAD if left else Gravity.GOOD
-            values = {"ring_id": ring_json(ring_id), "members": members, "joined": joined, "left": left}
-            return notice("membership", text, gravity, **values)
+        case MembershipChanged():
+            return _membership_notice(change, names)
         case QuorumChanged(quorate):
-            text = "quorum gained" if quorate else "quorum lost, activity blocked"
-            return notice("quorum", text, Gravity.GOOD if quorate else Gravity.BAD, quorate=quorate)
+            return _quorum_notice(quorate)
         case ExpectedVotesChanged(votes):
             return notice("expected_votes", f"expected votes: {votes}", expected_votes=votes)
         case VotesChanged(info):
@@ -140,43 +163,101 @@ def change_notice(change: Change, names: Names) -> Notice:
             text = f"name of node {node_id}: {name or '(none)'}"
             return notice("name", text, node_id=node_id, name=name or None)
         case DeviceChanged(node_id, name, flags):
-            text = f"{f'quorum device {name}'.rstrip()} of {name_of(node_id, names)} {device_state(flags)}"
-            gravity = Gravity.GOOD if InfoFlags.QDEVICE_CAST_VOTE in flags else Gravity.BAD
-            return notice("qdevice", text, gravity, node_id=node_id, name=name, flags=flag_names(flags))
+            device = f"quorum device {name}".rstrip()
+            text = f"{device} of {name_of(node_id, names)} {device_state(flags)}"
+            severity = Severity.GOOD if InfoFlags.QDEVICE_CAST_VOTE in flags else Severity.BAD
+            return notice("qdevice", text, severity, node_id=node_id, name=name, flags=flag_names(flags))
 
 
-def _moves(change: MembershipChanged, names: Names) -> str:
-    moves = (("left", change.left), ("joined", change.joined))
-    return "".join(f"{names_label(nodes, names)} {verb}; " for verb, nodes in moves if nodes)
+def _quorum_notice(quorate: bool) -> Notice:
+    if quorate:
+        return notice("quorum", "quorum gained", Severity.GOOD, quorate=True)
+    return notice("quorum", "quorum lost, activity blocked", Severity.BAD, quorate=False)
+
+
+def _membership_notice(change: MembershipChanged, names: Names) -> Notice:
+    clauses = _left_and_joined(change, names)
+    clauses.append(f"members: {names_label(change.members, names)} (ring {change.ring_id})")
+    return notice(
+        "membership",
+        "; ".join(clauses),
+        Severity.BAD if change.left else Severity.GOOD,
+        ring_id=ring_json(change.ring_id),
+        members=change.members,
+        joined=change.joined,
+        left=change.left,
+    )
+
+
+def _left_and_joined(change: MembershipChanged, names: Names) -> list[str]:
+    clauses = []
+    if change.left:
+        clauses.append(f"{names_label(change.left, names)} left")
+    if change.joined:
+        clauses.append(f"{names_label(change.joined, names)} joined")
+    return clauses
 
 
 def _votes_text(info: NodeInfo) -> str:
     text = f"votes: {info.total_votes} of {info.node_expected_votes} expected, quorum {info.quorum}"
     flags = flag_words(info.flags & ~(DEVICE_FLAGS | InfoFlags.QUORATE))
-    return f"{text}; flags: {flags}" if flags else text
+    if flags:
+        text += f"; flags: {flags}"
+    return text
 
 
-def _link_notice(change: LinkChanged, names: Names) -> Notice:
-    text, gravity = f"link {change.number} to {name_of(change.node_id, names)}", Gravity.BAD
-    if not change.connected:
-        text += " is down"
-    elif change.times_down:
-        times = "once" if change.times_down == 1 else f"{change.times_down} times"
-        text += f" went down {times} and is connected again"
+def link_notice(change: LinkChanged, names: Names) -> Notice:
+    """Describe the change of one link."""
+    healthy = change.connected and not change.times_down
+    return notice(
+        "link",
+        _links_text([change], names),
+        Severity.GOOD if healthy else Severity.BAD,
+        node_id=change.node_id,
+        name=names.get(change.node_id) or None,
+        link=change.number,
+        connected=change.connected,
+        times_down=change.times_down,
+    )
+
+
+def _link_change_key(change: LinkChanged) -> tuple[int, bool, int]:
+    return change.node_id, change.connected, change.times_down
+
+
+def _links_text(changes: Sequence[LinkChanged], names: Names) -> str:
+    """Describe one or more changes that differ only in the link number."""
+    first = changes[0]
+    node = name_of(first.node_id, names)
+    if len(changes) == 1:
+        subject = f"link {first.number} to {node}"
+        verb = "is"
     else:
-        text, gravity = f"{text} is connected", Gravity.GOOD
-    values = {"node_id": change.node_id, "name": names.get(change.node_id) or None, "link": change.number}
-    return notice("link", text, gravity, **values, connected=change.connected, times_down=change.times_down)
+        numbers = ", ".join(str(change.number) for change in changes)
+        subject = f"links {numbers} to {node}"
+        verb = "are"
+
+    if not first.connected:
+        return f"{subject} {verb} down"
+    if not first.times_down:
+        return f"{subject} {verb} connected"
+    times = "once" if first.times_down == 1 else f"{first.times_down} times"
+    return f"{subject} went down {times} and {verb} connected again"
 
 
-def _state_is_news(view: QuorumView, before: QuorumState | None) -> bool:
-    """Whether a view's state needs its own notice, because none of its changes shows it."""
+def _needs_state_notice(view: QuorumView, previous: QuorumState | None) -> bool:
+    """Return whether the view's state must be reported separately because its changes do not imply it."""
     if view.state is QuorumState.UNKNOWN:
-        told = isinstance(view.changes[-1], Lost) if view.changes else False
-        return before is not QuorumState.UNKNOWN and not told
-    was_lost = any(isinstance(change, Lost | Connected) for change in view.changes)
-    told = any(isinstance(change, QuorumChanged) for change in view.changes)
-    return was_lost or before in (None, QuorumState.UNKNOWN) or (view.state != before and not told)
+        if view.changes and isinstance(view.changes[-1], Lost):
+            return False
+        return previous is not QuorumState.UNKNOWN
+    if previous is None or previous is QuorumState.UNKNOWN:
+        return True
+    if any(isinstance(change, Lost | Connected) for change in view.changes):
+        return True
+    if any(isinstance(change, QuorumChanged) for change in view.changes):
+        return False
+    return view.state is not previous
 
 
 def _state_notice(view: QuorumView) -> Notice:
@@ -184,48 +265,56 @@ def _state_notice(view: QuorumView) -> Notice:
     if status is None:
         return _unknown_notice(view.error)
     quorate = known_quorate(status)
-    text = {True: "quorate", False: "not quorate", None: "quorum unknown"}[quorate]
-    gravity = {True: Gravity.GOOD, False: Gravity.BAD, None: Gravity.UNKNOWN}[quorate]
-    if info := status.info:
+    if quorate is None:
+        text, severity = "quorum unknown", Severity.UNKNOWN
+    elif quorate:
+        text, severity = "quorate", Severity.GOOD
+    else:
+        text, severity = "not quorate", Severity.BAD
+    info = status.info
+    if info is not None:
         text += f": {info.total_votes} of {info.node_expected_votes} votes, {info.quorum} needed"
     cause = printable(why_not_quorate(status))
-    return replace(notice("status", text, gravity, **status_json(status)), cause=cause)
+    return replace(notice("status", text, severity, **status_json(status)), cause=cause)
 
 
 def _unknown_notice(error: CsError | None, event: str = "unknown") -> Notice:
-    return notice(event, f"quorum unknown: {error}", Gravity.UNKNOWN, error=error and error_json(error))
+    details = None if error is None else error_json(error)
+    return notice(event, f"quorum unknown: {error}", Severity.UNKNOWN, error=details)
 
-
-# --- causes ---
 
 _TRIGGERS: Final = (MembershipChanged, DeviceChanged, ExpectedVotesChanged, NodeVotesChanged)
-"""What can change quorum."""
+"""The changes that can cause a gain or loss of quorum."""
 
 
 def cause_of(position: int, view: QuorumView, names: Names) -> str:
-    """The cause of the change at this position of the view's changes; empty if unknown."""
+    """Return the cause of `view.changes[position]`, or an empty string if it is unknown."""
     change = view.changes[position]
     if not isinstance(change, QuorumChanged):
         return ""
-    trigger = _trigger(position, view.changes)
-    words = ""
-    if isinstance(trigger, MembershipChanged):
-        words = _moves(trigger, names).removesuffix("; ")
-    elif trigger is not None:
-        words = change_notice(trigger, names).text
+    trigger = _find_trigger(position, view.changes)
+    if trigger is None:
+        trigger_text = ""
+    elif isinstance(trigger, MembershipChanged):
+        trigger_text = "; ".join(_left_and_joined(trigger, names))
+    else:
+        trigger_text = change_notice(trigger, names).text
     if change.quorate or view.status is None or view.status.quorate:
-        return words
-    why = why_not_quorate(view.status)
-    # This already says who is missing, and what the device does.
-    return f"{words}; {why}" if isinstance(trigger, ExpectedVotesChanged | NodeVotesChanged) else why
+        return trigger_text
+
+    # The reason already covers missing nodes and the state of the device, but not changed votes.
+    reason = why_not_quorate(view.status)
+    if isinstance(trigger, ExpectedVotesChanged | NodeVotesChanged):
+        return f"{trigger_text}; {reason}"
+    return reason
 
 
-def _trigger(position: int, changes: Sequence[Change]) -> Change | None:
-    """The nearest change that can have changed quorum: one before this position, or else after it."""
-    for others in (changes[:position][::-1], changes[position + 1 :]):
-        for other in others:
-            if isinstance(other, _TRIGGERS):
-                return other
-            if isinstance(other, QuorumChanged | Lost):
+def _find_trigger(position: int, changes: Sequence[Change]) -> Change | None:
+    """Return the nearest change that can affect quorum, searching backward first and then forward."""
+    for neighbors in (reversed(changes[:position]), changes[position + 1 :]):
+        for neighbor in neighbors:
+            if isinstance(neighbor, _TRIGGERS):
+                return neighbor
+            if isinstance(neighbor, QuorumChanged | Lost):
                 break
     return None

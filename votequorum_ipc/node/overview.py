@@ -1,7 +1,7 @@
-"""What an operator wants to know of a node, as one value: quorum, links, statistics, each service separately.
+"""Collects a node's quorum state, links and statistics into one `Overview`.
 
-Strategy: the services are asked in turn, quorum first, and each has its share of the time. If one fails, only
-its part of the `Overview` is missing, and there is the error instead.
+The services are queried in sequence, quorum first, each with its own share of the timeout. If a service
+fails, the overview contains its error and lacks only that service's data.
 """
 
 from __future__ import annotations
@@ -10,70 +10,81 @@ import os
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from ..errors import BeingDecided, CsError, Timeout
 from ..ipc import sibling
 from ..ipc.backend import current_time, move_on_after
-from ..types import ClusterStatus, ConfiguredNode, Link
+from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
 from .follow import open_follower
 from .links import Statistics, read_links, read_statistics
 from .services import Services
-
-if TYPE_CHECKING:
-    from ..types import QuorumView
-    from .watch import QuorumWatcher
+from .watch import QuorumWatcher
 
 T = TypeVar("T")
 
 SOURCES: Final = ("quorum", "cfg", "stats")
-"""What can fail on its own: quorum (with votequorum and the node list), cfg, and cmap's statistics."""
+"""The data sources that can fail independently. "quorum" includes votequorum and the node list."""
 
 ANSWER_SECONDS: Final = 5.0
-"""How long a question may take by default, in seconds."""
+"""The default timeout for reading an overview, in seconds."""
 
 DECISION_SECONDS: Final = 2.0
-"""How long a command that asks once waits for a decision about quorum. An ordinary decision takes
-milliseconds, but corosync's statistics show the token up to 1.5 seconds later."""
+"""How long a one-shot command waits for a pending quorum decision. A decision normally takes milliseconds,
+but corosync's statistics can take another 1.5 seconds to show that the token is back."""
 
+# The fractions of an observer's timeout that are allotted to quorum, and to links and statistics.
 _QUORUM_SHARE: Final = 0.5
 _LINK_SHARE: Final = 0.45
-"""Which part of its time an observer may wait for quorum, and for links and statistics."""
+
+_MAX_ATTEMPTS: Final = 5
+"""How many times `read_once` tries to read the status and the links without a change in between."""
 
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """What one node knew at one moment."""
+    """A snapshot of one node's quorum state, links and statistics."""
 
     reported: ClusterStatus | None
-    """What corosync says about quorum, votes and members, even if nobody can tell whether there is quorum
-    now. None if it does not answer."""
+    """The status as corosync reported it, even if quorum is unknown. None if corosync did not respond."""
     links: tuple[Link, ...] | None = None
-    """This node's links to every other configured node; None if cfg gave no answer."""
+    """This node's links to all other configured nodes; None if cfg did not respond."""
     statistics: Statistics | None = None
-    """None if unknown."""
+    """The daemon's statistics; None if they could not be read."""
     errors: Mapping[str, CsError] = field(default_factory=dict)
-    """The error of each of `SOURCES` that failed."""
+    """The error for each of `SOURCES` that failed."""
     seconds: Mapping[str, float] = field(default_factory=dict)
-    """How long each of `SOURCES` took. Released: programs read it by the names of the services."""
+    """The time spent on each of `SOURCES`."""
     view: QuorumView | None = None
-    """The watcher's view, if there was a watcher."""
+    """The watcher's view, if the overview came from an `Observer`."""
     device_seconds: float = 0.0
-    """For how many seconds the quorum device may still hold up the decision; 0 if it does not."""
+    """How many more seconds the quorum device can delay the pending decision; 0 if it is not delaying one."""
 
     @property
     def unanswered(self) -> list[str]:
-        """Those of `SOURCES` that did not answer. "Being decided" is an answer."""
+        """The sources that did not respond. A pending quorum decision counts as a response."""
         return [source for source, error in self.errors.items() if not isinstance(error, BeingDecided)]
 
     @property
     def status(self) -> ClusterStatus | None:
-        """The same as `reported`; None while it is unknown whether there is quorum."""
-        return None if "quorum" in self.errors else self.reported
+        """The same as `reported`, except that it is None while quorum is unknown."""
+        if "quorum" in self.errors:
+            return None
+        return self.reported
 
 
 class Observer(AbstractAsyncContextManager["Observer"]):
-    """Polls a node's services; an async context manager. Only one task may ask for quorum at a time."""
+    """An async context manager that polls a node's services over persistent connections.
+
+    Args:
+        address: The address of the node's services; see `cluster_status`.
+        seconds: The timeout for one `read`, covering all services.
+        server_uids: The user IDs whose servers are trusted.
+        watcher: An existing watcher to use, with its own address and timeout. It is closed with the observer.
+
+    Raises:
+        InvalidParam: If `address` identifies only one service.
+    """
 
     def __init__(
         self,
@@ -83,75 +94,76 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         server_uids: Collection[int] | None = None,
         watcher: QuorumWatcher | None = None,
     ) -> None:
-        """`seconds` is how long all services together may take; `address` leads to all of them.
-
-        A `watcher` has its own address and patience, and is closed with this observer. Raises `InvalidParam`
-        for an address that leads to only one service.
-        """
-        from .watch import QuorumWatcher  # `status` does without
-
         if watcher is None:
-            sibling(address, "cfg")
-            patience = seconds * _QUORUM_SHARE
-            decision = min(DECISION_SECONDS, patience / 2)
-            watcher = QuorumWatcher(address, server_uids, patience, require_provider=True, decision=decision)
+            sibling(address, "cfg")  # validates the address
+            timeout = seconds * _QUORUM_SHARE
+            decision = min(DECISION_SECONDS, timeout / 2)
+            watcher = QuorumWatcher(address, server_uids, timeout, require_provider=True, decision=decision)
         self.watcher = watcher
-        self._seconds = seconds
+        self._timeout = seconds
         self._configured: tuple[ConfiguredNode, ...] = ()
-        """The node list as last known: links are read even while quorum is unknown."""
+        """The last known node list, kept so that links can be read while quorum is unknown."""
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """End the connections."""
+        """Close all connections."""
         await self.watcher.aclose()
 
     async def read(self, view: QuorumView | None = None) -> Overview:
-        """Ask every service, for at most `seconds` in all. A service's failure is recorded in the overview,
-        never raised.
+        """Query every service. Failures are recorded in `Overview.errors` instead of being raised.
 
-        With a `view` from the caller's own watcher, quorum is not asked for again.
+        Args:
+            view: A view to use instead of querying quorum again.
         """
-        began = current_time()
+        started_at = current_time()
         if view is None:
             view = await self.watcher.current()
-        errors = {} if view.error is None else {"quorum": view.error}
-        self._configured = view.configured or self._configured
-        took = {"quorum": current_time() - began}
-        limit = _LINK_SHARE * self._seconds
-        told = await _ask_links(self.watcher.services, self._configured, limit, errors, took)
-        return Overview(view.reported, *told, errors, took, view)
+        durations = {"quorum": current_time() - started_at}
+        errors = {}
+        if view.error is not None:
+            errors["quorum"] = view.error
+        if view.configured:
+            self._configured = view.configured
+        links, statistics = await _read_links_and_statistics(
+            self.watcher.services, self._configured, _LINK_SHARE * self._timeout, errors, durations
+        )
+        return Overview(view.reported, links, statistics, errors, durations, view)
 
 
-async def _ask_links(
+async def _read_links_and_statistics(
     services: Services,
     nodes: Sequence[ConfiguredNode],
-    limit: float,
+    timeout: float,
     errors: dict[str, CsError],
-    took: dict[str, float],
+    durations: dict[str, float],
 ) -> tuple[tuple[Link, ...] | None, Statistics | None]:
-    """The links to these nodes, and corosync's statistics; None if they are unknown. Either may take half of
-    `limit`. Notes errors, and the seconds that each took."""
+    """Return the links to `nodes` and the daemon's statistics, or None for whichever cannot be read.
 
-    async def ask(service: str, question: Awaitable[T]) -> T | None:
-        began = current_time()
+    Each gets half of `timeout`. Errors and durations are added to the given dictionaries.
+    """
+
+    async def attempt(source: str, query: Awaitable[T]) -> T | None:
+        started_at = current_time()
         try:
-            with move_on_after(limit / 2):
-                return await question
-            errors[service] = Timeout(f"{service} has not answered for {limit / 2:.1f} s")
+            with move_on_after(timeout / 2):
+                return await query
+            errors[source] = Timeout(f"{source} did not respond within {timeout / 2:.1f} s")
         except CsError as error:
-            errors[service] = error
+            errors[source] = error
         finally:
-            took[service] = current_time() - began
+            durations[source] = current_time() - started_at
         return None
 
-    links = await ask("cfg", read_links(services, nodes))
-    counted = await ask("stats", services.statistics.ask(lambda stats: read_statistics(stats, links or ())))
-    if counted is None:
+    links = await attempt("cfg", read_links(services, nodes))
+    result = await attempt("stats", services.statistics.call(lambda cmap: read_statistics(cmap, links or ())))
+    if result is None:
         return links, None
-    statistics, with_statistics = counted
-    return None if links is None else with_statistics, statistics
+    statistics, links_with_statistics = result
+    if links is None:
+        return None, statistics
+    return links_with_statistics, statistics
 
 
 async def read_once(
@@ -159,25 +171,59 @@ async def read_once(
     *,
     link_seconds: float = 2.0,
     decided_within: float = DECISION_SECONDS,
+    server_uids: Collection[int] | None = None,
 ) -> Overview:
-    """Connect, read the status and the links, and disconnect.
+    """Connect, read the status, links and statistics, and disconnect.
 
-    Arguments and errors are those of `cluster_status`. Neither a decision about quorum nor links delay the
-    answer for long. After `decided_within` seconds the status says that quorum is being decided. Links are
-    None if they do not come within `link_seconds`, or if `address` leads only to votequorum.
+    Args:
+        address: See `cluster_status`. If it identifies only votequorum, the links are None.
+        link_seconds: The timeout for links and statistics, which are None if it expires.
+        decided_within: How long to wait for a pending quorum decision before returning a status with
+            `being_decided` set.
+        server_uids: See `cluster_status`.
+
+    Raises:
+        CsError: As for `cluster_status`.
     """
     errors: dict[str, CsError] = {}
-    async with open_follower(address) as follower:
-        for _ in range(_ATTEMPTS):
+    async with open_follower(address, server_uids) as follower:
+        for _ in range(_MAX_ATTEMPTS):
             status = await follower.read(decided_within)
-            told = await _ask_links(follower.services, status.configured, link_seconds, errors, {})
+            links, statistics = await _read_links_and_statistics(
+                follower.services, status.configured, link_seconds, errors, {}
+            )
             if not follower.drain():
                 break
         else:
-            status, told = await follower.read(DECISION_SECONDS), (None, None)
-        device = follower.failover.lost + follower.failover.decision if status.waits_for_device else 0.0
-        return Overview(status, *told, errors, device_seconds=device)
+            status = await follower.read(DECISION_SECONDS)
+            links = None
+            statistics = None
+        device_seconds = 0.0
+        if status.waits_for_device:
+            device_seconds = follower.failover.lost + follower.failover.decision
+        return Overview(status, links, statistics, errors, device_seconds=device_seconds)
 
 
-_ATTEMPTS: Final = 5
-"""How often to read status and links until the membership stays the same in between."""
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """The result of `read_moment`: a subset of `Overview`, kept for backward compatibility."""
+
+    status: ClusterStatus
+    links: tuple[Link, ...] | None
+    statistics: Statistics | None
+    device_seconds: float = 0.0
+
+
+async def read_moment(
+    address: str | os.PathLike[str] | None = None,
+    *,
+    link_seconds: float = 2.0,
+    decided_within: float = DECISION_SECONDS,
+    server_uids: Collection[int] | None = None,
+) -> Moment:
+    """Like `read_once`, but return a `Moment`. Kept for backward compatibility."""
+    overview = await read_once(
+        address, link_seconds=link_seconds, decided_within=decided_within, server_uids=server_uids
+    )
+    assert overview.reported is not None
+    return Moment(overview.reported, overview.links, overview.statistics, overview.device_seconds)

@@ -1,9 +1,11 @@
-"""Connections that last: made when they are needed, and made again after a failure.
+"""Persistent connections that are opened on demand and reopened after a failure.
 
-Strategy: one loop for every connection to a node, whether it is asked now and then (cfg and cmap), followed
-(`node.watch`) or in a group (`running.lock`). While nodes synchronise, corosync holds back the requests of
-older connections and answers new ones, so a connection that is not answered is replaced. A refusal holds for
-all connections of a node, and corosync logs each one, so after a refusal none is tried for a while.
+`Reconnecting` implements this for every long-lived connection to a node: cfg and cmap, the watcher
+(`node.watch`) and the lock's process group (`running.lock`).
+
+While nodes synchronize, corosync holds back requests on existing connections but serves new ones, so an
+unresponsive connection is replaced. When corosync refuses a connection, it would refuse the others as well
+and log each attempt, so all connections to a node share one backoff.
 """
 
 from __future__ import annotations
@@ -36,153 +38,188 @@ from ..retry import Backoff
 
 HandleT = TypeVar("HandleT", bound=Handle[Any])
 T = TypeVar("T")
-AnswerT = TypeVar("AnswerT")
+ResultT = TypeVar("ResultT")
 
-LIMITS_OF_A_CONNECTION: Final = (1.0, 2.0, 4.0, math.inf)
-"""After how many seconds an unanswered connection is replaced: the first one, the second, and so on."""
-
-_FIRST_PAUSE: Final = 0.02
-_LONGEST_PAUSE: Final = 1.0
-"""Seconds until the next look for a daemon that is not there."""
+ATTEMPT_TIMEOUTS: Final = (1.0, 2.0, 4.0, math.inf)
+"""Seconds after which an unresponsive connection is replaced, for each successive attempt."""
 
 REFUSALS: Final = (Access, NoMemory, NoResources, NoSpace)
-"""Errors with which corosync refuses a connection. It logs each time."""
+"""The errors with which corosync refuses a connection. corosync logs every refusal."""
 
-_LONGEST_REFUSED_PAUSE: Final = 12.0
-"""The most seconds until the next attempt, if corosync has refused the last one."""
+_INITIAL_DELAY: Final = 0.02
+_MAX_DELAY: Final = 1.0
+_MAX_DELAY_AFTER_REFUSAL: Final = 12.0
 
 
-class Patience:
-    """Says when to connect to a node again, for all that stay connected to it."""
+class ReconnectBackoff:
+    """The exponential backoff that all connections to one node share."""
 
     def __init__(self) -> None:
-        self._again_at = -math.inf
+        self._retry_at = -math.inf
         self._refusal: CsError | None = None
         self.reset()
 
     def reset(self) -> None:
-        """Begin with short pauses again, because a new connection works."""
-        self._backoff = Backoff(_FIRST_PAUSE, _LONGEST_REFUSED_PAUSE)
+        """Reset the backoff after a successful connect."""
+        self._backoff = Backoff(_INITIAL_DELAY, _MAX_DELAY_AFTER_REFUSAL)
 
     def failed(self, error: CsError) -> None:
-        """Take note that a new connection could not be made, or has ended at once."""
-        self._refusal = error if isinstance(error, REFUSALS) else None
-        pause = self._backoff.pause()
-        self._again_at = current_time() + (pause if self._refusal else min(pause, _LONGEST_PAUSE))
+        """Record that connecting failed, or that a new connection failed on first use."""
+        delay = self._backoff.pause()
+        if isinstance(error, REFUSALS):
+            self._refusal = error
+        else:
+            self._refusal = None
+            delay = min(delay, _MAX_DELAY)
+        self._retry_at = current_time() + delay
 
     def check(self) -> None:
-        """Raise the last refusal again until the next attempt is due."""
-        if self._refusal is not None and current_time() < self._again_at:
+        """Re-raise the last refusal if the next attempt is not due yet."""
+        if self._refusal is not None and current_time() < self._retry_at:
             raise copy.copy(self._refusal)
+
+    def remaining(self) -> float:
+        """Return the number of seconds until the next attempt is due."""
+        return max(self._retry_at - current_time(), 0)
 
     async def wait(self) -> None:
         """Wait until the next attempt is due."""
-        await sleep(max(self._again_at - current_time(), 0))
+        await sleep(self.remaining())
+
+
+Patience = ReconnectBackoff  # former name
 
 
 class Services:
-    """A node's cfg, and cmap's two maps."""
+    """Persistent connections to a node's cfg service and to both maps of its cmap service.
+
+    Args:
+        address: The address of the node's services. If it identifies only votequorum, calls raise
+            `InvalidParam`.
+        server_uids: The user IDs whose servers are trusted.
+    """
 
     def __init__(self, address: Address, server_uids: Collection[int] | None = None) -> None:
-        """`address` leads to all services. With one that leads only to votequorum, questions raise
-        `InvalidParam`."""
         self.address = address
         self.server_uids = server_uids
-        self.patience = Patience()
+        self.backoff = ReconnectBackoff()
+        self.cfg = self._reconnecting("cfg", Cfg.initialize)
+        self.configuration = self._reconnecting("cmap", Cmap.initialize)
+        self.statistics = self._reconnecting("cmap", partial(Cmap.initialize, map="stats"))
 
-        def kept(service: str, initialize: Callable[..., Awaitable[HandleT]]) -> Reconnecting[HandleT]:
-            async def connect() -> HandleT:
-                return await initialize(address=sibling(address, service), server_uids=server_uids)
+    def _reconnecting(
+        self, service: str, initialize: Callable[..., Awaitable[HandleT]]
+    ) -> Reconnecting[HandleT]:
+        address = self.address
+        server_uids = self.server_uids
 
-            return Reconnecting(self.patience, connect, lambda handle: handle.connection.aclose())
+        async def connect() -> HandleT:
+            return await initialize(address=sibling(address, service), server_uids=server_uids)
 
-        self.cfg = kept("cfg", Cfg.initialize)
-        self.configuration = kept("cmap", Cmap.initialize)
-        self.statistics = kept("cmap", partial(Cmap.initialize, map="stats"))
+        return Reconnecting(self.backoff, connect, lambda handle: handle.connection.aclose())
 
     async def aclose(self) -> None:
-        async with contextlib.AsyncExitStack() as stack:  # close all, even if cancelled
+        """Close all connections, even if cancelled."""
+        async with contextlib.AsyncExitStack() as stack:
             for connection in (self.configuration, self.statistics, self.cfg):
                 stack.push_async_callback(connection.aclose)
 
 
 class Reconnecting(Generic[T]):
-    """A connection that is made, and made again, as needed. Any number of tasks may ask."""
+    """A connection that is opened on demand and reopened after a failure. Tasks may share it.
+
+    Args:
+        backoff: The backoff for connections to this node.
+        connect: Opens a connection.
+        close: Closes a connection.
+        limits: The timeout of each successive attempt at a call, in seconds. A call that times out is
+            repeated on a new connection. Attempts beyond the last entry have no timeout.
+        lost: Called with the error when an established connection fails.
+    """
 
     def __init__(
         self,
-        patience: Patience,
+        backoff: ReconnectBackoff,
         connect: Callable[[], Awaitable[T]],
         close: Callable[[T], Awaitable[None]],
         *,
-        limits: Iterable[float] = LIMITS_OF_A_CONNECTION,
+        limits: Iterable[float] = ATTEMPT_TIMEOUTS,
         lost: Callable[[CsError], None] = lambda error: None,
     ) -> None:
-        """A question that is not answered within the first of `limits` is asked again over a new connection,
-        with the next limit. `lost` is called when a connection ends that had worked."""
         self.current: T | None = None
-        """The connection, if there is one."""
-        self._patience, self._connect, self._close = patience, connect, close
-        self._limits, self._lost = tuple(limits), lost
+        """The open connection, if any."""
+        self._backoff = backoff
+        self._connect = connect
+        self._close = close
+        self._timeouts = tuple(limits)
+        self._on_lost = lost
         self._closed = False
 
-    async def ask(self, question: Callable[[T], Awaitable[AnswerT]]) -> AnswerT:
-        """Return the answer to a question. If the connection has ended, connect again, once.
+    async def call(self, function: Callable[[T], Awaitable[ResultT]]) -> ResultT:
+        """Return `await function(connection)`, reconnecting once if the connection has failed.
 
-        If that fails too, the first error is raised: it says why the connection ended."""
-        first: CsError | None = None
-        for limit in itertools.chain(self._limits, itertools.repeat(math.inf)):
-            asked = before = self.current
+        Raises:
+            CsError: If the call also fails on a new connection. The first error is raised, because it
+                explains why the original connection failed.
+        """
+        first_error: CsError | None = None
+        for timeout in itertools.chain(self._timeouts, itertools.repeat(math.inf)):
+            connection = self.current
+            is_new = connection is None
             try:
-                with move_on_after(limit):
-                    if asked is None:
-                        asked = await self._open()
-                    answer = await question(asked)
-                    if before is None:
-                        self._patience.reset()
-                    return answer
+                with move_on_after(timeout):
+                    if connection is None:
+                        connection = await self._open()
+                    result = await function(connection)
+                    if is_new:
+                        self._backoff.reset()
+                    return result
             except CsError as error:
-                if before is None and asked is not None:
-                    self._patience.failed(error)
+                if is_new and connection is not None:
+                    self._backoff.failed(error)
                 if isinstance(error, TryAgain | FailedOperation | NotSupported):
                     raise
-                if isinstance(error, BadHandle) and (self._closed or asked is self.current):
-                    raise  # in another thread, or after a fork
-                first = first or error
-                await self.drop(asked)
-                if before is None:
-                    raise first from None
-                # corosync was restarted since the last question, or another task has replaced the connection.
-                self._lost(error)
+                if isinstance(error, BadHandle) and (self._closed or connection is self.current):
+                    raise  # closed, used from the wrong thread, or used after a fork
+                first_error = first_error or error
+                await self.drop(connection)
+                if is_new:
+                    raise first_error from None
+                # corosync restarted since the last call, or another task replaced the connection.
+                self._on_lost(error)
             else:
-                await self.drop(asked)
-        raise AssertionError("there is always another limit")
+                await self.drop(connection)
+        raise AssertionError("unreachable")
+
+    ask = call  # former name
 
     async def _open(self) -> T:
-        self._patience.check()
+        self._backoff.check()
         try:
-            made = await self._connect()
+            connection = await self._connect()
         except CsError as error:
-            self._patience.failed(error)
+            self._backoff.failed(error)
             raise
         if self._closed:
-            await self._close(made)
-            raise BadHandle("these connections have been closed")
-        if self.current is None:
-            self.current = made
-        else:  # another task was quicker
-            spare, made = made, self.current
-            await self._close(spare)
-        return made
+            await self._close(connection)
+            raise BadHandle("the connection is closed")
+        existing = self.current
+        if existing is not None:
+            # Another task connected in the meantime.
+            await self._close(connection)
+            return existing
+        self.current = connection
+        return connection
 
     async def drop(self, connection: T | None) -> None:
-        """End a connection, so that the next question makes a new one."""
-        if connection is not None:
-            if connection is self.current:
-                self.current = None
-            await self._close(connection)
+        """Close a connection, so that the next call opens a new one. Does nothing for None."""
+        if connection is None:
+            return
+        if connection is self.current:
+            self.current = None
+        await self._close(connection)
 
     async def aclose(self) -> None:
-        """End the connection; a task that asks gets `BadHandle`."""
+        """Close the connection for good. Pending calls raise `BadHandle`."""
         self._closed = True
         await self.drop(self.current)

@@ -83,7 +83,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._decision = decision
         self._require_provider = require_provider
         self._followed = Reconnecting(
-            self.services.patience,
+            self.services.backoff,
             lambda: Follower.connect(self.services, self._record),
             Follower.aclose,
             limits=(),
@@ -120,14 +120,14 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         with self._asking():
             while True:
                 await self._until_due()
-                view = self._view(await self._ask())
+                view = self._view(await self._query())
                 if self._last is None or view.changes or view.dropped or view.state is not self._last.state:
                     return self._taken(view)
 
     async def current(self) -> QuorumView:
         """The current view. Asks the daemon, or tries once to connect, for at most `patience` seconds."""
         with self._asking():
-            return self._taken(self._view(await self._ask()))
+            return self._taken(self._view(await self._query()))
 
     async def aclose(self) -> None:
         """End the connections. A task that is asking gets `BadHandle`."""
@@ -163,7 +163,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         if self._last is None or self._changes:
             return
         if self._followed.current is None:
-            await self.services.patience.wait()
+            await self.services.backoff.wait()
         elif not self._timed_out:
             with contextlib.suppress(CsError):
                 await self._followed.current.wait(min(_INTERVAL, self.failover.lost / 4))
@@ -175,13 +175,13 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         patience = min(PATIENCE, self.failover.lost / 2)
         return patience, patience * _DECISION_SHARE
 
-    async def _ask(self) -> ClusterStatus | CsError:
+    async def _query(self) -> ClusterStatus | CsError:
         """The current status, or why it is unknown."""
         self._asked_at = boottime()
         patience, decision = self._limits()
         with move_on_after(patience):
             try:
-                return self._checked(await self._followed.ask(partial(self._answer, decision)))
+                return self._checked(await self._followed.call(partial(self._read_status, decision)))
             except CsError as error:
                 self._check_open()
                 if isinstance(error, BadHandle):
@@ -193,14 +193,14 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         error = Timeout(f"corosync has not answered for {round(patience, 2):g} s: it hangs, or is stopped")
         follower = self._followed.current
         # Answers that never agreed may be the follower's fault. A new one starts from the current state.
-        if follower is None or follower.disagreed:
+        if follower is None or follower.inconsistent:
             self._note_loss(error)
             await self._followed.drop(follower)
         else:
             self._timed_out = True
         return error
 
-    async def _answer(self, decision: float, follower: Follower) -> ClusterStatus:
+    async def _read_status(self, decision: float, follower: Follower) -> ClusterStatus:
         while True:
             try:
                 await self._note_absence(follower)

@@ -1,4 +1,4 @@
-"""Links, and corosync's statistics since its start: what `Observer` reads."""
+"""The links and statistics that `Observer` reads."""
 
 from __future__ import annotations
 
@@ -9,59 +9,59 @@ from .cfg import LinkStatus
 
 
 class LinkStatistics(NamedTuple):
-    """corosync's statistics of one link; the names are those of the keys stats.knet.nodeN.linkN.*.
+    """The statistics of one link. Fields are named after the cmap keys `stats.knet.nodeN.linkN.*`.
 
-    Times are in microseconds. Everything but `connected` and `mtu` counts from the daemon's start.
+    Times are in microseconds. Counters start at 0 when the daemon starts.
     """
 
     latency_ave: int
-    """Average round-trip time of knet's heartbeat; 0 before the first one."""
+    """Average round-trip time of knet's heartbeat; 0 until it has been measured."""
     latency_max: int
-    """The largest value that `latency_ave` has had; knet does not record single round trips."""
+    """The maximum of `latency_ave`. knet does not record individual round trips."""
     down_count: int
-    """How often it has been down. A link to another node begins down, so this is 1 if it has never failed."""
+    """The number of times the link was down. Links start out down, so this is 1 if it has never failed."""
     up_count: int
     tx_ping_packets: int
     """Heartbeats sent."""
     rx_pong_packets: int
-    """Heartbeats answered. Those sent and not answered are lost or still on their way."""
+    """Heartbeat replies received."""
     tx_total_errors: int
 
     @property
     def lost_pings(self) -> int:
-        """Heartbeats without an answer; the last one may still be on its way."""
+        """The number of heartbeats without a reply, including any that are still in flight."""
         return max(self.tx_ping_packets - self.rx_pong_packets, 0)
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """One knet link from this node to another node, as this node sees it."""
+    """A knet link to another node, as seen from this node."""
 
     node_id: int
-    """The other node."""
+    """The ID of the remote node."""
     number: int
     status: LinkStatus
     statistics: LinkStatistics | None
     """None if corosync's statistics cannot be read."""
     too_small: bool = False
-    """Whether it carries no data because its MTU is too small for knet."""
+    """Whether the link carries no data because its MTU is too small for knet."""
 
 
 @dataclass(frozen=True, slots=True)
 class LinkChanged:
-    """A link to another node was connected or went down, as this node sees it."""
+    """A link to another node came up or went down."""
 
     node_id: int
-    """The other node."""
+    """The ID of the remote node."""
     number: int
     connected: bool
-    """Whether it is connected now."""
+    """Whether the link is connected now."""
     times_down: int
-    """How often it went down since the last look; 0 if it was down at the first look, or came up."""
+    """The number of times the link went down since the previous poll; 0 if it came up or was already down."""
 
 
 class TotemStatistics(NamedTuple):
-    """totem's statistics since the daemon's start; the names are those of the keys stats.srp.*."""
+    """Totem statistics since the daemon started. Fields are named after the cmap keys `stats.srp.*`."""
 
     operational_token_lost: int
     gather_token_lost: int
@@ -69,18 +69,18 @@ class TotemStatistics(NamedTuple):
     recovery_token_lost: int
     consensus_timeouts: int
     mcast_retx: int
-    """Messages that were retransmitted."""
+    """The number of retransmitted messages."""
     rx_msg_dropped: int
     mtt_rx_token: int
     """Mean time between two tokens, in milliseconds."""
     continuous_gather: int
     """Attempts to form a membership since the last success."""
     firewall_enabled_or_nic_failure: int
-    """1 when so many have failed that corosync suspects the network."""
+    """1 if so many attempts have failed that corosync suspects a firewall or network failure."""
 
     @property
     def token_losses(self) -> int:
-        """Losses of the token in every state."""
+        """The total number of token losses in all totem states."""
         return (
             self.operational_token_lost
             + self.gather_token_lost
@@ -90,9 +90,9 @@ class TotemStatistics(NamedTuple):
 
 
 class SchedulingMiss(NamedTuple):
-    """corosync was not scheduled in time (stats.schedmiss.N.*; corosync keeps the last ten)."""
+    """A period in which corosync was not scheduled. corosync keeps the last ten in `stats.schedmiss.N.*`."""
 
     timestamp: int
     """Milliseconds since the Epoch."""
     delay: float
-    """How many milliseconds it did not run."""
+    """The length of the period, in milliseconds."""

@@ -1,4 +1,4 @@
-"""A node's partition of the cluster at one moment, as `cluster_status` gives it."""
+"""The snapshot of a partition that `cluster_status` returns."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .nodes import NodeInfo, RingId
 
 
 class TieBreaker(enum.IntEnum):
-    """Which half of the cluster stays quorate; the numbers are those of `runtime.votequorum.atb_type`."""
+    """How an even split is resolved. The values are those of the cmap key `runtime.votequorum.atb_type`."""
 
     NONE = 0
     LOWEST = 1
@@ -27,20 +27,25 @@ _LEADING_NUMBERS: Final = re.compile(r"\s*(?:[0-9]+\s+)*(?:[0-9]+)?")
 
 
 def parse_tie_breaker(enabled: bool, node: str | None) -> TieBreaker | tuple[int, ...]:
-    """What `auto_tie_breaker` and `auto_tie_breaker_node` of corosync.conf mean together.
+    """Interpret the tie-breaker options of corosync.conf as votequorum does.
 
-    A list ends at the first word that is not a positive number. A text without any such number turns the tie
-    breaker off, as in votequorum.
+    Args:
+        enabled: The value of `auto_tie_breaker`.
+        node: The value of `auto_tie_breaker_node`, or None if it is not set.
+
+    Returns:
+        A mode, or node IDs in order of preference. The list stops at the first word that is not a positive
+        number. An empty list disables the tie breaker.
     """
     if not enabled:
         return TieBreaker.NONE
-    if node is None:
+    if node is None or node == "lowest":
         return TieBreaker.LOWEST
-    named = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST}.get(node)
-    if named is not None:
-        return named
+    if node == "highest":
+        return TieBreaker.HIGHEST
     numbers = _LEADING_NUMBERS.match(node)
-    nodeids = [int(number) for number in numbers[0].split()] if numbers else []
+    assert numbers is not None  # the pattern also matches an empty string
+    nodeids = [int(number) for number in numbers[0].split()]
     if 0 in nodeids:
         del nodeids[nodeids.index(0) :]
     return tuple(nodeids) or TieBreaker.NONE
@@ -52,29 +57,29 @@ class Member:
 
     node_id: int
     name: str
-    """From the node list in cmap; empty if that has none."""
+    """The name in the node list; empty if there is none."""
     local: bool
-    """Whether this is the node that was asked."""
+    """Whether this is the node that was queried."""
     info: NodeInfo | None
-    """What votequorum knows about it; None without votequorum, or if votequorum does not know the node."""
+    """The node's `getinfo` result; None without votequorum, or if votequorum does not know the node."""
     address: str = ""
-    """The first address in the node list, as configured; empty if that has none."""
+    """The first address in the node list, as configured; empty if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Device:
-    """The quorum device that some member has registered."""
+    """A quorum device that at least one member has registered."""
 
     name: str
     votes: int
-    """The votes that it can cast."""
+    """The number of votes that the device can cast."""
     casts_vote: bool
-    """Whether its votes count on this node now."""
+    """Whether those votes currently count on this node."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredNode:
-    """A node of the node list in cmap, whether or not it is a member."""
+    """A node in cmap's node list, whether or not it is a member."""
 
     node_id: int
     name: str
@@ -85,99 +90,110 @@ class ConfiguredNode:
 
 @dataclass(frozen=True, slots=True)
 class Margin:
-    """Which further failures a partition survives, if they happen at the same moment.
+    """The further simultaneous failures that a partition would survive.
 
-    Its text is, for example, "survives the loss of any one node, but of no two". For a partition without
-    quorum, `quorate` is False and the other fields have their defaults.
+    `str()` gives a summary such as "survives the loss of any one node, but of no two". For a partition
+    without quorum, `quorate` is False and the other fields have their default values.
     """
 
     quorate: bool
     nodes: int = 0
-    """The partition stays quorate when any set of this many nodes fails."""
+    """The number of node failures that the partition survives, regardless of which nodes fail."""
     fatal: tuple[int, ...] = ()
-    """One of the smallest sets of nodes whose failure ends quorum."""
+    """One of the smallest sets of nodes whose failure causes a loss of quorum."""
     alone: tuple[int, ...] = ()
-    """The failure of any one of these nodes ends quorum."""
+    """The nodes that are single points of failure."""
     device: bool | None = None
-    """Whether quorum survives the loss of the quorum device; None if no device votes here."""
+    """Whether quorum survives the loss of the quorum device; None if no device is voting."""
     strict: bool = False
-    """Whether every larger set of nodes is fatal, not only some."""
+    """Whether every failure of more than `nodes` nodes causes a loss of quorum."""
     standby: bool = False
-    """Whether the quorum device leaves its vote to some members and may give it to others when those fail.
-    The margin does not count on that."""
+    """Whether the quorum device votes for only some members, and might vote for others if those fail. The
+    margin assumes that it does not."""
 
     def __str__(self) -> str:
         return self.text({})
 
     def text(self, names: Mapping[int, str]) -> str:
-        """The margin in words, with these names of nodes."""
+        """Return a human-readable summary. `names` maps node IDs to names."""
         if not self.quorate:
             return "not quorate"
-        words = [self._nodes_survived(names)]
+        text = self._describe_node_failures(names)
+        if self.standby:
+            text += ", unless the quorum device then votes for others"
         if self.device is not None:
-            words.append(f"{'survives' if self.device else 'does not survive'} the loss of the quorum device")
-        return "; ".join(words)
+            verb = "survives" if self.device else "does not survive"
+            text += f"; {verb} the loss of the quorum device"
+        return text
 
-    def _nodes_survived(self, names: Mapping[int, str]) -> str:
-        def listed(nodeids: tuple[int, ...], word: str) -> str:
-            *most, last = (names.get(node) or f"node {node}" for node in nodeids)
-            return f"{', '.join(most)} {word} {last}" if most else last
+    def _describe_node_failures(self, names: Mapping[int, str]) -> str:
+        if self.nodes == 0:
+            return f"does not survive the loss of {_join_names(self.alone, names, 'or')}"
+        if self.nodes == 1:
+            survived = "one node"
+            one_more = "two"
+        else:
+            survived = f"{self.nodes} nodes"
+            one_more = str(self.nodes + 1)
+        if self.strict:
+            return f"survives the loss of any {survived}, but of no {one_more}"
+        fatal = _join_names(self.fatal, names, "and")
+        return f"survives the loss of any {survived}, but not of {fatal} together"
 
-        unless = ", unless the quorum device then votes for others" if self.standby else ""
-        if not self.nodes:
-            return f"does not survive the loss of {listed(self.alone, 'or')}{unless}"
-        nodes = "one node" if self.nodes == 1 else f"{self.nodes} nodes"
-        more = "two" if self.nodes == 1 else str(self.nodes + 1)
-        but = f"of no {more}" if self.strict else f"not of {listed(self.fatal, 'and')} together"
-        return f"survives the loss of any {nodes}, but {but}{unless}"
+
+def _join_names(node_ids: tuple[int, ...], names: Mapping[int, str], conjunction: str) -> str:
+    *leading, last = [names.get(node_id) or f"node {node_id}" for node_id in node_ids]
+    if not leading:
+        return last
+    return f"{', '.join(leading)} {conjunction} {last}"
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """What one node knows about its partition of the cluster, all at one moment."""
+    """A consistent snapshot of one node's partition."""
 
     quorum_type: QuorumType
-    """FREE for a daemon without a quorum provider, which always calls itself quorate."""
+    """FREE for a daemon without a quorum provider, which always reports that it is quorate."""
     provider: str | None
-    """Its name, such as "corosync_votequorum"; None without a provider, or if cmap cannot be reached."""
+    """The quorum provider, such as "corosync_votequorum"; None if there is none or cmap is unavailable."""
     node_id: int
-    """The node that was asked; 0 if neither votequorum nor cmap could say."""
+    """The ID of the queried node; 0 if neither votequorum nor cmap provides it."""
     ring_id: RingId
     quorate: bool
-    """The daemon's answer. All sources agree: the quorum service, votequorum and its QUORATE flag. False
-    while quorum is being decided."""
+    """Whether the partition has quorum. The quorum service, votequorum and the QUORATE flag all agreed on
+    this value. False while a quorum decision is pending."""
     members: tuple[Member, ...]
-    """In corosync's order."""
+    """The members, in corosync's order."""
     info: NodeInfo | None
-    """votequorum's figures as this node has them; None without votequorum."""
+    """This node's vote counts and flags; None without votequorum."""
     configured: tuple[ConfiguredNode, ...] = ()
-    """The node list of this node's configuration, by node id; empty if cmap cannot be reached. This node has
-    its present id there, see `next_node_id`."""
+    """The node list, sorted by node ID; empty if cmap is unavailable. This node is listed under its current
+    ID (see `next_node_id`)."""
     margin: Margin | None = None
-    """Which further failures this partition survives; None if unknown."""
+    """The further failures that this partition would survive; None if unknown."""
     being_decided: bool = False
-    """Whether nodes were lost or have joined since votequorum decided last."""
+    """Whether a quorum decision is pending because nodes have left or joined since the last one."""
     rings_since: int = 0
-    """How many memberships have followed the one that votequorum decided about last. More than one in a row
-    means that nodes cannot agree on one."""
+    """The number of memberships formed since the last quorum decision. More than 1 means that the nodes
+    cannot agree on a membership."""
     undecided_for: float = 0.0
-    """For about how many seconds a decision has been due, as far as this connection has seen it and the
-    number of memberships tells: where nodes cannot agree, each takes totem's consensus timeout."""
+    """Approximately how many seconds the decision has been pending. Estimated from what this connection
+    observed and from `rings_since`, since each failed membership takes one consensus timeout."""
     next_node_id: int = 0
-    """The id that a reload of corosync.conf has given to this node: its corosync takes it when it is
-    restarted. 0 if the id has not changed."""
+    """The ID that this node will have after corosync restarts, if a reload of corosync.conf changed it;
+    otherwise 0."""
     quorate_before: bool = False
-    """The last decision, which differs from `quorate` only while quorum is being decided."""
+    """The result of the last quorum decision. Differs from `quorate` only while a new one is pending."""
 
     @property
     def waits_for_device(self) -> bool:
-        """Whether quorum is being decided and the quorum device may hold that up."""
+        """Whether a quorum decision is pending and may be waiting for the quorum device."""
         alive = self.info is not None and InfoFlags.QDEVICE_ALIVE in self.info.flags
         return self.being_decided and alive and self.rings_since <= 1
 
     @property
     def nodes(self) -> tuple[ConfiguredNode, ...]:
-        """The configured nodes and the members, by node id."""
+        """The configured nodes and the members, sorted by node ID."""
         nodes = {node.node_id: node for node in self.configured}
         for member in self.members:
             nodes[member.node_id] = ConfiguredNode(member.node_id, member.name, member.address)
@@ -185,7 +201,7 @@ class ClusterStatus:
 
     @property
     def names(self) -> dict[int, str]:
-        """The name of each of `nodes`, or else its address; empty if neither is known."""
+        """Node names by ID, for all of `nodes`. Falls back to the address, and then to an empty string."""
         return {node.node_id: node.name or node.address for node in self.nodes}
 
     @property

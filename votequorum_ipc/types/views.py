@@ -1,8 +1,9 @@
-"""The kinds of change, and the views that `watch_quorum` yields."""
+"""The views that `watch_quorum` yields, and the changes that they contain."""
 
 from __future__ import annotations
 
 import enum
+import warnings
 from dataclasses import dataclass, field
 
 from ..errors import CsError
@@ -13,23 +14,23 @@ from .status import ClusterStatus, ConfiguredNode, Margin, Member
 
 @dataclass(frozen=True, slots=True)
 class Connected:
-    """The daemon was found and has reported its state. What happened before is unknown, also who left."""
+    """The watcher connected to the daemon. Changes from before the connection are unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """The connection to the daemon ended, or there was no daemon to connect to.
+    """The connection to the daemon was lost, or could not be established.
 
-    Comes again if the reason changes before there is a connection.
+    Reported again if the reason changes while the watcher is disconnected.
     """
 
     error: CsError
-    """`Library` if it stopped, died or is not running, `Access` if this user may not connect, and so on."""
+    """The reason: for example `Library` if the daemon is not running, or `Access` if permission is denied."""
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipChanged:
-    """There is a new ring. Nodes that restarted, or were out of touch, have both left and joined."""
+    """A new ring formed. A node that restarted or was briefly unreachable is in both `left` and `joined`."""
 
     ring_id: RingId
     members: tuple[int, ...]
@@ -46,17 +47,17 @@ class QuorumChanged:
 
 @dataclass(frozen=True, slots=True)
 class ExpectedVotesChanged:
-    """The votes that this node expects changed."""
+    """This node's expected votes changed."""
 
     expected_votes: int
 
 
 @dataclass(frozen=True, slots=True)
 class VotesChanged:
-    """The votes present, the votes needed for quorum, or the cluster's flags changed."""
+    """The total votes, the quorum threshold or the cluster's flags changed."""
 
     info: NodeInfo
-    """All figures after the change, as this node has them."""
+    """This node's vote counts and flags after the change."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,12 +75,12 @@ class DeviceChanged:
     node_id: int
     name: str
     flags: InfoFlags
-    """Those of `DEVICE_FLAGS` that are set."""
+    """The node's flags, limited to `DEVICE_FLAGS`."""
 
 
 @dataclass(frozen=True, slots=True)
 class NameChanged:
-    """A node has another name in cmap's node list, as after a reload of corosync.conf."""
+    """A node's name in the node list changed, typically because corosync.conf was reloaded."""
 
     node_id: int
     name: str
@@ -100,12 +101,13 @@ Change = (
 
 
 class QuorumState(enum.Enum):
-    """Whether this node's partition has quorum. Only `QUORATE` is true.
+    """Whether this node's partition has quorum. Only `QUORATE` is truthy.
 
-    Fence other nodes, take over what they ran, and write to shared storage while `QUORATE`, and only then. On
-    `NOT_QUORATE`, stop whatever needs quorum: the other nodes may have quorum. On `UNKNOWN`, fence no node,
-    and do not go on for long: the other nodes notice as soon as this node's corosync is gone, and may be
-    about to fence this node. Do not wait longer for the daemon's restart than they need for that.
+    - `QUORATE` is the only state in which a program may fence other nodes, take over their services or write
+      to shared storage.
+    - On `NOT_QUORATE`, stop everything that requires quorum, because another partition may have it.
+    - On `UNKNOWN`, do not fence, and stop soon. The other nodes detect that this node's corosync is gone and
+      may be about to fence this node, so do not wait for a restart longer than that detection takes.
     """
 
     QUORATE = "quorate"
@@ -118,66 +120,92 @@ class QuorumState(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class QuorumView:
-    """Quorum as one node knew it when the view was returned, and the changes that led there.
+    """An immutable snapshot of quorum on one node, with the changes that led to it.
 
-    A view never changes. To know the state later, ask for another view. Test `state`: every view is true.
+    Test `view.state`, not the view itself: every view is truthy, even without quorum, and testing one emits a
+    `RuntimeWarning`.
     """
 
     state: QuorumState
     since: float
-    """Since when this state has lasted without an interruption, as far as this watcher has noticed: in
-    seconds on the event loop's clock (trio's, asyncio's, or `time.monotonic`)."""
+    """When the watcher first saw this state without a later interruption, in seconds on the event loop's
+    clock (`time.monotonic` for the blocking watcher)."""
     status: ClusterStatus | None
-    """Everything known at that moment; None while the state is UNKNOWN."""
+    """The complete status; None if the state is UNKNOWN."""
     changes: tuple[Change, ...]
-    """Everything reported since the previous view, in votequorum's order. cmap's changes of names come last:
-    nothing tells when they happened among the others."""
+    """The changes since the previous view, in the order in which votequorum reported them. Name changes come
+    last, because cmap's notifications are not ordered relative to votequorum's."""
     dropped: int
-    """How many changes before those in `changes` were dropped because too many had gathered."""
+    """The number of changes before `changes` that were discarded because too many had accumulated."""
     error: CsError | None
-    """Why the state is UNKNOWN; else None. `BeingDecided` is what every failover causes for some seconds."""
+    """Why the state is UNKNOWN; otherwise None. Every failover causes `BeingDecided` for a few seconds."""
     reported: ClusterStatus | None = None
-    """What corosync says, even if nobody can tell whether there is quorum now: while quorum is being
-    decided, or without a quorum provider. None if it does not answer."""
+    """The status as corosync reported it. Unlike `status`, it is also available while a quorum decision is
+    pending and without a quorum provider. None if corosync did not respond."""
     asked_at: float = field(default=0.0, compare=False)
-    """When corosync was asked for it, in seconds of CLOCK_BOOTTIME, which also counts while the machine is
-    suspended. What happened later is not in this view."""
+    """When the query started, in seconds of CLOCK_BOOTTIME, which keeps running while the machine is
+    suspended. Later events may be missing from this view."""
+
+    def __bool__(self) -> bool:
+        # The result must stay True, because existing programs write `if view and not view.state`.
+        warnings.warn(
+            "a QuorumView is always true, even without quorum; test `view.state` or `view is not None`",
+            RuntimeWarning,
+            stacklevel=2,
+        )
+        return True
 
     def __str__(self) -> str:
-        """One line, such as "quorate: 3 of 3 votes, nodes 1, 2, 3"."""
+        """Return a one-line summary such as "quorate: 3 of 3 votes, nodes 1, 2, 3"."""
         if self.status is None:
-            return " ".join(f"{self.state.value}: {self.error}".split())
-        votes = f"{self.info.total_votes} of {self.expected_votes} votes, " if self.info else ""
-        nodes = ", ".join(str(member.node_id) for member in self.members)
-        return f"{self.state.value}: {votes}node{'s' * (len(self.members) != 1)} {nodes}"
+            summary = f"{self.state.value}: {self.error}"
+            return " ".join(summary.split())
+        votes = ""
+        if self.info is not None:
+            votes = f"{self.info.total_votes} of {self.expected_votes} votes, "
+        noun = "node" if len(self.members) == 1 else "nodes"
+        node_ids = ", ".join(str(member.node_id) for member in self.members)
+        return f"{self.state.value}: {votes}{noun} {node_ids}"
 
     @property
     def ring_id(self) -> RingId | None:
-        """The membership; None while unknown."""
-        return self.status.ring_id if self.status else None
+        """The ID of the current membership; None if the state is UNKNOWN."""
+        if self.status is None:
+            return None
+        return self.status.ring_id
 
     @property
     def members(self) -> tuple[Member, ...]:
-        """This node's partition; empty while unknown."""
-        return self.status.members if self.status else ()
+        """The members of this node's partition; empty if the state is UNKNOWN."""
+        if self.status is None:
+            return ()
+        return self.status.members
 
     @property
     def info(self) -> NodeInfo | None:
-        """votequorum's figures as this node has them; None while unknown."""
-        return self.status.info if self.status else None
+        """This node's vote counts and flags; None if the state is UNKNOWN."""
+        if self.status is None:
+            return None
+        return self.status.info
 
     @property
     def configured(self) -> tuple[ConfiguredNode, ...]:
-        """The node list, also while the state is UNKNOWN; empty if corosync does not answer."""
-        known = self.status or self.reported
-        return known.configured if known else ()
+        """The node list. Available even if the state is UNKNOWN, but empty if corosync did not respond."""
+        status = self.status or self.reported
+        if status is None:
+            return ()
+        return status.configured
 
     @property
     def expected_votes(self) -> int:
-        """As this node has them; 0 while unknown."""
-        return self.info.node_expected_votes if self.info else 0
+        """This node's expected votes; 0 if the state is UNKNOWN."""
+        if self.info is None:
+            return 0
+        return self.info.node_expected_votes
 
     @property
     def margin(self) -> Margin | None:
-        """Which further failures this partition survives; None while unknown."""
-        return self.status.margin if self.status else None
+        """The further failures that this partition would survive; None if unknown."""
+        if self.status is None:
+            return None
+        return self.status.margin

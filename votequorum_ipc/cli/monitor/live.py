@@ -1,4 +1,4 @@
-"""`votequorum-ipc monitor --live`: the checks before the screen of `votequorum_ipc.live` can start."""
+"""Checks the prerequisites of `votequorum-ipc monitor --live`, and starts the screen."""
 
 from __future__ import annotations
 
@@ -10,39 +10,57 @@ from importlib.util import find_spec
 
 import click
 
-from ..common import give_up
+from ...node.overview import Observer
+from ...node.watch import watch_quorum
+from ..common import exit_with_error
 
 
 def run_live(
-    patience: float, address: str | None, *, live: bool, demo: bool, others: Mapping[str, object]
+    timeout: float, address: str | None, *, live: bool, demo: bool, others: Mapping[str, object]
 ) -> None:
-    """Show the screen until the user ends it. `others` are further options, false if not given."""
+    """Run the live screen until the user quits.
+
+    Args:
+        timeout: The value of `--patience`.
+        address: The value of `--address`.
+        live: Whether `--live` was given.
+        demo: Whether `--demo` was given.
+        others: The values of the options that conflict with `--live`, by name; falsy if not given.
+    """
     if not live:
-        raise click.UsageError("--demo is for --live; votequorum-ipc demo tells a story without a screen")
-    given = [name for name, value in {**others, "--address": demo and address}.items() if value]
-    if given:
-        raise click.UsageError(f"{given[0]} and this screen cannot be combined: leave one of them out")
-    # textual draws on standard error.
-    streams = (sys.stdin, sys.stdout, sys.stderr)
-    if not all(stream.isatty() for stream in streams):
+        raise click.UsageError("--demo requires --live; for a plain-text demo, run votequorum-ipc demo")
+    for option, value in others.items():
+        if value:
+            raise click.UsageError(f"{option} cannot be combined with --live")
+    if demo and address:
+        raise click.UsageError("--address cannot be combined with --demo")
+    _check_terminal()
+    if find_spec("textual") is None:
+        exit_with_error("monitor --live requires textual: pip install 'votequorum-ipc[live]'")
+
+    # These modules require the optional extra, or trio.
+    from ...live.app import LiveApp, run_on_terminal
+    from ...live.demo import demo_cluster, scenes
+
+    with contextlib.ExitStack() as stack:
+        demo_scenes = None
+        if demo:
+            cluster = stack.enter_context(demo_cluster())
+            address = cluster.address(1)
+            demo_scenes = scenes(cluster)
+        observer = Observer(watcher=watch_quorum(address, patience=timeout))
+        sys.exit(run_on_terminal(LiveApp(observer, timeout=timeout, scenes=demo_scenes)))
+
+
+def _check_terminal() -> None:
+    # textual draws on stderr, so that must be a terminal too.
+    if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
         raise click.UsageError(
-            "--live needs a terminal: do not redirect its input, output or errors, or use monitor or "
+            "--live requires a terminal on stdin, stdout and stderr; to redirect output, use monitor or "
             "monitor --json"
         )
     if os.environ.get("TERM", "dumb") == "dumb":
         raise click.UsageError(
-            "--live needs a terminal that can place its output, and TERM is dumb or not set: set it, such as "
-            "TERM=xterm, or use monitor or monitor --json"
+            "--live requires a terminal with cursor addressing, but TERM is unset or dumb; set it (for "
+            "example TERM=xterm), or use monitor or monitor --json"
         )
-    if find_spec("textual") is None:
-        give_up("monitor --live needs textual: pip install textual")
-    from ...live.app import LiveApp, run_on_terminal
-    from ...live.demo import demo_cluster, scenes
-    from ...node.overview import Observer
-    from ...node.watch import watch_quorum
-
-    with demo_cluster() if demo else contextlib.nullcontext() as cluster:
-        watcher = watch_quorum(cluster.address(1) if cluster else address, patience=patience)
-        played = scenes(cluster) if cluster else None
-        app = LiveApp(Observer(watcher=watcher), patience=patience, scenes=played)
-        sys.exit(run_on_terminal(app))

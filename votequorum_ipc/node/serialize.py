@@ -1,0 +1,194 @@
+"""`as_dict`, which converts the library's values to JSON-compatible data.
+
+Types that the command line also prints use the same representation (see `json_values`). All other types are
+converted field by field.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import ipaddress
+import math
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from ..errors import CsError
+from ..types import (
+    Change,
+    ClusterStatus,
+    CpgAddress,
+    CpgConfchg,
+    CpgReason,
+    KeyChange,
+    LinkChanged,
+    Margin,
+    Member,
+    NodeInfo,
+    QuorumState,
+    QuorumView,
+    RingId,
+    TrackType,
+    ValueType,
+)
+from .explain import why
+from .json_values import (
+    error_json,
+    flag_names,
+    margin_json,
+    member_json,
+    ring_json,
+    status_json,
+)
+from .notices import change_notice, link_notice
+
+_KEY_EVENTS: Final = {TrackType.ADD: "create", TrackType.DELETE: "delete", TrackType.MODIFY: "modify"}
+
+# The names that corosync-cmapctl and `votequorum-ipc cmap` use.
+_VALUE_TYPE_NAMES: Final = {
+    ValueType.INT8: "i8",
+    ValueType.UINT8: "u8",
+    ValueType.INT16: "i16",
+    ValueType.UINT16: "u16",
+    ValueType.INT32: "i32",
+    ValueType.UINT32: "u32",
+    ValueType.INT64: "i64",
+    ValueType.UINT64: "u64",
+    ValueType.FLOAT: "flt",
+    ValueType.DOUBLE: "dbl",
+    ValueType.STRING: "str",
+    ValueType.BINARY: "bin",
+}
+
+
+def as_dict(value: object) -> Any:
+    """Convert a result, event, status, view or error to data that `json.dumps` accepts.
+
+    A `ClusterStatus`, `Change`, `KeyChange` or `CsError` has the same keys as in the `--json` output of the
+    command line. A `QuorumView` has `state`, `quorate` (None if unknown), `reason`, `status`, `changes`,
+    `dropped` and `error`. Most other values have one key per attribute. Containers are converted recursively.
+
+    Enumerations become names, flags become lists of names, and `bytes` become hexadecimal strings. IP
+    addresses, infinity and NaN become strings.
+
+    Args:
+        value: Any value that a client or a watcher returned.
+
+    Returns:
+        A new dictionary for a structured value, a list for a sequence, or a scalar for a scalar.
+
+    Raises:
+        TypeError: If the value has an unsupported type.
+    """
+    fields = _fields_of(value)
+    if fields is not None:
+        return {as_dict(key): as_dict(item) for key, item in fields.items()}
+    if isinstance(value, list | tuple):
+        return [as_dict(item) for item in value]
+    return _convert_scalar(value)
+
+
+def _convert_scalar(value: object) -> Any:
+    match value:
+        case enum.IntFlag():
+            return flag_names(value)
+        case ValueType():
+            return _VALUE_TYPE_NAMES[value]
+        case enum.Enum():
+            return value.name
+        case str():
+            # Names that are not valid UTF-8 contain lone surrogates, which cannot be encoded in a response.
+            return value.encode("utf-8", "backslashreplace").decode()
+        case float() if not math.isfinite(value):
+            return str(value)
+        case None | int() | float():
+            return value
+        case bytes():
+            return value.hex()
+        case ipaddress.IPv4Address() | ipaddress.IPv6Address():
+            return str(value)
+    raise TypeError(f"as_dict() cannot convert a value of type {type(value).__name__}")
+
+
+def _fields_of(value: object) -> Mapping[Any, Any] | None:
+    """Return the keys and unconverted values of a structured value, or None for any other value."""
+    for kind, get_fields in _CUSTOM_FIELDS:
+        if isinstance(value, kind):
+            return get_fields(value)
+    if isinstance(value, Mapping):
+        return value
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    if isinstance(value, tuple) and hasattr(value, "_fields"):
+        return dict(zip(value._fields, value, strict=True))
+    return None
+
+
+def _view_fields(view: QuorumView) -> dict[str, Any]:
+    # `since` and `asked_at` are omitted because their clocks are meaningless to the receiver.
+    return {
+        "state": view.state,
+        "quorate": None if view.state is QuorumState.UNKNOWN else bool(view.state),
+        "reason": why(view) or None,
+        "status": view.status,
+        "changes": view.changes,
+        "dropped": view.dropped,
+        "error": view.error,
+    }
+
+
+def _change_fields(change: Change | LinkChanged) -> dict[str, Any]:
+    notice = link_notice(change, {}) if isinstance(change, LinkChanged) else change_notice(change, {})
+    return {"event": notice.event, **notice.values}
+
+
+def _margin_fields(margin: Margin) -> dict[str, Any]:
+    return {"quorate": margin.quorate, **margin_json(margin, {})}
+
+
+def _node_info_fields(info: NodeInfo) -> dict[str, Any]:
+    return {**info._asdict(), "quorate": info.quorate}
+
+
+def _key_change_fields(change: KeyChange) -> dict[str, Any]:
+    return {
+        "event": _KEY_EVENTS.get(change.change, "unknown change"),
+        "key": change.key,
+        "type": change.type,
+        "value": change.old if change.change is TrackType.DELETE else change.new,
+        "old": change.old,
+    }
+
+
+def _process_fields(address: CpgAddress) -> dict[str, Any]:
+    return {"node_id": address.nodeid, "pid": address.pid}
+
+
+def _confchg_fields(event: CpgConfchg) -> dict[str, Any]:
+    return {
+        "group": event.group,
+        "members": event.members,
+        "joined": _with_reasons(event.joined),
+        "left": _with_reasons(event.left),
+    }
+
+
+def _with_reasons(processes: Mapping[CpgAddress, CpgReason]) -> list[dict[str, Any]]:
+    """Convert a mapping to a list, because JSON keys must be strings."""
+    return [{**_process_fields(address), "reason": reason} for address, reason in processes.items()]
+
+
+_CUSTOM_FIELDS: Final[list[tuple[Any, Callable[[Any], Mapping[str, Any]]]]] = [
+    (QuorumView, _view_fields),
+    (ClusterStatus, status_json),
+    (Member, member_json),
+    (Margin, _margin_fields),
+    (NodeInfo, _node_info_fields),
+    (RingId, ring_json),
+    (CsError, error_json),
+    (Change | LinkChanged, _change_fields),
+    (KeyChange, _key_change_fields),
+    (CpgAddress, _process_fields),
+    (CpgConfchg, _confchg_fields),
+]
+"""The types that are not simply converted attribute by attribute."""
