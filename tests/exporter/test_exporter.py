@@ -31,7 +31,7 @@ from tests.real.waiting import DEADLINE, eventually
 from votequorum_ipc import CsError, RingId, TryAgain
 from votequorum_ipc.addresses import KNOWN_SERVICES, locate
 from votequorum_ipc.exporter.collector import CorosyncCollector
-from votequorum_ipc.exporter.serving import MOST_CLIENTS, Asker, write_for_ever
+from votequorum_ipc.exporter.serving import MAX_CLIENTS, Poller, write_forever
 from votequorum_ipc.node.overview import Observer, Overview
 from votequorum_ipc.testing import DeviceConfig, Latency, SimulatedCluster, simulated_cluster
 
@@ -249,7 +249,7 @@ def test_a_malformed_request_is_refused_and_the_next_one_is_answered(
             client.sendall(b"GET http://[ HTTP/1.1\r\n\r\n")
             assert answer.readline() == b"HTTP/1.0 400 Bad Request\r\n"
         assert scraped(url)
-    assert "127.0.0.1: a request that cannot be read: Invalid IPv6 URL" in capfd.readouterr().err
+    assert "127.0.0.1: malformed request: Invalid IPv6 URL" in capfd.readouterr().err
 
 
 async def test_a_file_that_cannot_be_written_for_a_while_is_not_left_as_it_was(
@@ -264,7 +264,7 @@ async def test_a_file_that_cannot_be_written_for_a_while_is_not_left_as_it_was(
 
     async with Observer("@nothing-here-{service}") as observer, trio.open_nursery() as nursery:
         with monkeypatch.context() as patched:
-            write = partial(write_for_ever, Asker(observer), path, 10, complaints.append)
+            write = partial(write_forever, Poller(observer), path, 10, complaints.append)
             nursery.start_soon(write)
             await trio.sleep(5)
             exists.append(path.exists())
@@ -275,7 +275,7 @@ async def test_a_file_that_cannot_be_written_for_a_while_is_not_left_as_it_was(
         exists.append(path.exists())
         nursery.cancel_scope.cancel()
     assert exists == [True, False, True]
-    assert complaints == [f"{path} cannot be written: No space left on device; trying again"]
+    assert complaints == [f"cannot write {path}: No space left on device; will retry"]
     assert list(tmp_path.iterdir()) == []
 
 
@@ -390,7 +390,7 @@ def test_https_requires_a_client_certificate_of_the_authority(
             scrape = parsed(answer.read().decode())
         with pytest.raises(OSError):  # noqa: PT011 HTTP without TLS
             text_of(url.replace("https:", "http:"))
-    told = [line.partition(": no TLS connection: ") for line in capfd.readouterr().err.splitlines()]
+    told = [line.partition(": TLS handshake failed: ") for line in capfd.readouterr().err.splitlines()]
     assert [peer for peer, found, _ in told if found] == ["votequorum-ipc: 127.0.0.1"] * 2
     assert [line[:45] for line, found, _ in told if not found] == [
         "votequorum-ipc: quorum is unknown: nothing li"
@@ -415,7 +415,7 @@ def test_a_renewed_certificate_is_used_from_the_next_connection_on(
         assert [ssl.get_server_certificate(where) for _ in range(2)] == [old] * 2
         new = install("client")
         assert ssl.get_server_certificate(where) == new != old
-    assert capfd.readouterr().err.count("the renewed certificate cannot be used") == 1
+    assert capfd.readouterr().err.count("still using the previous certificate") == 1
 
 
 def test_clients_that_begin_no_handshake_delay_neither_other_scrapes_nor_the_end(
@@ -425,7 +425,7 @@ def test_clients_that_begin_no_handshake_delay_neither_other_scrapes_nor_the_end
     context = ssl.create_default_context(cafile=str(certificates / "ca.crt"))
     with contextlib.ExitStack() as silent, exporter("--address", "@nothing-here-{service}", *files) as url:
         where = "127.0.0.1", urllib.parse.urlsplit(url).port
-        for _ in range(2 * MOST_CLIENTS):
+        for _ in range(2 * MAX_CLIENTS):
             silent.enter_context(socket.create_connection(where))
         with urllib.request.urlopen(url, context=context, timeout=DEADLINE) as answer:
             assert "ha_cluster_scrape_success" in answer.read().decode()

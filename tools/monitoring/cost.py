@@ -14,7 +14,7 @@ import time
 import trio
 from prometheus_client import generate_latest
 
-from votequorum_ipc.exporter.serving import Asker
+from votequorum_ipc.exporter.serving import Poller
 from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.testing import simulated_cluster_in_process
 
@@ -30,15 +30,15 @@ def measured(nodes: int) -> tuple[float, int]:
 
 async def _scrape(address: str) -> tuple[float, int]:
     async with Observer(address) as observer:
-        asker = Asker(observer)
-        await asker.ask()
-        assert b"ha_cluster_corosync_quorate 1.0" in generate_latest(asker.registry)
+        poller = Poller(observer)
+        await poller.poll()
+        assert b"ha_cluster_corosync_quorate 1.0" in generate_latest(poller.registry)
         rounds = []
         for _ in range(_ROUNDS):
             since = time.process_time()
             for _ in range(_SCRAPES):
-                await asker.ask()
-                text = generate_latest(asker.registry)
+                await poller.poll()
+                text = generate_latest(poller.registry)
             rounds.append((time.process_time() - since) / _SCRAPES)
         return min(rounds) * 1000, len(text)
 

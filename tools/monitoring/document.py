@@ -32,7 +32,7 @@ def table() -> str:
 def _row(metric: Metric) -> str:
     labels = ", ".join(f"`{label}`" for label in metric.labels)
     used = ", ".join(name for name, metrics in alerts().items() if metric.name in metrics)
-    return f"| `{metric.name}` | {metric.kind} | {labels} | {metric.meaning} | {used} |"
+    return f"| `{metric.name}` | {metric.kind} | {labels} | {metric.help} | {used} |"
 
 
 def document() -> str:

@@ -7,33 +7,42 @@ from functools import partial
 from importlib.resources import files
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
 from ..errors import InvalidParam
+from ..exporter.certificates import Certificates
 from ..node.overview import ANSWER_SECONDS, Observer
-from .common import FAILED, address_option, fail, give_up, printable, run, seconds_option, until_interrupted
+from .common import (
+    FAILED,
+    address_option,
+    exit_with_error,
+    fail,
+    printable,
+    run,
+    seconds_option,
+    until_interrupted,
+)
 from .common.output import LossyOutput
-
-if TYPE_CHECKING:
-    from ..exporter.certificates import Certificates
 
 DEFAULT_LISTEN: Final = "127.0.0.1:9664"
 
 
 def _listen_address(text: str) -> tuple[str, int]:
-    """Read ADDRESS:PORT. An IPv6 address is in brackets."""
+    """Parse ADDRESS:PORT. An IPv6 address must be in brackets."""
     host, _, port = text.rpartition(":")
     if not host or not port.isdecimal() or int(port) > 65535:
-        raise click.BadParameter(f"{text!r} is not an ADDRESS:PORT such as {DEFAULT_LISTEN} or [::1]:9664")
+        raise click.BadParameter(
+            f"expected ADDRESS:PORT such as {DEFAULT_LISTEN} or [::1]:9664, got {text!r}"
+        )
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
-_PRINTED: Final = {"alerts": "alerts.yml", "dashboard": "dashboard.json"}
+_BUNDLED_FILES: Final = {"alerts": "alerts.yml", "dashboard": "dashboard.json"}
 
 _FILE: Final = click.Path(dir_okay=False, path_type=Path)
-_EXISTING: Final = click.Path(exists=True, dir_okay=False)
+_EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False)
 
 
 @click.command("exporter")
@@ -43,32 +52,36 @@ _EXISTING: Final = click.Path(exists=True, dir_okay=False)
     type=_listen_address,
     default=DEFAULT_LISTEN,
     show_default=True,
-    help="Where to serve /metrics.",
+    help="Address on which to serve /metrics.",
 )
 @click.option(
     "--textfile", metavar="FILE", type=_FILE, help="Write FILE for node_exporter instead of serving."
 )
-@seconds_option("--interval", 15.0, "How often to write FILE.", least=1)
+@seconds_option("--interval", 15.0, "Interval between writes of FILE.", minimum=1)
 @click.option(
-    "--once", is_flag=True, help="Print the metrics, or write FILE, once; exit 1 if quorum is unknown."
+    "--once",
+    is_flag=True,
+    help="Print the metrics (or write FILE) once. Exit with status 1 if quorum is unknown.",
 )
-@seconds_option("--timeout", ANSWER_SECONDS, "How long one scrape may wait for corosync.")
+@seconds_option("--timeout", ANSWER_SECONDS, "Maximum time that a scrape waits for corosync.")
 @click.option(
-    "--ring-id", is_flag=True, help="Give `rings` the label ring_id, with new series at each membership."
+    "--ring-id",
+    is_flag=True,
+    help="Add the ring_id label to `rings`. Creates new series on every membership change.",
 )
-@click.option("--tls-cert", metavar="FILE", type=_EXISTING, help="Serve HTTPS with this certificate.")
-@click.option("--tls-key", metavar="FILE", type=_EXISTING, help="The certificate's key.")
+@click.option("--tls-cert", metavar="FILE", type=_EXISTING_FILE, help="Serve HTTPS with this certificate.")
+@click.option("--tls-key", metavar="FILE", type=_EXISTING_FILE, help="Private key for --tls-cert.")
 @click.option(
     "--tls-client-ca",
     metavar="FILE",
-    type=_EXISTING,
-    help="Serve only clients with a certificate from these authorities.",
+    type=_EXISTING_FILE,
+    help="Require client certificates signed by a CA in FILE.",
 )
 @click.option(
     "--print",
     "printed",
-    type=click.Choice([*_PRINTED]),
-    help="Print the alert rules for Prometheus, or the dashboard for Grafana, that fit these metrics.",
+    type=click.Choice([*_BUNDLED_FILES]),
+    help="Print the bundled Prometheus alert rules or Grafana dashboard, and exit.",
 )
 @address_option
 def command(
@@ -84,54 +97,67 @@ def command(
     printed: str | None,
     address: str | None,
 ) -> None:
-    """Serve metrics of this node's corosync to Prometheus, until SIGTERM.
+    """Export this node's corosync metrics to Prometheus.
 
-    The metrics have ha_cluster_exporter's names, and there are more; docs/reference/metrics.md lists them.
+    Runs until SIGTERM. The metrics are a superset of ha_cluster_exporter's corosync metrics, and are listed
+    in docs/reference/metrics.md.
     """
     if printed is not None:
-        click.echo(files("votequorum_ipc.exporter").joinpath(_PRINTED[printed]).read_text(), nl=False)
+        click.echo(files("votequorum_ipc.exporter").joinpath(_BUNDLED_FILES[printed]).read_text(), nl=False)
         return
     if find_spec("prometheus_client") is None:
-        give_up("the exporter needs prometheus_client: pip install prometheus_client")
-    if bool(tls_cert) is not bool(tls_key) or (tls_client_ca and not tls_cert):
-        raise click.UsageError("--tls-cert and --tls-key go together, and --tls-client-ca needs both")
+        exit_with_error("the exporter requires prometheus_client: pip install 'votequorum-ipc[exporter]'")
+    _check_tls_options(tls_cert, tls_key, tls_client_ca)
     if textfile is not None:
         textfile = textfile.resolve()
         if textfile.exists() and not textfile.is_file():
-            raise click.UsageError(
-                f"--textfile: {printable(str(textfile))} is a device or a pipe, not a file"
-            )
+            raise click.UsageError(f"--textfile: {printable(str(textfile))} is not a regular file")
     try:
         observer = Observer(address, seconds=timeout)
     except InvalidParam as error:
         fail(error, as_json=False)
-    where = str(textfile or ":".join(map(str, listen)))
+    host, port = listen
+    destination = textfile or f"{host}:{port}"
     try:
         if once:
-            sys.exit(0 if run(partial(_once, observer, textfile, ring_id), as_json=False) else FAILED)
+            quorum_known = run(partial(_export_once, observer, textfile, ring_id), as_json=False)
+            sys.exit(0 if quorum_known else FAILED)
         tls = None
         if tls_cert and tls_key:
-            from ..exporter.certificates import Certificates
-
-            tls = Certificates(tls_cert, tls_key, tls_client_ca, LossyOutput().complain)
+            tls = _load_certificates(tls_cert, tls_key, tls_client_ca)
         main = partial(_export, observer, listen, tls, textfile, interval, ring_id)
         run(partial(until_interrupted, main, hang_up=textfile is not None), as_json=False)
     except OSError as error:
-        give_up(f"{error.strerror or error}: {error.filename or where}")
+        exit_with_error(f"{error.strerror or error}: {error.filename or destination}")
 
 
-async def _once(observer: Observer, textfile: Path | None, ring_id: bool) -> bool:
-    """Print or write the metrics. Returns whether quorum is known."""
+def _check_tls_options(certificate: str | None, key: str | None, client_ca: str | None) -> None:
+    if bool(certificate) != bool(key):
+        raise click.UsageError("--tls-cert and --tls-key must be given together")
+    if client_ca and not certificate:
+        raise click.UsageError("--tls-client-ca requires --tls-cert and --tls-key")
+
+
+def _load_certificates(certificate: str, key: str, client_ca: str | None) -> Certificates:
+    try:
+        return Certificates(certificate, key, client_ca, LossyOutput().error)
+    except OSError as error:
+        exit_with_error(printable(f"cannot load certificate {certificate} with key {key}: {error}"))
+
+
+async def _export_once(observer: Observer, textfile: Path | None, ring_id: bool) -> bool:
+    """Print or write the metrics, and return whether quorum is known."""
     from prometheus_client import generate_latest, write_to_textfile
 
-    from ..exporter.serving import Asker
+    from ..exporter.serving import Poller
 
     async with observer:
-        overview = await (asker := Asker(observer, ring_id=ring_id, complain=LossyOutput().complain)).ask()
+        poller = Poller(observer, ring_id=ring_id, warn=LossyOutput().error)
+        overview = await poller.poll()
     if textfile is None:
-        click.echo(generate_latest(asker.registry), nl=False)
+        click.echo(generate_latest(poller.registry), nl=False)
     else:
-        write_to_textfile(str(textfile), asker.registry)
+        write_to_textfile(str(textfile), poller.registry)
     return overview.status is not None
 
 
@@ -143,12 +169,12 @@ async def _export(
     interval: float,
     ring_id: bool,
 ) -> None:
-    from ..exporter.serving import Asker, ScrapeServer, write_for_ever
+    from ..exporter.serving import Poller, ScrapeServer, write_forever
 
-    complain = LossyOutput().complain
+    warn = LossyOutput().error
     async with observer:
-        asker = Asker(observer, ring_id=ring_id, complain=complain)
+        poller = Poller(observer, ring_id=ring_id, warn=warn)
         if textfile is not None:
-            await write_for_ever(asker, textfile, interval, complain)
-        server = ScrapeServer(asker, tls, complain)
+            await write_forever(poller, textfile, interval, warn)
+        server = ScrapeServer(poller, tls, warn)
         await server.serve(*listen, ready=lambda url: click.echo(f"serving {url}"))

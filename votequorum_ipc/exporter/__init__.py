@@ -1,6 +1,6 @@
-"""`votequorum-ipc exporter`: metrics of a node's cluster for Prometheus. The extra is `exporter`.
+"""The Prometheus exporter behind `votequorum-ipc exporter`. Requires the `exporter` extra.
 
-Strategy: `metrics` has a table of all metrics, and finds their samples in an `Overview`. `collector` gives
-them to `prometheus_client`. `serving` answers HTTP or writes a file. Metrics that ha_cluster_exporter also
-has keep its names and labels, so its dashboards work unchanged.
+`metrics` defines the metrics and extracts their samples from an `Overview`. `collector` passes the samples to
+`prometheus_client`, and `serving` publishes them over HTTP or in a file. Metrics that also exist in
+ha_cluster_exporter have the same names and labels, so its dashboards work unchanged.
 """

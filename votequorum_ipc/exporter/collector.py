@@ -1,4 +1,4 @@
-"""The collector that `prometheus_client` calls at each scrape."""
+"""The collector that `prometheus_client` calls on each scrape."""
 
 from __future__ import annotations
 
@@ -13,30 +13,45 @@ from ..node.overview import Overview
 from .metrics import METRICS, Labels, samples
 
 Family = CounterMetricFamily | GaugeMetricFamily
-_FAMILIES = {"counter": CounterMetricFamily, "gauge": GaugeMetricFamily}
+_FAMILY_TYPES = {"counter": CounterMetricFamily, "gauge": GaugeMetricFamily}
 
 
 class CorosyncCollector(Collector):
+    """Converts an `Overview` to metric families.
+
+    Args:
+        latest: Returns the overview to export.
+        ring_id: Add the `ring_id` label to the `rings` metric. This creates new time series on every
+            membership change.
+    """
+
     def __init__(self, latest: Callable[[], Overview], *, ring_id: bool = False) -> None:
-        """`latest` returns the overview to show. With `ring_id`, the metric `rings` has that label, which
-        gives it new series at each membership."""
         self._latest = latest
         self._errors: collections.Counter[str] = collections.Counter()
         self._ring_id = ring_id
 
+    def describe(self) -> Iterable[Family]:
+        """Return no families. Without this method, a registry may call `collect` on registration."""
+        return []
+
     def collect(self) -> Iterable[Family]:
+        """Return the families that have at least one sample."""
         overview = self._latest()
         self._errors.update(overview.unanswered)
-        families = {
-            metric.short: _FAMILIES[metric.kind](
-                metric.name, metric.meaning, labels=self._kept(metric.short, metric.labels)
-            )
-            for metric in METRICS
-        }
+
+        families = {}
+        for metric in METRICS:
+            family_type = _FAMILY_TYPES[metric.kind]
+            label_names = self._filter_labels(metric.short_name, metric.labels)
+            families[metric.short_name] = family_type(metric.name, metric.help, labels=label_names)
+
         for name, labels, value in samples(overview, self._errors):
-            families[name].add_metric([*map(printable, self._kept(name, labels))], value)
+            label_values = [printable(label) for label in self._filter_labels(name, labels)]
+            families[name].add_metric(label_values, value)
         return [family for family in families.values() if family.samples]
 
-    def _kept(self, name: str, labels: Labels) -> Labels:
-        """Return labels, or their values, without the ring id unless it was asked for."""
-        return labels[1:] if name == "corosync_rings" and not self._ring_id else labels
+    def _filter_labels(self, metric: str, labels: Labels) -> Labels:
+        """Remove the ring ID from a metric's label names or values, unless it was requested."""
+        if metric == "corosync_rings" and not self._ring_id:
+            return labels[1:]
+        return labels

@@ -1,8 +1,8 @@
-"""Every metric: its name, its meaning, and its samples in an overview.
+"""Defines the metrics, and extracts their samples from an `Overview`.
 
-Strategy: an unknown metric has no sample. So "not quorate" is 0 and "unknown" is absent, and
-`ha_cluster_scrape_success` tells them apart. Labels are lasting ids and names; whatever changes with a
-membership or a reload is a value. Source of the first five names: ha_cluster_exporter's corosync collector.
+An unknown value has no sample. "Not quorate" is therefore 0, whereas "unknown" is an absent sample with
+`ha_cluster_scrape_success` set to 0. Labels hold only stable IDs and names; anything that changes with a
+membership or a reload is a value. Five names come from the corosync collector of ha_cluster_exporter.
 """
 
 from __future__ import annotations
@@ -20,27 +20,29 @@ from ..types import CONFIGURED_FLAGS, QDEVICE_NODEID, ClusterStatus, InfoFlags, 
 
 Labels = tuple[str, ...]
 Sample = tuple[str, Labels, float]
-"""A metric's name without `_PREFIX`, its labels' values, and its value."""
+"""The metric's short name, its label values, and the sample's value."""
 
 _PREFIX: Final = "ha_cluster_"
 
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """A metric as documented."""
+    """The definition of a metric."""
 
-    short: str
+    short_name: str
     """The name without `_PREFIX`."""
-    meaning: str
+    help: str
     labels: Labels = ()
 
     @property
     def name(self) -> str:
-        return _PREFIX + self.short
+        return _PREFIX + self.short_name
 
     @property
     def kind(self) -> Literal["gauge", "counter"]:
-        return "counter" if self.short.endswith("_total") else "gauge"
+        if self.short_name.endswith("_total"):
+            return "counter"
+        return "gauge"
 
 
 _COLLECTOR: Final = ("collector",)
@@ -50,67 +52,75 @@ _LINK: Final = ("node_id", "node", "link")
 _RING: Final = ("ring_id", "node_id", "number", "address")
 
 METRICS: Final = (
-    Metric("scrape_success", "1: quorum is known. 0: quorum is unknown, and `quorate` is absent", _COLLECTOR),
-    Metric("scrape_duration_seconds", "How long corosync took to answer", _COLLECTOR),
+    Metric("scrape_success", "Whether quorum is known. If 0, `quorate` is absent", _COLLECTOR),
+    Metric("scrape_duration_seconds", "Time taken to query corosync", _COLLECTOR),
     Metric(
         "corosync_asked_timestamp_seconds",
-        "When corosync was asked: a file of an exporter that was killed stays as it is",
+        "Time of the last query; reveals a stale file left by a killed exporter",
     ),
-    Metric("corosync_service_up", "Whether a corosync service answered this scrape", _SERVICE),
-    Metric("corosync_scrape_errors_total", "How often a service did not answer", _SERVICE),
-    Metric("corosync_quorate", "1: this node's partition has quorum. 0: it has no quorum"),
+    Metric("corosync_service_up", "Whether a corosync service responded", _SERVICE),
+    Metric("corosync_scrape_errors_total", "Failed queries per service", _SERVICE),
+    Metric("corosync_quorate", "Whether this node's partition has quorum"),
     Metric(
         "corosync_last_decision",
-        "What `quorate` was when votequorum decided last; also there while a new decision is due",
+        "Result of votequorum's last quorum decision; also present while a new one is pending",
     ),
-    Metric("corosync_undecided_seconds", "For about how long a decision has been due; 0 if there is one"),
+    Metric("corosync_undecided_seconds", "Approximate time a quorum decision has been pending, or 0"),
     Metric(
         "corosync_undecided_memberships",
-        "Memberships since the last decision; more than 1: not all nodes hear each other",
+        "Memberships since the last decision; above 1 if some nodes cannot reach each other",
     ),
     Metric(
-        "corosync_quorum_votes", "Votes: expected_votes, highest_expected, total_votes, quorum", ("type",)
+        "corosync_quorum_votes",
+        "Vote counts: expected_votes, highest_expected, total_votes, quorum",
+        ("type",),
     ),
-    Metric("corosync_member_votes", "A member's votes; node_id 0: those that the quorum device casts", _NODE),
-    Metric("corosync_rings", "1: this link of this node reaches every member", _RING),
-    Metric("corosync_ring_errors", "How many links of this node do not reach every member"),
+    Metric("corosync_member_votes", "Votes per member; node_id 0 is the quorum device", _NODE),
+    Metric("corosync_rings", "Whether this local link reaches every member", _RING),
+    Metric("corosync_ring_errors", "Number of local links that do not reach every member"),
     Metric("corosync_node_member", "Whether a configured node is a member of this node's partition", _NODE),
-    Metric("corosync_ring_sequence", "The membership's number, which grows at each change"),
+    Metric("corosync_ring_sequence", "Ring sequence number; increases with each membership change"),
     Metric(
         "corosync_margin_nodes",
-        "Any set of this many nodes may fail at once without loss of quorum; absent without quorum",
+        "Number of simultaneous node failures that quorum survives; absent without quorum",
     ),
-    Metric("corosync_device_registered", "Whether a quorum device runs here; absent if none is configured"),
-    Metric("corosync_device_alive", "Whether the quorum device on this node answers in time"),
+    Metric("corosync_device_registered", "Whether a quorum device is registered; absent if not configured"),
+    Metric("corosync_device_alive", "Whether the quorum device on this node polls in time"),
     Metric("corosync_device_voting", "Whether the quorum device's votes count on this node"),
-    Metric("corosync_configuration_warning", "1: something looks wrong in the configuration", ("warning",)),
+    Metric("corosync_configuration_warning", "Whether a configuration problem is detected", ("warning",)),
     Metric(
         "corosync_configuration_checksum",
-        "A checksum of the node list and the quorum options; equal on all nodes of a consistent cluster",
+        "Checksum of the node list and the quorum options; equal on all nodes of a consistent cluster",
     ),
     Metric("corosync_link_connected", "Whether a link to another node is connected", _LINK),
-    Metric("corosync_link_mtu_bytes", "The link's MTU as measured by knet; 0 while unknown", _LINK),
-    Metric("corosync_link_latency_seconds", "Average heartbeat round trip; absent before the first", _LINK),
-    Metric("corosync_link_latency_max_seconds", "The largest such average since corosync's start", _LINK),
-    Metric("corosync_link_down_total", "Times down; the time before the first heartbeat is one", _LINK),
+    Metric("corosync_link_mtu_bytes", "Link MTU as measured by knet; 0 if unknown", _LINK),
+    Metric(
+        "corosync_link_latency_seconds", "Average heartbeat round-trip time; absent until measured", _LINK
+    ),
+    Metric("corosync_link_latency_max_seconds", "Maximum average latency since corosync started", _LINK),
+    Metric("corosync_link_down_total", "Times the link was down, including once at startup", _LINK),
     Metric("corosync_link_pings_sent_total", "Heartbeats sent", _LINK),
-    Metric("corosync_link_pongs_received_total", "Heartbeats answered; the others were lost", _LINK),
+    Metric("corosync_link_pongs_received_total", "Heartbeat replies received", _LINK),
     Metric("corosync_link_send_errors_total", "Packets that could not be sent", _LINK),
-    Metric("corosync_token_losses_total", "Losses of the token, by totem's state at the time", ("state",)),
+    Metric("corosync_token_losses_total", "Token losses by totem state", ("state",)),
     Metric("corosync_token_interval_seconds", "Mean time between two tokens"),
     Metric("corosync_retransmits_total", "Messages retransmitted"),
     Metric("corosync_messages_dropped_total", "Messages dropped on receipt"),
-    Metric("corosync_consensus_timeouts_total", "Memberships that were not agreed on in time"),
+    Metric("corosync_consensus_timeouts_total", "Consensus timeouts while forming a membership"),
     Metric("corosync_gather_attempts", "Attempts to form a membership since the last success"),
-    Metric("corosync_scheduling_miss_timestamp_seconds", "When corosync last ran late; absent if never"),
-    Metric("corosync_scheduling_miss_delay_seconds", "How long it did not run then"),
+    Metric("corosync_scheduling_miss_timestamp_seconds", "Time of the last scheduling miss; absent if none"),
+    Metric("corosync_scheduling_miss_delay_seconds", "Duration of the last scheduling miss"),
 )
-"""Every metric, in the order of the documentation."""
+"""All metrics, in the order in which they are documented."""
 
 
 def samples(overview: Overview, errors: Mapping[str, int]) -> Iterator[Sample]:
-    """Yield the samples of everything that is known. `errors` counts the failures of each service since the
-    exporter's start."""
+    """Yield a sample for every known value.
+
+    Args:
+        overview: The state of the node.
+        errors: The number of failed queries per service since the exporter started.
+    """
     yield "scrape_success", ("corosync",), overview.status is not None
     yield "scrape_duration_seconds", ("corosync",), sum(overview.seconds.values())
     yield "corosync_asked_timestamp_seconds", (), time.time()
@@ -118,20 +128,21 @@ def samples(overview: Overview, errors: Mapping[str, int]) -> Iterator[Sample]:
         yield "corosync_service_up", (service,), service not in overview.unanswered
         yield "corosync_scrape_errors_total", (service,), errors.get(service, 0)
     if overview.status is not None:
-        yield from _decided(overview.status)
+        yield from _quorum_samples(overview.status)
     if overview.reported is not None:
-        yield from _reported(overview.reported)
+        yield from _status_samples(overview.reported)
         if overview.links is not None:
-            yield from _rings(overview.reported, overview.links)
+            yield from _ring_samples(overview.reported, overview.links)
     names = overview.reported.names if overview.reported else {}
     for link in overview.links or ():
-        yield from _link(link, (str(link.node_id), names.get(link.node_id, ""), str(link.number)))
+        labels = (str(link.node_id), names.get(link.node_id, ""), str(link.number))
+        yield from _link_samples(link, labels)
     if overview.statistics is not None:
-        yield from _statistics(overview.statistics)
+        yield from _statistics_samples(overview.statistics)
 
 
-def _decided(status: ClusterStatus) -> Iterator[Sample]:
-    """Yield what is known only if it is known whether there is quorum."""
+def _quorum_samples(status: ClusterStatus) -> Iterator[Sample]:
+    """Yield the samples that require a known quorum state."""
     yield "corosync_quorate", (), status.quorate
     if status.info is not None:
         yield "corosync_quorum_votes", ("expected_votes",), status.info.node_expected_votes
@@ -142,25 +153,27 @@ def _decided(status: ClusterStatus) -> Iterator[Sample]:
         yield "corosync_margin_nodes", (), status.margin.nodes
 
 
-def _reported(status: ClusterStatus) -> Iterator[Sample]:
-    """Yield what is known even while a decision about quorum is due."""
+def _status_samples(status: ClusterStatus) -> Iterator[Sample]:
+    """Yield the samples that are available even while a quorum decision is pending."""
     yield "corosync_undecided_seconds", (), status.undecided_for
     yield "corosync_undecided_memberships", (), status.rings_since
     yield "corosync_ring_sequence", (), status.ring_id.seq
     for member in status.members:
         if member.info is not None:
-            labels = (str(member.node_id), member.name or member.address, _word(member.local))
+            labels = (str(member.node_id), member.name or member.address, _bool_label(member.local))
             yield "corosync_member_votes", labels, member.info.node_votes
-    if device := status.device:
+    device = status.device
+    if device is not None:
         votes = device.votes if device.casts_vote else 0
         yield "corosync_member_votes", (str(QDEVICE_NODEID), device.name, "false"), votes
     members = {member.node_id for member in status.members}
     for node in status.configured:
-        labels = (str(node.node_id), node.name or node.address, _word(node.node_id == status.node_id))
+        labels = (str(node.node_id), node.name or node.address, _bool_label(node.node_id == status.node_id))
         yield "corosync_node_member", labels, node.node_id in members
-    for warning, sentence in configuration_warnings(status).items():
-        yield "corosync_configuration_warning", (warning,), bool(sentence)
-    if (info := status.info) is None:
+    for warning, message in configuration_warnings(status).items():
+        yield "corosync_configuration_warning", (warning,), bool(message)
+    info = status.info
+    if info is None:
         return
     yield "corosync_last_decision", (), info.quorate
     if info.qdevice_votes:
@@ -174,8 +187,8 @@ def _reported(status: ClusterStatus) -> Iterator[Sample]:
         yield "corosync_configuration_checksum", (), zlib.crc32(text.encode("utf-8", "surrogateescape"))
 
 
-def _rings(status: ClusterStatus, links: Iterable[Link]) -> Iterator[Sample]:
-    """Yield which rings reach every member. A node that is down is not a ring's fault."""
+def _ring_samples(status: ClusterStatus, links: Iterable[Link]) -> Iterator[Sample]:
+    """Yield whether each ring reaches every member. Links to non-members are ignored."""
     members = {member.node_id for member in status.members}
     healthy: dict[tuple[int, str], bool] = {}
     for link in links:
@@ -184,24 +197,26 @@ def _rings(status: ClusterStatus, links: Iterable[Link]) -> Iterator[Sample]:
         healthy[ring] = healthy.get(ring, True) and works
     for (number, address), works in sorted(healthy.items()):
         yield "corosync_rings", (str(status.ring_id), str(status.node_id), str(number), address), works
-    yield "corosync_ring_errors", (), sum(not works for works in healthy.values())
+    yield "corosync_ring_errors", (), list(healthy.values()).count(False)
 
 
-def _link(link: Link, labels: Labels) -> Iterator[Sample]:
+def _link_samples(link: Link, labels: Labels) -> Iterator[Sample]:
     yield "corosync_link_connected", labels, link.status.connected
     yield "corosync_link_mtu_bytes", labels, link.status.mtu
-    if counted := link.statistics:
-        if counted.latency_ave:
-            yield "corosync_link_latency_seconds", labels, counted.latency_ave / 1e6
-            yield "corosync_link_latency_max_seconds", labels, counted.latency_max / 1e6
-        yield "corosync_link_down_total", labels, counted.down_count
-        yield "corosync_link_pings_sent_total", labels, counted.tx_ping_packets
-        yield "corosync_link_pongs_received_total", labels, counted.rx_pong_packets
-        yield "corosync_link_send_errors_total", labels, counted.tx_total_errors
+    statistics = link.statistics
+    if statistics is not None:
+        if statistics.latency_ave:
+            yield "corosync_link_latency_seconds", labels, statistics.latency_ave / 1e6
+            yield "corosync_link_latency_max_seconds", labels, statistics.latency_max / 1e6
+        yield "corosync_link_down_total", labels, statistics.down_count
+        yield "corosync_link_pings_sent_total", labels, statistics.tx_ping_packets
+        yield "corosync_link_pongs_received_total", labels, statistics.rx_pong_packets
+        yield "corosync_link_send_errors_total", labels, statistics.tx_total_errors
 
 
-def _statistics(statistics: Statistics) -> Iterator[Sample]:
-    if totem := statistics.totem:
+def _statistics_samples(statistics: Statistics) -> Iterator[Sample]:
+    totem = statistics.totem
+    if totem is not None:
         for state in ("operational", "gather", "commit", "recovery"):
             yield "corosync_token_losses_total", (state,), getattr(totem, f"{state}_token_lost")
         yield "corosync_token_interval_seconds", (), totem.mtt_rx_token / 1e3
@@ -215,5 +230,5 @@ def _statistics(statistics: Statistics) -> Iterator[Sample]:
         yield "corosync_scheduling_miss_delay_seconds", (), latest.delay / 1e3
 
 
-def _word(value: bool) -> str:
+def _bool_label(value: bool) -> str:
     return "true" if value else "false"

@@ -1,8 +1,8 @@
-"""Answers scrapes, or writes a file at an interval.
+"""Publishes the metrics over HTTP, or in a file that is rewritten periodically.
 
-Strategy: trio listens, does TLS and ends slow clients. The standard library reads a request, and
-`prometheus_client` answers it. Scrapes that arrive while corosync is being asked share the next question. So
-if corosync hangs, each waits for at most two deadlines, however many there are.
+trio accepts connections, handles TLS and disconnects slow clients. The standard library parses each request,
+and `prometheus_client` generates the response. Scrapes that arrive during a query share the next query, so if
+corosync hangs, no scrape waits for more than two timeouts, regardless of the number of clients.
 """
 
 from __future__ import annotations
@@ -23,170 +23,192 @@ from ..node.overview import Observer, Overview
 from .certificates import Certificates
 from .collector import CorosyncCollector
 
-IDLE_SECONDS: Final = 120.0
-"""How many seconds may pass between two questions to corosync."""
+IDLE_POLL_INTERVAL: Final = 120.0
+"""Maximum number of seconds between two queries."""
 
-CLIENT_SECONDS: Final = 5.0
-"""How long a client may take to say what it wants, and to take the answer, in seconds."""
+CLIENT_TIMEOUT: Final = 5.0
+"""Seconds allowed for receiving a request, and again for sending the response."""
 
-MOST_CLIENTS: Final = 32
-"""The most connections at once. A further one ends the oldest."""
+MAX_CLIENTS: Final = 32
+"""Maximum number of concurrent connections. When it is exceeded, the oldest connection is closed."""
 
-_LONGEST_REQUEST: Final = 65536
+_MAX_REQUEST_SIZE: Final = 65536
 
 _BAD_REQUEST: Final = b"HTTP/1.0 400 Bad Request\r\nContent-Length: 0\r\n\r\n"
 
 
-class Asker:
-    """Asks corosync over lasting connections, for any number of tasks."""
+class Poller:
+    """Queries corosync over persistent connections on behalf of any number of tasks.
+
+    Args:
+        observer: The source of the data.
+        ring_id: See `CorosyncCollector`.
+        warn: Called with a message when quorum becomes unknown, or is unknown for a new reason.
+    """
 
     def __init__(
-        self, observer: Observer, *, ring_id: bool = False, complain: Callable[[str], None] = lambda _: None
+        self, observer: Observer, *, ring_id: bool = False, warn: Callable[[str], None] = lambda _: None
     ) -> None:
-        """`ring_id` is as in `CorosyncCollector`. `complain` takes each new reason why quorum is unknown."""
-        self._observer, self._complain = observer, complain
-        self._unknown: CsError | None = None
-        self._one_at_a_time = trio.Lock()
-        self._asked_at = -math.inf
+        self._observer = observer
+        self._warn = warn
+        self._quorum_error: CsError | None = None
+        self._lock = trio.Lock()
+        self._polled_at = -math.inf
         self._latest: Overview
         self.registry = CollectorRegistry()
-        """The metrics of the latest answer."""
+        """The metrics from the most recent query."""
         self.registry.register(CorosyncCollector(lambda: self._latest, ring_id=ring_id))
 
-    async def ask(self) -> Overview:
-        """Ask corosync, and return its answer. Tasks that wait at the same time share an answer."""
-        since = trio.current_time()
-        async with self._one_at_a_time:
-            if self._asked_at < since:
-                asked_at = trio.current_time()
-                self._latest, self._asked_at = await self._observer.read(), asked_at
-                before, self._unknown = self._unknown, self._latest.errors.get("quorum")
-                if self._unknown and type(self._unknown) is not type(before):
-                    self._complain(f"quorum is unknown: {self._unknown}")
+    async def poll(self) -> Overview:
+        """Return an overview that was requested after this call. Concurrent callers share one query."""
+        called_at = trio.current_time()
+        async with self._lock:
+            if self._polled_at < called_at:
+                started_at = trio.current_time()
+                self._latest = await self._observer.read()
+                self._polled_at = started_at
+                self._report_quorum_error(self._latest.errors.get("quorum"))
             return self._latest
 
-    async def ask_for_ever(self) -> NoReturn:
-        """Ask from time to time, also if nobody scrapes: corosync keeps announcements until they are read."""
+    def _report_quorum_error(self, error: CsError | None) -> None:
+        if error is not None and type(error) is not type(self._quorum_error):
+            self._warn(f"quorum is unknown: {error}")
+        self._quorum_error = error
+
+    async def poll_forever(self) -> NoReturn:
+        """Poll periodically, so that unread notifications do not pile up in corosync between scrapes."""
         while True:
-            await trio.sleep(IDLE_SECONDS)
-            await self.ask()
+            await trio.sleep(IDLE_POLL_INTERVAL)
+            await self.poll()
 
 
 class ScrapeServer:
-    """Answers scrapes over HTTP, or HTTPS if there are certificates."""
+    """Serves the metrics over HTTP, or over HTTPS if `tls` is given.
 
-    def __init__(self, asker: Asker, tls: Certificates | None, complain: Callable[[str], None]) -> None:
-        """`complain` takes a line about a client whose TLS handshake or request fails."""
-        self._asker = asker
+    `warn` is called with a message when a TLS handshake fails or a request is malformed.
+    """
+
+    def __init__(self, poller: Poller, tls: Certificates | None, warn: Callable[[str], None]) -> None:
+        self._poller = poller
         self._tls = tls
-        self._complain = complain
+        self._warn = warn
         self._clients: dict[trio.CancelScope, None] = {}
-        """The connections, the oldest first."""
+        """The cancel scope of each open connection, oldest first."""
 
     async def serve(self, host: str, port: int, ready: Callable[[str], None]) -> None:
-        """Serve until cancelled; `ready` is called with the URL. Raises `OSError` if the port is not free."""
+        """Serve until cancelled. Calls `ready` with the URL once the server is listening.
+
+        Raises:
+            OSError: If the address cannot be bound.
+        """
         listeners = await trio.open_tcp_listeners(port, host=host)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._asker.ask_for_ever)
-            await nursery.start(trio.serve_listeners, self._serve, listeners)
-            where = f"[{host}]" if ":" in host else host
-            port = listeners[0].socket.getsockname()[1]
-            ready(f"{'https' if self._tls else 'http'}://{where}:{port}/metrics")
+            nursery.start_soon(self._poller.poll_forever)
+            await nursery.start(trio.serve_listeners, self._handle_connection, listeners)
+            scheme = "http" if self._tls is None else "https"
+            url_host = f"[{host}]" if ":" in host else host
+            bound_port = listeners[0].socket.getsockname()[1]
+            ready(f"{scheme}://{url_host}:{bound_port}/metrics")
 
-    async def _serve(self, stream: trio.SocketStream) -> None:
+    async def _handle_connection(self, stream: trio.SocketStream) -> None:
         with trio.CancelScope() as scope:
             self._clients[scope] = None
-            if len(self._clients) > MOST_CLIENTS:
-                next(iter(self._clients)).cancel()
+            if len(self._clients) > MAX_CLIENTS:
+                oldest = next(iter(self._clients))
+                oldest.cancel()
             try:
-                # A client that has gone, or goes while it is answered, is nothing to report.
+                # Ignore client disconnects.
                 with contextlib.suppress(trio.BrokenResourceError, OSError):
                     async with stream:
-                        await self._answer(stream)
+                        await self._handle_request(stream)
             finally:
                 del self._clients[scope]
 
-    async def _answer(self, stream: trio.SocketStream) -> None:
+    async def _handle_request(self, stream: trio.SocketStream) -> None:
         client: trio.abc.Stream = stream
         request = b""
-        with trio.move_on_after(CLIENT_SECONDS):
+        with trio.move_on_after(CLIENT_TIMEOUT):
             if self._tls is not None:
-                client = await self._secured(stream, self._tls.context())
-            request = await _request(client)
+                client = await self._start_tls(stream, self._tls.context())
+            request = await _receive_request(client)
         if not request:
             return
-        await self._asker.ask()
-        exchange = _Exchange(request)
+
+        await self._poller.poll()
+        memory_socket = _MemorySocket(request)
         try:
-            MetricsHandler.factory(self._asker.registry)(exchange, ("", 0), None)
+            MetricsHandler.factory(self._poller.registry)(memory_socket, ("", 0), None)
         except Exception as error:
-            self._complain(f"{stream.socket.getpeername()[0]}: a request that cannot be read: {error}")
-            exchange.answer = _BAD_REQUEST
-        with trio.move_on_after(CLIENT_SECONDS):
-            await client.send_all(exchange.answer)
+            peer = stream.socket.getpeername()[0]
+            self._warn(f"{peer}: malformed request: {error}")
+            memory_socket.response = _BAD_REQUEST
+
+        with trio.move_on_after(CLIENT_TIMEOUT):
+            await client.send_all(memory_socket.response)
             await client.aclose()
 
-    async def _secured(self, stream: trio.SocketStream, tls: ssl.SSLContext) -> trio.abc.Stream:
+    async def _start_tls(self, stream: trio.SocketStream, context: ssl.SSLContext) -> trio.abc.Stream:
         peer = stream.socket.getpeername()[0]
-        secured = trio.SSLStream(stream, tls, server_side=True, https_compatible=True)
+        tls_stream = trio.SSLStream(stream, context, server_side=True, https_compatible=True)
         try:
-            await secured.do_handshake()
+            await tls_stream.do_handshake()
         except trio.BrokenResourceError as error:
-            self._complain(f"{peer}: no TLS connection: {error.__cause__}")
+            self._warn(f"{peer}: TLS handshake failed: {error.__cause__}")
             raise
-        return secured
+        return tls_stream
 
 
-async def _request(client: trio.abc.Stream) -> bytes:
-    """Return a request up to the end of its header. It is empty if it is too long or incomplete."""
-    text = b""
-    while len(text) < _LONGEST_REQUEST:
-        part = await client.receive_some()
-        if not part:
+async def _receive_request(client: trio.abc.Stream) -> bytes:
+    """Read a request up to the end of its headers. Returns `b""` if it is too long or incomplete."""
+    request = b""
+    while len(request) < _MAX_REQUEST_SIZE:
+        chunk = await client.receive_some()
+        if not chunk:
             break
-        text += part
-        if b"\n\r\n" in text or b"\n\n" in text:
-            return text
+        request += chunk
+        if b"\n\r\n" in request or b"\n\n" in request:
+            return request
     return b""
 
 
-class _Exchange:
-    """Looks like a socket to the standard library, which reads a request from it and writes the answer."""
+class _MemorySocket:
+    """An in-memory socket from which `http.server` reads one request, and to which it writes the response."""
 
     def __init__(self, request: bytes) -> None:
         self._request = request
-        self.answer = b""
+        self.response = b""
 
     def makefile(self, *_: object) -> io.BytesIO:
         return io.BytesIO(self._request)
 
-    def sendall(self, part: bytes) -> None:
-        self.answer += part
+    def sendall(self, data: bytes) -> None:
+        self.response += data
 
 
-async def write_for_ever(
-    asker: Asker, path: Path, interval: float, complain: Callable[[str], None]
-) -> NoReturn:
-    """Write the metrics to a file every `interval` seconds. Raises `OSError` if the first time fails.
+async def write_forever(poller: Poller, path: Path, interval: float, warn: Callable[[str], None]) -> NoReturn:
+    """Write the metrics to a file every `interval` seconds.
 
-    The file is removed at the end, and when it cannot be written, as on a full disk. Otherwise node_exporter
-    would keep showing old values, and with them a quorum that may be gone.
+    The file is removed on exit, and whenever it cannot be updated (on a full disk, for example). Otherwise
+    node_exporter would keep serving stale values, including a quorum that may have been lost.
+
+    Raises:
+        OSError: If the first write fails. Later failures are passed to `warn` and retried.
     """
-    await asker.ask()
-    write_to_textfile(str(path), asker.registry)
-    written = True
+    await poller.poll()
+    write_to_textfile(str(path), poller.registry)
+    failing = False
     try:
         while True:
             await trio.sleep(interval)
-            await asker.ask()
+            await poller.poll()
             try:
-                write_to_textfile(str(path), asker.registry)
-                written = True
+                write_to_textfile(str(path), poller.registry)
+                failing = False
             except OSError as error:
-                if written:
-                    complain(f"{path} cannot be written: {error.strerror}; trying again")
+                if not failing:
+                    warn(f"cannot write {path}: {error.strerror}; will retry")
                     _remove(path)
-                written = False
+                failing = True
     finally:
         _remove(path)
 

@@ -1,0 +1,58 @@
+"""`Certificates` reloads only changed files, and prompts for a passphrase only at startup."""
+
+import getpass
+import shutil
+import subprocess
+
+import pytest
+
+from votequorum_ipc.exporter.certificates import Certificates
+
+pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed")
+
+
+@pytest.fixture
+def renew(tmp_path):
+    def renew(passphrase):
+        encryption = ["-passout", f"pass:{passphrase}"] if passphrase else ["-nodes"]
+        key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-keyout", "key"]
+        command = ["openssl", "req", "-x509", "-subj", "/CN=localhost", "-out", "cert", *key, *encryption]
+        subprocess.run(command, cwd=tmp_path, check=True, capture_output=True)
+        return str(tmp_path / "cert"), str(tmp_path / "key")
+
+    return renew
+
+
+@pytest.fixture
+def prompts(monkeypatch):
+    prompts = []
+
+    def enter_passphrase(prompt):
+        prompts.append(prompt)
+        return "example"
+
+    monkeypatch.setattr(getpass, "getpass", enter_passphrase)
+    return prompts
+
+
+def test_the_passphrase_is_entered_once_and_reused_after_a_renewal(renew, prompts):
+    warnings = []
+    certificates = Certificates(*renew("example"), None, warnings.append)
+    first = certificates.context()
+    assert certificates.context() is first
+    renew("example")
+    assert certificates.context() is not first
+    assert (len(prompts), warnings) == (1, [])
+
+
+@pytest.mark.parametrize("passphrase", ["example", None])
+def test_a_renewed_key_with_an_unknown_passphrase_causes_a_warning_and_no_prompt(renew, prompts, passphrase):
+    warnings = []
+    certificates = Certificates(*renew(passphrase), None, warnings.append)
+    first = certificates.context()
+    prompts.clear()
+    renew("different")
+    assert certificates.context() is certificates.context() is first
+    assert prompts == []
+    [warning] = warnings
+    assert warning.endswith("still using the previous certificate")
