@@ -95,7 +95,7 @@ async def test_dispatch_one_nonblocking_raises_try_again_without_an_event(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked
-    with pytest.raises(TryAgain, match="no event is waiting"):
+    with pytest.raises(TryAgain, match="no event is pending"):
         await handle.dispatch(DispatchFlags.ONE_NONBLOCKING)
     await change(handle, 2, 3)
     await handle.dispatch(DispatchFlags.ONE_NONBLOCKING)
@@ -275,5 +275,5 @@ async def test_cmap_changes_come_as_events(daemon: Daemon) -> None:
             while await cmap.get(barrier) != 105:
                 await sleep(0.001)
         assert cmap.connection.queued_events() == 0
-        with pytest.raises(InvalidParam, match="did not return the number"):
+        with pytest.raises(InvalidParam, match="unknown tracker"):
             await cmap.track_delete(track)

@@ -1,14 +1,15 @@
-"""The common part of all clients: calls, events, dispatch and finalizing a handle.
+"""The base class of all clients. It implements calls, events, dispatching and finalizing.
 
-Strategy: a handle is a connection plus two tables, one that turns an event's id into a value and one that
-explains an error in the words of the call. Events are decoded when they are consumed: by `events`, the
-Pythonic way, or by `dispatch` and callbacks, as in C. Both take from the same queue.
+A handle is a connection plus two tables: a decoder for each event id, and a hint for each error that a
+request can return. Events are decoded when they are consumed, either by iteration or, as in C, by `dispatch`
+and callbacks. Both read from the same queue.
 """
 
 from __future__ import annotations
 
+import collections
 import functools
-import sys
+import inspect
 import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar
@@ -17,6 +18,7 @@ from .errors import (
     BadHandle,
     CsError,
     CsErrorCode,
+    Interrupt,
     InvalidParam,
     MessageError,
     NoSections,
@@ -37,29 +39,30 @@ ItemT = TypeVar("ItemT")
 ResponseT = TypeVar("ResponseT")
 
 
-_ITEMS_AT_ONCE: Final = 32
-"""How many items of an iteration are asked for together."""
+_ITERATION_BATCH_SIZE: Final = 32
+"""The number of items of an iteration that are requested in one batch."""
 
 
 Callback = Callable[[Any], Awaitable[None] | None]
-"""A plain or async function that takes one event."""
+"""A function or async function that takes one event."""
 
 Hints = Mapping[str, str]
-"""What an error means, by request and code: "getinfo NOT_EXIST". The request's fields may be in braces."""
+"""Explanations of errors, keyed by request name and error code, such as "getinfo NOT_EXIST". Each is a format
+string that may refer to the request's fields."""
 
 
 class Handle(Generic[EventT]):
-    """An initialized handle: an async context manager that calls `finalize` at its end."""
+    """An initialized handle. As an async context manager, it calls `finalize` on exit."""
 
     STARTS_EVENTS: ClassVar[str | None] = None
-    """The call that must come before any event."""
+    """The name of the method that must be called before any event is sent."""
 
     def __new__(cls, *args: Any, **kwargs: Any) -> Self:
         if not args:
             name = cls.__name__
             raise TypeError(
-                f"{name}() opens nothing: use `async with {name}.initialize()`, or, without an event loop, "
-                f"{name}.initialize() of votequorum_ipc.blocking"
+                f"{name} cannot be instantiated directly: use `async with {name}.initialize()`, or "
+                f"votequorum_ipc.blocking.{name}.initialize() without an event loop"
             )
         return super().__new__(cls)
 
@@ -67,12 +70,19 @@ class Handle(Generic[EventT]):
         self,
         connection: Connection,
         decoders: Mapping[int, Callable[[bytes], EventT | None]],
-        callbacks: Mapping[str, Callback | None],
+        callbacks: Mapping[Any, Callback | None],
         hints: Hints,
     ) -> None:
-        """Not public: use `initialize`. A decoder returns None for a part of an event."""
+        """For internal use; call `initialize` instead.
+
+        Args:
+            connection: The connection, which the handle takes ownership of.
+            decoders: A decoder for each event id. It returns None for a fragment that completes no event.
+            callbacks: The callback for each event class.
+            hints: Explanations of errors.
+        """
         self.context: Any = None
-        """For the program's own use; the library ignores it."""
+        """Arbitrary data for the application. The library does not use it."""
         self._connection = connection
         self._decoders = decoders
         self._callbacks = callbacks
@@ -80,18 +90,25 @@ class Handle(Generic[EventT]):
         self._finalized = False
         self._events_started = self.STARTS_EVENTS is None
         self._is_iterated = False
-        """Whether a task waits in an iteration for an event."""
-        self._events_are_shared = False
+        self._warned_about_sharing = False
+        self._ready: collections.deque[tuple[EventT, Callback | None]] = collections.deque()
+        """The next event, decoded, with its callback. Callers remove it as their very last step, so that a
+        `KeyboardInterrupt` at any earlier point leaves it in place."""
+        self._decode_started: bytes | None = None
+        self._decode_finished: bytes | None = None
+        """The last messages whose decoding was started and finished, to recover from an interruption."""
 
     @property
     def connection(self) -> Connection:
-        """The libqb connection underneath."""
+        """The underlying libqb connection."""
         return self._connection
 
     async def finalize(self) -> None:
-        """End the connection and free everything. Tasks that wait on this handle get `BadHandle`.
+        """Close the connection and release all resources. Tasks waiting on this handle get `BadHandle`.
 
-        Raises `BadHandle` the second time, as in C; leaving the block afterwards does not.
+        Raises:
+            BadHandle: The handle has already been finalized, as in C. Exiting an `async with` block after
+                calling this method is not an error.
         """
         if self._finalized:
             raise BadHandle("this handle has already been finalized")
@@ -115,101 +132,156 @@ class Handle(Generic[EventT]):
         return self.events()
 
     def events(self) -> AsyncIterator[EventT]:
-        """The events since `trackstart`, in order. `async for event in handle` gives the same.
+        """Return an endless iterator over the events, in order. `async for event in handle` is equivalent.
 
-        Each event goes to one task. If two tasks need all events, connect twice. The iteration never ends by
-        itself, and warns if `trackstart` was not called, because no event comes before it.
+        Each event goes to only one task; if two tasks need all events, use two handles. Iterating before
+        `trackstart` emits a warning, because no event would ever arrive.
 
-        Raises `Library` when the daemon is gone, after every event that it delivered before; `BadHandle` when
-        the handle is finalized; `MessageError` for an event that cannot be decoded, which is then skipped;
-        `QueueFull` when the events queued here exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which
-        ends the connection; `Cpg` leaves further events to the daemon instead.
+        Events are received while any task is waiting on this handle, for an event or a response. At other
+        times the daemon holds them, first in a 12 KiB ring and then in its own memory.
 
-        Events are fetched while a task of this process waits on this handle, for an event or an answer.
-        Otherwise they wait in the daemon: first in a ring of 12 KiB, then in its memory.
+        Raises:
+            Library: The connection to the daemon was lost. All earlier events are delivered first.
+            BadHandle: The handle was finalized.
+            MessageError: An event could not be decoded. That event is skipped.
+            QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
+                connection. `Cpg` leaves the excess with the daemon instead.
         """
-        return _Events(self)
+        return _EventIterator(self)
 
     async def next_event(self) -> EventT:
-        """Wait for one event. Raises as `events` does, but may be called before `trackstart`."""
-        while (event := self._decode_event(await self._connection.next_event())) is None:
-            pass
-        return event
+        """Wait for the next event. Raises the same errors as `events`, but never warns."""
+        # The checkpoint comes before the event is removed, so that a cancellation cannot lose it.
+        if self._ready:
+            await checkpoint()
+        else:
+            await self._connection.wait_for_news()
+        await self._wait_for_event()
+        return self._ready.popleft()[0]
 
     def next_event_nowait(self) -> EventT | None:
-        """Return the next event if one has arrived, else None. Raises as `events` does."""
-        while (raw := self._connection.next_event_nowait()) is not None:
-            if (event := self._decode_event(raw)) is not None:
-                return event
-        return None
+        """Return the next event, or None if none has arrived. Raises the same errors as `events`."""
+        if not self._fetch_event():
+            return None
+        return self._ready.popleft()[0]
 
     async def dispatch(self, flags: DispatchFlags = DispatchFlags.BLOCKING) -> None:
-        """Call the callbacks for events, as `votequorum_dispatch` and `quorum_dispatch` do.
+        """Call the callbacks for events, like `votequorum_dispatch` and `quorum_dispatch`.
 
-        `flags` says how many events to dispatch, and whether to wait: see `DispatchFlags`. An event without a
-        callback counts, and is dropped. Returns when another task finalizes the handle while this one waits.
-        Raises `TryAgain` for ONE_NONBLOCKING when no event has arrived, `BadHandle` when a callback finalized
-        the handle, `InvalidParam` for other flags, `Library` when the daemon is gone, and whatever a callback
-        raises.
+        An event without a callback counts as dispatched, and is dropped. If another task finalizes the handle
+        while this one is waiting, the call returns. Exceptions from callbacks propagate.
+
+        Args:
+            flags: How many events to dispatch, and whether to wait for them.
+
+        Raises:
+            TryAgain: `flags` is ONE_NONBLOCKING and no event is pending.
+            BadHandle: The handle was finalized before the call, or while a callback was running.
+            InvalidParam: `flags` is not a `DispatchFlags` value.
+            Library: The connection to the daemon was lost.
         """
-        try:
-            flags = DispatchFlags(flags)
-        except ValueError:
-            raise InvalidParam(f"{flags!r} is not one of DispatchFlags") from None
-        waits = flags in (DispatchFlags.ONE, DispatchFlags.BLOCKING)
-        once = flags in (DispatchFlags.ONE, DispatchFlags.ONE_NONBLOCKING)
-        while (event := await self._event_for_dispatch(waits=waits)) is not None:
-            await self._call_back(event)
-            if once:
-                return
-        if flags is DispatchFlags.ONE_NONBLOCKING:
-            raise TryAgain("no event is waiting")
-
-    async def _event_for_dispatch(self, *, waits: bool) -> EventT | None:
-        """Return the next event; None if there is none, or if another task finalizes the handle meanwhile."""
-        if not waits:
-            # Before an event is taken: a cancelled call must not lose one.
+        wait, only_one = parse_dispatch_flags(flags)
+        while True:
             await checkpoint()
-            return self.next_event_nowait()
-        finalized_before = self._finalized
-        try:
-            return await self.next_event()
-        except BadHandle:
-            if finalized_before or not self._finalized:
-                raise
-            return None
-
-    async def _call_back(self, event: EventT) -> None:
-        callback = self._callbacks.get(type(event).__name__)
-        if callback is not None:
-            try:
-                result = callback(event)
-            except TypeError as error:
-                if error.__traceback__ and error.__traceback__.tb_next is None:  # it could not be called
-                    error.add_note("a callback takes one argument: the event, which has the values")
-                raise
-            if result is not None:
-                # Imported when it is needed: it takes as long as the rest of a client.
-                from inspect import isawaitable
-
-                if isawaitable(result):
+            if not await self._fetch_event_to_dispatch(wait=wait):
+                break
+            event, callback = self._ready.popleft()
+            if callback is not None:
+                try:
+                    result = callback(event)
+                except TypeError as error:
+                    explain_callback_error(error)
+                    raise
+                if inspect.isawaitable(result):
                     await result
-        if self._finalized:
-            raise BadHandle("this handle was finalized by a callback")
+            if self._finalized:
+                raise BadHandle("this handle was finalized by a callback")
+            if only_one:
+                return
+        if only_one and not wait:
+            raise TryAgain("no event is pending")
 
-    def _decode_event(self, raw: bytes) -> EventT | None:
-        id_ = message_id(raw)
-        decode = self._decoders.get(id_)
+    async def _fetch_event_to_dispatch(self, *, wait: bool) -> bool:
+        """Put an event into `_ready`. Returns False if there is none, or if finalized during the wait."""
+        if self._fetch_event():
+            return True
+        if not wait:
+            return False
+        try:
+            await self._wait_for_event()
+        except BadHandle:
+            if not self._finalized:
+                raise
+            return False
+        return True
+
+    async def _wait_for_event(self) -> None:
+        """Wait until `_ready` holds an event. This is not a checkpoint if an event has already arrived."""
+        while not self._fetch_event():
+            await self._connection.wait_for_news()
+
+    def _fetch_event(self) -> bool:
+        """Move the next event to `_ready` if it has arrived. Returns whether `_ready` holds an event.
+
+        A signal handler may raise after any call in here. A message therefore stays in the connection's queue
+        until it has been decoded, and the next call resumes where this one stopped.
+        """
+        if self._ready and not self._finalized:
+            self._connection.check_thread()
+            return True
+        while (message := self._connection.peek_event()) is not None:
+            if message is not self._decode_finished:
+                try:
+                    self._decode_event(message)
+                except (MessageError, Interrupt):
+                    self._connection.next_event_nowait()  # skip it
+                    raise
+            self._connection.next_event_nowait()
+            self._decode_started = self._decode_finished = None
+            if self._ready:
+                return True
+        return False
+
+    def _decode_event(self, message: bytes) -> None:
+        """Decode a message, and append its event to `_ready` unless it is only a fragment."""
+        event_id = message_id(message)
+        decode = self._decoders.get(event_id)
         if decode is None:
-            raise MessageError(f"{id_} is not an event of this service", field="event.id")
-        return decode(raw)
+            raise MessageError(f"{event_id} is not an event of this service", field="event.id")
+        was_interrupted = message is self._decode_started
+        self._decode_started = message
+        event = decode(message)
+        if event is None:
+            if was_interrupted:
+                # Reassembly has side effects, so the first attempt may have consumed the other fragments.
+                raise Interrupt("a signal handler interrupted the reassembly of a message, which may be lost")
+            self._decode_finished = message
+            return
+        callback = self._callbacks.get(type(event)) or self._callbacks.get(type(event).__name__)
+        self._decode_finished = message
+        self._ready.append((event, callback))
+
+    def _start_iteration_step(self) -> None:
+        """Warn about common mistakes before an iterator waits. The caller must reset `_is_iterated`."""
+        if not self._events_started and not self._finalized:
+            warn(f"no events are sent before {self.STARTS_EVENTS}() is called")
+        if self._is_iterated and not self._warned_about_sharing:
+            self._warned_about_sharing = True
+            warn(
+                "several tasks or threads are iterating over this handle, and each event only goes to one of "
+                "them; use a separate handle for each"
+            )
+        self._is_iterated = True
 
     def fileno(self) -> int:
-        """Return a descriptor that polls readable while an event waits, like that of `votequorum_fd_get`.
+        """Return a file descriptor that is readable while an event is pending, like `votequorum_fd_get`.
 
-        For other event loops: when it is readable, call `dispatch` with ALL or ONE_NONBLOCKING. It is also
-        readable when the daemon is gone, and may be readable once more right after an event was taken. Do not
-        read from it. Raises `BadHandle` when the handle was finalized.
+        This is for integration with other event loops. When it is readable, call `dispatch` with ALL or
+        ONE_NONBLOCKING. It is also readable after the daemon has disconnected, and may be spuriously readable
+        just after an event was consumed. Do not read from it.
+
+        Raises:
+            BadHandle: The handle was finalized.
         """
         return self._connection.fileno()
 
@@ -222,6 +294,7 @@ class Handle(Generic[EventT]):
         response_size: int | None = None,
         deferred: bool = False,
         undo: Callable[[ResponseT], Call[Any]] | None = None,
+        rollback: Callable[[ResponseT], Call[Any]] | None = None,
     ) -> ResponseT:
         """Send a request and return its decoded response.
 
@@ -231,6 +304,8 @@ class Handle(Generic[EventT]):
             deferred: Whether the daemon may handle later requests before it responds.
             undo: Given the response, returns the call that deletes what the daemon created. That call is
                 sent if this one is cancelled.
+            rollback: Like `undo`, but only used while the handle is being finalized. See
+                `Connection.request`.
 
         Raises:
             CsError: The error in the daemon's response.
@@ -239,7 +314,8 @@ class Handle(Generic[EventT]):
             call.data,
             response_size=response_size or call.response.fixed_size,
             deferred=deferred,
-            undo=functools.partial(_undo_request, call, undo) if undo else None,
+            undo=functools.partial(_dependent_request, call, undo) if undo else None,
+            rollback=functools.partial(_dependent_request, call, rollback) if rollback else None,
         )
         return self._decoded(call, raw)
 
@@ -270,11 +346,22 @@ class Handle(Generic[EventT]):
 
         `step` and `end` create their calls from the response to `begin`, which has the iterator's handle.
         """
-        iterator = await self._call(begin, undo=end)
+        # corosync reads the prefix of a cmap iterator from the request buffer at the first step, so no other
+        # request may come between the two.
+        responses = await self._connection.request_pair(
+            begin.data,
+            functools.partial(_dependent_request, begin, step),
+            undo=functools.partial(_dependent_request, begin, end),
+        )
+        iterator = self._decoded(begin, responses[0])
         items: list[ItemT] = []
         try:
+            try:
+                items.append(self._decoded(step(iterator), responses[1]))
+            except NoSections:
+                return items
             while len(items) <= most:
-                for response in await self._call_all([step(iterator)] * _ITEMS_AT_ONCE):
+                for response in await self._call_all([step(iterator)] * _ITERATION_BATCH_SIZE):
                     if isinstance(response, NoSections):
                         # Later responses repeat this error, or start again with the first item.
                         return items
@@ -300,15 +387,17 @@ class Handle(Generic[EventT]):
             return ""
         hint = self._hints.get(f"{name} {code.name}")
         if hint is None:
-            return f"{name} was answered with {code.name} ({code.value})"
+            return f"{name} failed with {code.name} ({code.value})"
         return f"{name}: {hint.format_map(fields)}"
 
 
-def _undo_request(call: Call[ResponseT], undo: Callable[[ResponseT], Call[Any]], raw: bytes) -> bytes | None:
-    """Return the request that deletes what a cancelled call created, or None if that call failed."""
+def _dependent_request(
+    call: Call[ResponseT], next_call: Callable[[ResponseT], Call[Any]], raw: bytes
+) -> bytes | None:
+    """Return the request that `next_call` derives from a response, or None if the response is an error."""
     if reply_error(raw) != CS_OK:
         return None
-    return undo(call.response.decode(raw)).data
+    return next_call(call.response.decode(raw)).data
 
 
 def event_decoder(
@@ -322,27 +411,40 @@ def event_decoder(
     return {layout.id: decode}
 
 
-class _Events(AsyncIterator[EventT]):
+class _EventIterator(AsyncIterator[EventT]):
     def __init__(self, handle: Handle[EventT]) -> None:
         self._handle = handle
 
     async def __anext__(self) -> EventT:
-        handle = self._handle
-        if not handle._events_started and not handle._finalized:
-            warn(f"no event comes before {handle.STARTS_EVENTS}: call it first")
-        if handle._is_iterated and not handle._events_are_shared:
-            handle._events_are_shared = True
-            warn("several tasks iterate over this handle, and each event goes to one of them: connect twice")
-        handle._is_iterated = True
         try:
-            return await handle.next_event()
+            self._handle._start_iteration_step()
+            return await self._handle.next_event()
         finally:
-            handle._is_iterated = False
+            self._handle._is_iterated = False
+
+
+def parse_dispatch_flags(flags: DispatchFlags) -> tuple[bool, bool]:
+    """Return whether `dispatch` must wait for events, and whether it must stop after the first one."""
+    try:
+        flags = DispatchFlags(flags)
+    except ValueError:
+        raise InvalidParam(f"flags must be one of DispatchFlags, got {flags!r}") from None
+    wait = flags in (DispatchFlags.ONE, DispatchFlags.BLOCKING)
+    only_one = flags in (DispatchFlags.ONE, DispatchFlags.ONE_NONBLOCKING)
+    return wait, only_one
+
+
+def explain_callback_error(error: TypeError) -> None:
+    """Add a hint if the error came from the callback's signature rather than from its body."""
+    if error.__traceback__ is not None and error.__traceback__.tb_next is None:
+        error.add_note("a callback takes one argument: the event, whose attributes hold the values")
 
 
 def warn(text: str) -> None:
-    """Warn about the line of the program that called this library."""
-    level, frame = 1, sys._getframe()
-    while frame.f_back is not None and frame.f_globals["__name__"].startswith(f"{__package__}."):
-        level, frame = level + 1, frame.f_back
-    warnings.warn(text, stacklevel=level)
+    """Emit a warning that points at the innermost caller outside this package."""
+    stacklevel = 1
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__name__", "").startswith(f"{__package__}."):
+        stacklevel += 1
+        frame = frame.f_back
+    warnings.warn(text, stacklevel=stacklevel)

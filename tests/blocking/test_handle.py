@@ -13,7 +13,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, get_type_hints
+from unittest import mock
 
 import pytest
 import trio
@@ -25,7 +26,6 @@ from tests.real.waiting import eventually
 from tests.support import nothing_left
 from tests.ways import LOOPS_IMPORTED, WATCH_IMPORTS
 from votequorum_ipc import (
-    BadHandle,
     Busy,
     DispatchFlags,
     ExpectedVotesNotification,
@@ -38,7 +38,7 @@ from votequorum_ipc import (
 )
 from votequorum_ipc import Votequorum as AsyncVotequorum
 from votequorum_ipc import blocking as package
-from votequorum_ipc.blocking import Cfg, Cmap, Quorum, Votequorum
+from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc.blocking.handle import Handle
 from votequorum_ipc.cmap import TrackType
 from votequorum_ipc.ipc import backend
@@ -135,22 +135,6 @@ def test_connecting_to_a_daemon_that_hangs_times_out_and_leaves_nothing(daemon: 
     for initialize in (Votequorum.initialize, Quorum.initialize, Cmap.initialize, Cfg.initialize):
         with nothing_left(), daemon.frozen(), pytest.raises(Timeout):
             initialize(timeout=0.01)
-
-
-def test_a_handle_belongs_to_its_thread(vq: Votequorum) -> None:
-    errors: list[BaseException] = []
-
-    def call() -> None:
-        for each in (vq.getinfo, vq.finalize, lambda: vq.next_event(timeout=1)):
-            try:
-                each()
-            except BadHandle as error:
-                errors.append(error)
-
-    thread = threading.Thread(target=call)
-    thread.start()
-    thread.join()
-    assert [str(error).partition(": ")[2] for error in errors] == ["each thread needs its own"] * 3
 
 
 def test_threads_with_a_handle_each_do_not_disturb_one_another(daemon: Daemon) -> None:
@@ -281,7 +265,7 @@ def test_cmap_changes_are_followed(daemon: Daemon) -> None:
 # --- the same names as the asynchronous classes ---
 
 CLASSES = [(getattr(votequorum_ipc, name), getattr(package, name)) for name in ("Votequorum", "Quorum")]
-CLASSES += [(votequorum_ipc.Cmap, Cmap), (votequorum_ipc.Cfg, Cfg)]
+CLASSES += [(votequorum_ipc.Cmap, Cmap), (votequorum_ipc.Cfg, Cfg), (votequorum_ipc.Cpg, Cpg)]
 
 ASYNCHRONOUS_ONLY = {"connection", "STARTS_EVENTS"}
 """`connection` is the asynchronous libqb connection, which a blocking program cannot use."""
@@ -302,7 +286,7 @@ def test_a_blocking_class_has_the_names_and_parameters_of_the_asynchronous_one(
         if isinstance(blocking, property):
             continue
         parameters = [*inspect.signature(getattr(ours, name)).parameters.values()]
-        if inspect.iscoroutinefunction(asynchronous) and name != "finalize":
+        if inspect.iscoroutinefunction(asynchronous):
             assert parameters.pop().name == "timeout"
         if name == "events":
             parameters.pop()
@@ -318,6 +302,46 @@ def test_the_blocking_clients_are_up_to_date_with_the_asynchronous_ones() -> Non
     check = [sys.executable, "tools/blocking_source.py", "--check"]
     run = subprocess.run(check, capture_output=True, text=True, cwd=ROOT, check=False)
     assert (run.stdout, run.stderr, run.returncode) == ("", "", 0), "run: python tools/blocking_source.py"
+
+
+@pytest.mark.parametrize(("theirs", "ours"), CLASSES)
+def test_a_blocking_client_is_an_ordinary_class_in_its_own_module(theirs: type, ours: type) -> None:
+    assert ours.__module__ == f"votequorum_ipc.blocking.{theirs.__name__.lower()}"
+    assert inspect.getsource(ours).startswith(f"class {theirs.__name__}(")
+    assert get_type_hints(ours.initialize)["return"] is ours
+
+
+def test_an_autospec_checks_arguments_and_works_in_a_with_block() -> None:
+    client = mock.create_autospec(Votequorum)
+    with client.initialize(timeout=1) as vq:
+        vq.getinfo()
+    instance = mock.create_autospec(Votequorum, instance=True)
+    instance.setvotes(1, 2, timeout=3)
+    instance.setvotes.assert_called_once_with(nodeid=1, votes=2, timeout=3)
+    with pytest.raises(TypeError, match="votes"):
+        instance.setvotes(1)
+
+
+async def test_an_autospec_of_an_async_client_works_as_the_manual_shows() -> None:
+    vq = mock.create_autospec(AsyncVotequorum, instance=True)
+    vq.__aenter__.return_value = vq
+    with mock.patch.object(AsyncVotequorum, "initialize", mock.Mock(return_value=vq)):
+        async with AsyncVotequorum.initialize() as handle:
+            await handle.getinfo(2)
+    vq.getinfo.assert_awaited_once_with(2)
+
+
+def test_a_timeout_of_zero_returns_an_event_that_has_arrived(vq: Votequorum) -> None:
+    for take in (vq.next_event, lambda timeout: next(vq.events(timeout=timeout))):
+        vq.trackstart(flags=TrackFlags.CURRENT)
+        vq.getinfo()  # its response follows the events
+        assert [type(take(timeout=0)) for _ in range(2)] == [NodelistNotification, QuorumNotification]
+        with pytest.raises(Timeout, match="within 0 s"):
+            take(timeout=0)
+    vq.trackstart(flags=TrackFlags.CURRENT)
+    vq.getinfo()
+    vq.dispatch(DispatchFlags.ONE, timeout=0)
+    assert isinstance(vq.next_event_nowait(), QuorumNotification)
 
 
 def test_all_clients_share_one_handle_class() -> None:

@@ -301,9 +301,9 @@ def test_using_a_connection_in_another_way_to_wait_is_an_error(
         connections.append(await connect("held", address=elsewhere.address))
 
     async def use() -> None:
-        with pytest.raises(BadHandle, match=f"was made under {made}"):
+        with pytest.raises(BadHandle, match=f"was opened under {made}"):
             await connections[0].request(request(AT_ONCE))
-        with pytest.raises(BadHandle, match=f"was made under {made}"):
+        with pytest.raises(BadHandle, match=f"was opened under {made}"):
             await connections[0].next_event()
 
     RUNNERS[made](make)

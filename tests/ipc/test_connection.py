@@ -258,7 +258,7 @@ async def test_a_connection_that_the_daemon_has_closed_is_noticed_before_anythin
         with (directory / "qb-request-votequorum-header").open("r+b") as header:
             header.seek(offset_of(RING_HEADER, "ref_count"))
             header.write(struct.pack("=i", 1))
-        with pytest.raises(Library, match="has ended this connection"):
+        with pytest.raises(Library, match="closed the connection"):
             await connection.request(GETINFO)
 
 

@@ -168,7 +168,7 @@ def test_it_arrives_even_if_the_kernel_was_still_freeing_the_byte_that_the_servi
         counts.extend(struct.unpack("=i", fcntl.ioctl(*args)))
         return struct.pack("=i", max(counts[-1], 1))
 
-    monkeypatch.setattr("votequorum_ipc.ipc.shm.fcntl", SimpleNamespace(ioctl=freeing))
+    monkeypatch.setattr("votequorum_ipc.ipc.transport.fcntl", SimpleNamespace(ioctl=freeing))
     answered_after_a_minute(elsewhere, way, monkeypatch, lambda: 0 in counts)
 
 

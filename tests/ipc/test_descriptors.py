@@ -117,7 +117,7 @@ def test_first_calls_without_descriptors_are_cs_errors_and_later_ones_work(loop:
         code = FIRST_CALLS.format(loop=loop, run=f"{loop}.run", argument=argument)
         argv = [sys.executable, "-c", code, cluster.address()]
         done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False)
-    refused = f"Library the {loop} backend cannot be imported: Too many open files"
+    refused = f"Library cannot import the {loop} backend: Too many open files"
     assert (done.stdout.splitlines(), done.stderr) == ([refused, refused, "True QUORATE"], "")
 
 

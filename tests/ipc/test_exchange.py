@@ -27,7 +27,7 @@ class Scripted:
     name: Literal["shm"] = "shm"
 
     def __init__(self, room: int = 100, places: int = 10) -> None:
-        self.response_room, self.max_unanswered = room, places
+        self.response_capacity, self.max_unanswered = room, places
         self.sent: list[bytes] = []
         self.takes = 1000
         self.level = 0
@@ -75,10 +75,10 @@ class Scripted:
     def is_idle(self) -> bool:
         return not (self.responses or self.events or self.failure)
 
-    def exchange_doorbells(self) -> None:
+    def exchange_notifications(self) -> None:
         self.settled += 1
 
-    def answered_later(self) -> bool:
+    def needs_polling(self) -> bool:
         return False
 
     def hang_up(self) -> None:
@@ -270,7 +270,7 @@ def test_a_call_that_is_alone_ends_as_any_other(server: dict[str, Any], events_w
         vars(it.wire).update({name: copy.copy(value) for name, value in server.items()})
         waiter = it.waits() if events_wanted else None
         call = PendingCall(b"call", 1)
-        if not (short and it.ask(call)):
+        if not (short and it.send_immediately(call)):
             it.unsent[call] = None
             it.send()
             it.receive()

@@ -91,7 +91,7 @@ async def test_in_a_forked_child_calls_are_refused_and_the_parents_connection_is
     def child() -> None:
         # Nothing of the connection is left here, so the child cannot touch it.
         assert (holdings().descriptors, holdings().mappings) == before
-        in_thread(lambda: refused(handle, "belongs to the process that made it"))
+        in_thread(lambda: refused(handle, "belongs to the parent process"))
         in_thread(lambda: trio.run(handle.finalize))
         del forgotten[:]
         gc.collect()
@@ -123,7 +123,7 @@ async def test_a_child_forked_in_mid_call_disturbs_neither_the_call_nor_waiting_
             for _ in range(50):
                 nursery.start_soon(note, handle.getinfo)
             await trio.testing.wait_all_tasks_blocked()
-            in_child(lambda: in_thread(lambda: refused(handle, "not to this fork")))
+            in_child(lambda: in_thread(lambda: refused(handle, "cannot be used after fork")))
         await eventually_async(lambda: len(answers) == 50)
         await handle.trackstart()
     assert answers == ["NodeInfo"] * 50 + ["NodelistNotification"]

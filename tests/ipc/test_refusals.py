@@ -111,5 +111,5 @@ async def test_filesystem_sockets_are_reached_by_their_path(
 async def test_an_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     # Every libqb server uses a known transport, so none is known here.
     monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})
-    with nothing_left(), pytest.raises(NotSupported, match="uses transport"):
+    with nothing_left(), pytest.raises(NotSupported, match="uses unknown transport"):
         await Votequorum.initialize()

@@ -82,7 +82,7 @@ async def test_a_kernel_that_does_not_count_unread_bytes_costs_only_time(
         asked += 1
         raise OSError(errno.ENOTTY, "Inappropriate ioctl for device")
 
-    monkeypatch.setattr("votequorum_ipc.ipc.shm.fcntl.ioctl", refuse)
+    monkeypatch.setattr("votequorum_ipc.ipc.transport.fcntl.ioctl", refuse)
     async with await Votequorum.initialize() as handle, trio.open_nursery() as nursery:
         with shm_daemon.frozen():
             nursery.start_soon(handle.getinfo)

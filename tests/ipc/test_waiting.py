@@ -117,7 +117,7 @@ async def test_a_late_answer_whose_edge_another_task_took_is_still_found(
             nursery.start_soon(late)
             await trio.testing.wait_all_tasks_blocked()
             # This loop blocks while the server takes the request's byte, so that its edge reaches this task.
-            eventually(connection._transport.answered_later)
+            eventually(connection._transport.needs_polling)
             look(connection)
             await trio.testing.wait_all_tasks_blocked()
             there.run_sync_soon(service.answer)

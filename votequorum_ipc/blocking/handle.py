@@ -1,168 +1,242 @@
-"""The blocking clients: running one call with a timeout, the methods of every handle, and each client's own.
+"""The base class of the blocking clients.
 
-Strategy: a blocking handle holds an asynchronous one. A call runs a coroutine of that handle to its end in
-the calling thread, with `timeout` as a scope around it. So a call that takes too long ends like a cancelled
-one under trio, and leaves the handle usable. A client's own methods are made from the asynchronous ones.
+A blocking handle wraps an async handle. Each call runs one of that handle's coroutines in the calling thread,
+holding the handle's `RunLock` except while it waits. A timeout cancels the coroutine, which leaves the handle
+usable.
 """
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterator
-from operator import attrgetter
-from types import FunctionType, MethodType
+import inspect
+import threading
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any, Final, Generic, Self, TypeVar
 
+from ..errors import BadHandle, Timeout, TryAgain
 from ..handle import Handle as AsyncHandle
-from ..ipc.blocking_backend import run_blocking
+from ..handle import explain_callback_error, parse_dispatch_flags
+from ..ipc.blocking_backend import RunLock, close_blocking, run_blocking, timeout_error
 from ..types import DispatchFlags
 
+T = TypeVar("T")
 EventT = TypeVar("EventT")
 
 call: Final = run_blocking
-"""Runs a call of an asynchronous handle, for at most `timeout` seconds."""
 
 
 class Handle(Generic[EventT]):
-    """An initialized handle: a context manager that calls `finalize` at its end.
+    """An initialized handle. As a context manager, it calls `finalize` on exit.
 
-    It belongs to the thread that made it, and makes one call at a time. `timeout` is in seconds; None waits
-    as long as it takes. Each call that waits raises `Timeout` when the time is up, and leaves the handle
-    usable. From another thread, each call raises `BadHandle`.
+    Any number of threads may use a handle concurrently. A thread that waits for events does not delay calls
+    from other threads.
 
-    A signal handler may raise during a call, as Ctrl-C does. If a message is being sent or received at that
-    moment, the connection ends, and later calls raise `Library`: connect again. A signal handler that makes
-    calls needs its own handle; the timeout of the interrupted call does not apply to them.
+    Every method that waits takes a `timeout` in seconds, which includes any time spent waiting for other
+    threads. The default, None, means no limit. When the timeout expires, the method raises `Timeout` and the
+    handle stays usable.
+
+    A signal handler may call `finalize`. Any other method raises `Busy` if the handler has interrupted a call
+    on the same handle. If a handler raises an exception such as `KeyboardInterrupt` while a message is being
+    sent or received, the connection is closed and later calls raise `Library`.
     """
 
     def __new__(cls, *args: Any) -> Self:
         if not args:
             name = cls.__name__
-            raise TypeError(f"{name}() opens nothing: use `with {name}.initialize() as handle`")
+            raise TypeError(
+                f"{name} cannot be instantiated directly: use `with {name}.initialize() as handle`"
+            )
         return super().__new__(cls)
 
     def __init__(self, handle: AsyncHandle[EventT]) -> None:
-        """Not public: use `initialize`."""
+        """For internal use; call `initialize` instead."""
         self.context: Any = None
-        """For the program's own use; the library ignores it."""
+        """Arbitrary data for the application. The library does not use it."""
         self._handle = handle
+        self._lock = handle.connection._lifetime.run_lock
+        self._finalized_by: int | None = None
+        """The thread that finalized the handle."""
 
-    def finalize(self) -> None:
-        """End the connection and free everything.
+    def finalize(self, *, timeout: float | None = None) -> None:
+        """Close the connection and release all resources, even if the timeout expires.
 
-        Raises `BadHandle` the second time, as in C; leaving the block afterwards does not.
+        Threads that are waiting in `dispatch` return, and other pending calls raise `BadHandle`.
+
+        Raises:
+            BadHandle: The handle has already been finalized, as in C. Exiting a `with` block after calling
+                this method is not an error.
         """
-        run_blocking(self._handle.finalize())
+        self._finalized_by = threading.get_ident()
+        close_blocking(self._handle.finalize, timeout, self._lock)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exc_info: Any) -> None:
-        run_blocking(self._handle.__aexit__(*exc_info))
+        self._finalized_by = threading.get_ident()
+        close_blocking(functools.partial(self._handle.__aexit__, *exc_info), None, self._lock)
 
     def __repr__(self) -> str:
-        return f"<blocking {repr(self._handle)[1:]}"
+        return f"<blocking {type(self._handle).__name__} on {self._handle.connection!r}>"
 
     def __iter__(self) -> Iterator[EventT]:
         return self.events()
 
     def events(self, *, timeout: float | None = None) -> Iterator[EventT]:
-        """The events since `trackstart`, in order. `for event in handle` gives the same, without a timeout.
+        """Return an endless iterator over the events, in order. `for event in handle` is equivalent.
 
-        Never ends by itself. Raises `Timeout` when no event has come for `timeout` seconds; iterating again
-        goes on with the next one. Raises `Library` when the daemon is gone, after every event that it
-        delivered before; `BadHandle` when the handle is finalized; `MessageError` for an event that cannot be
-        decoded, which is then skipped; `QueueFull` when the events queued here exceeded
-        `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which ends the connection.
+        Each event goes to only one thread. Events are received during calls on this handle. Between calls the
+        daemon holds them, first in a 12 KiB ring and then in its own memory.
 
-        Events are fetched during calls on this handle. Between calls they wait in the daemon: in a ring of
-        12 KiB first, and then in its memory.
+        Args:
+            timeout: The maximum time to wait for each event, in seconds.
+
+        Raises:
+            Timeout: No event arrived in time. The iterator can still be used.
+            Library: The connection to the daemon was lost. All earlier events are delivered first.
+            BadHandle: The handle was finalized.
+            MessageError: An event could not be decoded. That event is skipped.
+            QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
+                connection. `Cpg` leaves the excess with the daemon instead.
         """
-        events = self._handle.events()
-
-        async def following() -> EventT:
-            return await anext(events)
-
-        return iter(lambda: call(following(), timeout), object())
+        return _EventIterator(self, timeout)
 
     def next_event(self, *, timeout: float | None = None) -> EventT:
-        """Wait for one event. Raises as `events` does."""
-        return call(self._handle.next_event(), timeout)
+        """Wait for the next event. Raises the same errors as `events`.
+
+        An event that has already arrived is returned even if `timeout` is 0.
+        """
+        return self._take_event(self._handle._wait_for_event, timeout)
+
+    def _take_event(self, wait: Callable[[], Coroutine[Any, Any, None]], timeout: float | None) -> EventT:
+        deadline = _Deadline(timeout)
+        while True:
+            deadline.run(wait(), self._lock)
+            # Removing the event is the last step, so that KeyboardInterrupt cannot lose it on the way out.
+            # The lock is no longer held, and another thread may be faster.
+            try:
+                return self._handle._ready.popleft()[0]
+            except IndexError:
+                continue
 
     def next_event_nowait(self) -> EventT | None:
-        """The next event if one has arrived, else None. Raises as `events` does."""
-        return self._handle.next_event_nowait()
+        """Return the next event, or None if none has arrived. Raises the same errors as `events`."""
+        while run_blocking(self._handle._fetch_event_to_dispatch(wait=False), None, self._lock):
+            try:
+                return self._handle._ready.popleft()[0]
+            except IndexError:
+                continue  # another thread was faster
+        return None
 
     def dispatch(
         self, flags: DispatchFlags = DispatchFlags.BLOCKING, *, timeout: float | None = None
     ) -> None:
-        """Call the callbacks for events, as `votequorum_dispatch` and `quorum_dispatch` do.
+        """Call the callbacks for events, like `votequorum_dispatch` and `quorum_dispatch`.
 
-        `flags` says how many events to dispatch, and whether to wait: see `DispatchFlags`. An event without a
-        callback counts, and is dropped. Raises `TryAgain` for ONE_NONBLOCKING when no event has arrived,
-        `BadHandle` when a callback finalized the handle, `InvalidParam` for other flags, `Library` when the
-        daemon is gone, and whatever a callback raises. Callbacks may make calls on this handle; `timeout`
-        does not bound them.
+        Callbacks run in the calling thread without any lock held, and may make calls on this handle. Their
+        exceptions propagate. An event without a callback counts as dispatched, and is dropped. If another
+        thread finalizes the handle, the call returns.
+
+        Args:
+            flags: How many events to dispatch, and whether to wait for them.
+            timeout: The time limit for the whole call, in seconds. It never interrupts a callback.
+
+        Raises:
+            TryAgain: `flags` is ONE_NONBLOCKING and no event is pending.
+            BadHandle: The handle was finalized before the call, or by a callback.
+            InvalidParam: `flags` is not a `DispatchFlags` value.
+            Library: The connection to the daemon was lost.
         """
-        call(self._handle.dispatch(flags), timeout)
+        wait, only_one = parse_dispatch_flags(flags)
+        deadline = _Deadline(timeout)
+        has_dispatched = False
+        while self._fetch_event_to_dispatch(wait, deadline, has_dispatched):
+            if has_dispatched:
+                deadline.check()
+            try:
+                event, callback = self._handle._ready.popleft()
+            except IndexError:
+                continue  # another thread was faster
+            if callback is not None:
+                try:
+                    result = callback(event)
+                except TypeError as error:
+                    explain_callback_error(error)
+                    raise
+                if inspect.isawaitable(result):
+                    deadline.run(_await(result), None)
+            if self._finalized_by == threading.get_ident():
+                raise BadHandle("this handle was finalized by a callback")
+            if only_one:
+                return
+            has_dispatched = True
+        if only_one and not wait:
+            raise TryAgain("no event is pending")
+
+    def _fetch_event_to_dispatch(self, wait: bool, deadline: _Deadline, has_dispatched: bool) -> bool:
+        try:
+            return deadline.run(self._handle._fetch_event_to_dispatch(wait=wait), self._lock)
+        except BadHandle:
+            if has_dispatched and self._handle._finalized:
+                return False  # another thread finalized the handle between two events
+            raise
 
     def fileno(self) -> int:
-        """A descriptor that polls readable while an event waits, like that of `votequorum_fd_get`.
+        """Return a file descriptor that is readable while an event is pending, like `votequorum_fd_get`.
 
-        For `select` and event loops: when it is readable, call `dispatch` with ALL or ONE_NONBLOCKING. It is
-        also readable when the daemon is gone, and may be readable once more right after an event was taken.
-        Do not read from it. Raises `BadHandle` when the handle was finalized.
+        This is for `select` and event loops. When it is readable, call `dispatch` with ALL or
+        ONE_NONBLOCKING. It is also readable after the daemon has disconnected, and may be spuriously readable
+        just after an event was consumed. Do not read from it.
+
+        Raises:
+            BadHandle: The handle was finalized.
         """
-        return self._handle.fileno()
+
+        async def get_fileno() -> int:
+            return self._handle.fileno()
+
+        return run_blocking(get_fileno(), None, self._lock)
 
 
-class _Method:
-    """A method of an asynchronous client that runs to its end here. It also takes a `timeout`."""
+class _EventIterator(Iterator[EventT]):
+    """Unlike a generator, this can still be used after it has raised `Timeout`."""
 
-    def __init__(self, method: Callable[..., Any]) -> None:
-        functools.update_wrapper(self, method)
-        del self.__wrapped__  # type: ignore[attr-defined]
-        self._method = method
+    def __init__(self, handle: Handle[EventT], timeout: float | None) -> None:
+        self._handle = handle
+        self._timeout = timeout
 
-    def __get__(self, handle: object, owner: object = None) -> Any:
-        if handle is not None:
-            return MethodType(self, handle)
-        # `help` and the documentation look for functions in the class.
-        return functools.wraps(self)(lambda *args, **options: self(*args, **options))
+    def __next__(self) -> EventT:
+        return self._handle._take_event(self._wait_for_event, self._timeout)
 
-    def __call__(self, handle: Any, /, *args: Any, timeout: float | None = None, **options: Any) -> Any:
-        return call(self._method(handle._handle, *args, **options), timeout)
-
-    @property
-    def __signature__(self) -> Any:
-        import inspect  # takes as long as the rest of a client
-
-        theirs = inspect.signature(self._method)
-        timeout = inspect.Parameter("timeout", inspect.Parameter.KEYWORD_ONLY, default=None)
-        return theirs.replace(parameters=[*theirs.parameters.values(), timeout])
+    async def _wait_for_event(self) -> None:
+        async_handle = self._handle._handle
+        try:
+            async_handle._start_iteration_step()
+            await async_handle._wait_for_event()
+        finally:
+            async_handle._is_iterated = False
 
 
-class _Initialize(_Method):
-    """The class method `initialize`."""
+class _Deadline:
+    """One timeout that spans several calls of `run_blocking`."""
 
-    def __call__(self, cls: Any, /, *args: Any, timeout: float | None = None, **options: Any) -> Any:
-        return cls(call(self._method(cls._asynchronous, *args, **options), timeout))
+    def __init__(self, timeout: float | None) -> None:
+        self._timeout = timeout
+        self._start = time.monotonic()
+
+    def run(self, coroutine: Coroutine[Any, Any, T], lock: RunLock | None) -> T:
+        if self._timeout is None:
+            return run_blocking(coroutine, None, lock)
+        try:
+            return run_blocking(coroutine, self._start + self._timeout - time.monotonic(), lock)
+        except Timeout:
+            raise timeout_error(self._timeout) from None
+
+    def check(self) -> None:
+        if self._timeout is not None and time.monotonic() >= self._start + self._timeout:
+            raise timeout_error(self._timeout)
 
 
-@functools.cache
-def without_loop(client: type[AsyncHandle[Any]]) -> type[Handle[Any]]:
-    """The blocking class for an asynchronous client, with all its public methods and attributes."""
-    members: dict[str, Any] = {
-        "__doc__": f"`votequorum_ipc.{client.__name__}` without an event loop. See `Handle` for `timeout`.",
-        "__module__": __package__,
-        "_asynchronous": client,
-        "initialize": classmethod(_Initialize(vars(client)["initialize"].__func__)),
-    }
-    for name, value in vars(client).items():
-        if not name.startswith("_") and isinstance(value, FunctionType):
-            members[name] = _Method(value)
-    for name in getattr(client, "__annotations__", ()):
-        if not name.startswith("_"):
-            doc = f"The same as `votequorum_ipc.{client.__name__}.{name}`."
-            members[name] = property(attrgetter(f"_handle.{name}"), doc=doc)
-    return type(client.__name__, (Handle,), members)
+async def _await(awaitable: Awaitable[None]) -> None:
+    await awaitable

@@ -1,29 +1,31 @@
-"""Waiting under asyncio, and under compatible loops such as uvloop.
+"""The asyncio backend. It also works with compatible loops such as uvloop.
 
-Strategy: a suspended task waits for a future. The task that does a connection's I/O waits for its epoll
-descriptor, which stays registered with the loop from one wait to the next. An edge while no task waits
-removes the registration. asyncio cancels by throwing CancelledError once, even into a task that was woken and
-has not run yet. So nothing here assumes that a satisfied wait also returns.
+A suspended task waits for a future. A connection's epoll object stays registered with the loop between waits,
+until an edge arrives while no task is waiting.
+
+asyncio can throw `CancelledError` into a task that has been woken but has not run yet. The code here
+therefore never assumes that a completed wait returns normally.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import select
 import types
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hashable
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .backend import INFINITY, TaskGroup
-from .tasks import first_with_news
+from .tasks import wait_for_first_news
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
 
 
 class _Scope:
-    """A deadline; counts `Task.cancel` and `Task.uncancel` as `asyncio.timeout` does."""
+    """Implements `Scope`. Like `asyncio.timeout`, it pairs each `Task.cancel` with a `Task.uncancel`."""
 
     def __init__(self, seconds: float) -> None:
         self.cancelled_caught = False
@@ -34,18 +36,16 @@ class _Scope:
     def __enter__(self) -> Self:
         task = asyncio.current_task()
         if task is None:
-            raise RuntimeError(
-                "asyncio can only cancel tasks, and this runs outside of one: await it in a task"
-            )
+            raise RuntimeError("this coroutine must be awaited inside an asyncio task")
         self._task = task
         self._cancelling = task.cancelling()
-        """Cancellations of the task that are not this scope's."""
+        """The number of cancellation requests that were pending before this scope was entered."""
         if self._seconds < INFINITY:
             self._timer = asyncio.get_running_loop().call_later(max(0, self._seconds), self._expire)
         return self
 
     def cancel(self) -> None:
-        """End the block at its next wait."""
+        """Cancel the block the next time it waits."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(0, self._expire)
@@ -60,28 +60,28 @@ class _Scope:
             self._timer.cancel()
         if self._expired and self._task.uncancel() <= self._cancelling:
             self.cancelled_caught = exc_type is asyncio.CancelledError
-        self._expired = True  # a later `cancel` must not end anything else
+        self._expired = True  # ignore cancel() calls after the block has exited
         return self.cancelled_caught
 
 
-def _set(future: asyncio.Future[None]) -> None:
+def _complete(future: asyncio.Future[None]) -> None:
     if not future.done():
         future.set_result(None)
 
 
 class _Edges:
-    """See `Edges`."""
+    """Implements `Edges`."""
 
     def __init__(self, epoll: select.epoll) -> None:
         self._epoll = epoll
         self._loop: asyncio.AbstractEventLoop | None = None
-        """Where the descriptor is registered."""
+        """The loop that the epoll object is registered with."""
         self._edge: asyncio.Future[None] | None = None
 
     async def wait(self, seconds: float | None) -> None:
         loop = asyncio.get_running_loop()
         if self._loop is not loop:
-            self._leave()
+            self._unregister()
             loop.add_reader(self._epoll.fileno(), self._on_edge)
             self._loop = loop
         edge = self._edge = loop.create_future()
@@ -95,32 +95,58 @@ class _Edges:
 
     def _on_edge(self) -> None:
         if self._edge is None:
-            # An epoll descriptor stays readable until someone looks, which the next I/O task does.
-            self._leave()
+            # The epoll object stays readable until the next I/O task polls it, so the loop would spin.
+            self._unregister()
         else:
-            _set(self._edge)
+            _complete(self._edge)
 
     def interrupt(self) -> None:
         if self._edge is not None:
-            _set(self._edge)
+            _complete(self._edge)
 
     def close(self) -> None:
-        self._leave()
+        self._unregister()
 
-    def _leave(self) -> None:
+    def _unregister(self) -> None:
         if self._loop is not None and not self._loop.is_closed():
             self._loop.remove_reader(self._epoll.fileno())
         self._loop = None
 
 
+_enclosing_shields: Final = contextvars.ContextVar[tuple[object, ...]]("enclosing_shields", default=())
+
+
+class _ShieldedTask(asyncio.Task[None]):
+    """A task that can only be cancelled from inside, for example by its own timeouts.
+
+    `asyncio.shield` is not enough: `asyncio.run` and many shutdown handlers cancel every task directly.
+    Callbacks and child tasks inherit the task's context, so a context variable identifies its own requests.
+    """
+
+    def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        self._shield = object()
+        context = contextvars.copy_context()
+        context.run(_enclosing_shields.set, (*_enclosing_shields.get(), self._shield))
+        super().__init__(coroutine, context=context)
+
+    def cancel(self, msg: Any = None) -> bool:
+        if self._shield not in _enclosing_shields.get():
+            return False
+        return super().cancel(msg)
+
+
 class AsyncioBackend:
-    """See `Backend`."""
+    """Implements `Backend`."""
 
     name: Final = "asyncio"
     edges: Final = _Edges
-    resume = staticmethod(_set)
-    wait_for_any = staticmethod(first_with_news)
+    resume = staticmethod(_complete)
+    wait_for_any = staticmethod(wait_for_first_news)
     lock: Final = asyncio.Lock
+    event: Final = asyncio.Event
+
+    def current_task(self) -> Hashable:
+        return asyncio.current_task()
 
     def current_time(self) -> float:
         return asyncio.get_running_loop().time()
@@ -130,21 +156,19 @@ class AsyncioBackend:
 
     @types.coroutine
     def checkpoint(self) -> Generator[None, None, None]:
-        yield  # what asyncio.sleep(0) amounts to
+        yield  # equivalent to asyncio.sleep(0)
 
     let_others_run = checkpoint
 
     async def checkpoint_if_cancelled(self) -> None:
-        # asyncio delivers a cancellation at the next wait, not before.
+        # asyncio only delivers cancellations when a task waits, so just check that the loop is running.
         asyncio.get_running_loop()
 
     def move_on_after(self, seconds: float) -> _Scope:
         return _Scope(seconds)
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        task = asyncio.get_running_loop().create_task(function())
-        # `asyncio.run` cancels every registered task at its end.
-        asyncio.tasks._unregister_task(task)
+        task = _ShieldedTask(function())
         cancelled = None
         while not task.done():
             try:
@@ -152,7 +176,7 @@ class AsyncioBackend:
             except asyncio.CancelledError as error:
                 cancelled = error
             except BaseException:
-                pass
+                pass  # task.result() raises it below
         if cancelled is not None and not task.cancelled():
             raise cancelled
         task.result()
@@ -166,20 +190,20 @@ class AsyncioBackend:
         await self._wait_for(sock, loop.add_writer, loop.remove_writer)
 
     async def _wait_for(self, sock: HasFileno, add: Callable[..., Any], remove: Callable[[int], Any]) -> None:
-        descriptor = sock.fileno()
+        fd = sock.fileno()
         future = asyncio.get_running_loop().create_future()
-        add(descriptor, _set, future)
+        add(fd, _complete, future)
         try:
             await future
         finally:
-            remove(descriptor)
+            remove(fd)
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
         suspended[waiter] = future = asyncio.get_running_loop().create_future()
         try:
             await future
         except BaseException:
-            # It may have been woken before it was cancelled.
+            # The entry is already gone if the task was woken just before it was cancelled.
             suspended.pop(waiter, None)
             raise
 
@@ -189,9 +213,6 @@ class AsyncioBackend:
             async with asyncio.TaskGroup() as group:
                 yield lambda function, *args: group.create_task(function(*args)), scope.cancel
 
-    def closing(self, descriptor: Any) -> None:
+    def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):
-            asyncio.get_running_loop().remove_reader(descriptor)
-
-
-BACKEND: Final = AsyncioBackend()
+            asyncio.get_running_loop().remove_reader(file)

@@ -1,222 +1,274 @@
-"""Everything the library needs from an event loop, and which of the three ways to wait is in use.
+"""The interface to trio, asyncio and the blocking runner, and detection of which one is running.
 
-Strategy: everything above this package is written once, with `await`, and waits only through the functions
-here. Each asks which backend is running: trio, asyncio, or the blocking runner, which runs a coroutine to its
-end in the calling thread. A connection asks once, when it is made, and keeps the answer. Neither trio nor
-asyncio is imported here: a loop can run only if the program has imported it.
+Everything above this package is written once, as coroutines that only wait through a `Backend`. The functions
+in this module detect the backend on each call. A connection detects it once, when it is opened.
+
+trio and asyncio are imported lazily, so that blocking programs load neither.
 """
 
 from __future__ import annotations
 
-import importlib
+import os
 import select
 import sys
 import threading
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 from ..errors import error_from_errno
+from .run_lock import RunLock
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
 
 INFINITY: Final = float("inf")
 
+NO_LOOP: Final = (
+    "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
+    "votequorum_ipc.blocking"
+)
+
 
 class Scope(Protocol):
-    """A deadline for a block of code, as `trio.move_on_after` gives one."""
+    """A deadline for a block of code, like the result of `trio.move_on_after`."""
 
     @property
     def cancelled_caught(self) -> bool:
-        """Whether this scope's own deadline ended the block."""
+        """Whether the block was cancelled by this scope's own deadline."""
 
     def __enter__(self) -> Self: ...
 
     def __exit__(self, exc_type: type[BaseException] | None, /, *_: Any) -> bool | None: ...
 
 
+class Event(Protocol):
+    """A one-shot event, like `trio.Event`."""
+
+    def set(self) -> None: ...
+
+    def is_set(self) -> bool: ...
+
+    async def wait(self) -> object: ...
+
+
 TaskGroup = tuple[Callable[..., object], Callable[[], object]]
-"""Two functions: one runs an async function, with its arguments, in a new task, and the other cancels all."""
+"""The functions `start(async_function, *args)` and `cancel()` of a group of tasks."""
 
 
 class Edges(Protocol):
-    """One connection's epoll descriptor, for the task that does its I/O."""
+    """Lets a connection's I/O task wait for the connection's edge-triggered epoll object."""
 
     async def wait(self, seconds: float | None) -> None:
-        """Return after an edge, an `interrupt`, or `seconds`. Spurious returns are allowed."""
+        """Wait for an edge, an `interrupt` or the timeout. May return spuriously."""
 
     def interrupt(self) -> None:
-        """Make the waiting task return. Called only while a task waits."""
+        """Make `wait` return. Only called while a task is waiting."""
 
     def close(self) -> None:
-        """The descriptor is about to be closed; no task waits on it."""
+        """Release resources before the epoll object is closed. Any waiting task has been interrupted."""
 
 
 class Backend(Protocol):
-    """One way to wait. When the loop cancels a wait, the method raises the loop's own exception."""
+    """The operations that the library needs from an event loop. Cancellation raises the loop's exception."""
 
     @property
     def name(self) -> str:
-        """For error messages."""
+        """One of "trio", "asyncio" and "blocking"."""
 
     @property
     def lock(self) -> Callable[[], AbstractAsyncContextManager[object]]:
-        """Makes a lock for the tasks of a loop."""
+        """Factory for a fair lock between tasks."""
+
+    @property
+    def event(self) -> Callable[[], Event]:
+        """Factory for an event."""
+
+    def current_task(self) -> Hashable:
+        """Return an object that identifies the calling task, thread or greenlet."""
 
     def current_time(self) -> float:
-        """Return the seconds on the loop's clock."""
+        """Return the time on the loop's clock, in seconds."""
 
-    async def sleep(self, seconds: float) -> None:
-        """Wait for that many seconds."""
+    async def sleep(self, seconds: float) -> None: ...
 
     async def checkpoint(self) -> None:
-        """Let other tasks run, and be cancelled if that is due."""
+        """Let other tasks run, and deliver a pending cancellation."""
 
     async def checkpoint_if_cancelled(self) -> None:
-        """Deliver a pending cancellation. Raises `RuntimeError` outside of the backend's own loop."""
+        """Deliver a pending cancellation. Raises `RuntimeError` if this backend is not running."""
 
     async def let_others_run(self) -> None:
-        """Let other tasks run. trio delivers no cancellation here; asyncio may."""
+        """Let other tasks run. trio never delivers a cancellation here, but asyncio may."""
 
-    def move_on_after(self, seconds: float) -> Scope:
-        """See the function of this name."""
+    def move_on_after(self, seconds: float) -> Scope: ...
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Await a function to its end, and only then be cancelled."""
+        """Run an async function to completion, and postpone any cancellation until then."""
 
-    async def wait_readable(self, sock: HasFileno) -> None:
-        """Wait until a socket can be read."""
+    async def wait_readable(self, sock: HasFileno) -> None: ...
 
-    async def wait_writable(self, sock: HasFileno) -> None:
-        """Wait until a socket can be written."""
+    async def wait_writable(self, sock: HasFileno) -> None: ...
 
     def edges(self, epoll: select.epoll) -> Edges:
-        """Return the edges of a connection."""
+        """Wrap a connection's epoll object. Raises `OSError` if the process is out of file descriptors."""
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
-        """Put the waiter's task into `suspended`, and wait until it is passed to `resume`.
+        """Store a token in `suspended[waiter]`, and sleep until it is passed to `resume`.
 
-        The caller of `resume` removes the task from `suspended`. A cancellation removes it too.
+        The caller of `resume` must remove the entry. Cancellation also removes it. May return spuriously.
         """
 
-    def resume(self, task: Any) -> None:
-        """Let a suspended task run."""
+    def resume(self, token: Any, /) -> None:
+        """Wake a suspended task."""
 
     def tasks(self) -> AbstractAsyncContextManager[TaskGroup]:
-        """Open a group of tasks. The block ends when all of them have ended."""
+        """Open a task group. The block exits when all of its tasks have finished."""
 
-    async def wait_for_any(self, connections: Sequence[Any]) -> None:
-        """Wait until one of these connections `has_news`."""
+    async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
+        """Wait until `has_news()` is true for one of the connections, or `interrupt` is set."""
 
-    def closing(self, descriptor: Any) -> None:
-        """Tell tasks that wait for a descriptor in this loop that it is about to be closed."""
+    def closing(self, file: Any, /) -> None:
+        """Notify the event loop that a file descriptor is about to be closed."""
 
 
 class BlockingRun:
-    """A coroutine that the blocking runner runs."""
+    """The state of one call to `run_blocking`."""
 
-    __slots__ = ("scope", "within")
+    __slots__ = ("backend", "is_finished", "is_waiting", "lock", "outer", "outer_loops", "postponed", "scope")
 
-    def __init__(self) -> None:
-        self.within = running_loops()
-        """The event loops that ran already when it began."""
+    def __init__(self, backend: Backend, lock: RunLock | None, outer: BlockingRun | None) -> None:
+        self.backend = backend
+        self.lock = lock
+        self.outer = outer
+        """The run in the same thread that this one interrupted, usually from a signal handler."""
+        self.outer_loops = running_loops()
+        """The event loops that were already running in this thread."""
         self.scope: Any = None
-        """The innermost scope."""
+        """The innermost cancel scope."""
+        self.is_waiting = False
+        """Whether the run has released its lock in order to wait."""
+        self.is_finished = False
+        self.postponed: Callable[[], None] | None = None
+        """Work that a signal handler could not do because this run held the lock."""
 
 
-class BlockingState(threading.local):
-    """The blocking runner's state in this thread."""
+BLOCKING_RUNS: Final[dict[int, BlockingRun]] = {}
+"""The innermost run of each thread, by `threading.get_ident()`.
 
-    run: BlockingRun | None = None
-    """The innermost coroutine that it runs."""
+A `threading.local` would be shared by all greenlets if this module were imported before monkey patching, as
+it is under `gunicorn --preload`.
+"""
 
 
-BLOCKING: Final = BlockingState()
+def _forget_other_threads() -> None:
+    for thread in BLOCKING_RUNS.keys() - {threading.get_ident()}:
+        del BLOCKING_RUNS[thread]
 
-_loaded: dict[str, Backend] = {}
-"""The backends that have run, by name."""
+
+os.register_at_fork(after_in_child=_forget_other_threads)
+
+_loop_backends: Final[dict[str, Backend]] = {}
 
 
 def current() -> Backend:
-    """Return the backend of the caller.
+    """Return the backend that runs the caller.
 
-    Raises `RuntimeError`, with advice, if none runs. The first call imports the backend, and raises `Library`
-    if no descriptors are left for that; a later call tries again.
+    Raises:
+        RuntimeError: No backend is running.
+        Library: The backend could not be imported on first use, for example because the process is out of
+            file descriptors. The next call retries.
     """
-    name = _running()
-    if name is None:
+    # The blocking runner can be called from an event loop, and a signal handler can start an event loop
+    # inside the blocking runner. The innermost one wins.
+    run = BLOCKING_RUNS.get(threading.get_ident())
+    for loop in running_loops():
+        if run is None or loop not in run.outer_loops:
+            if loop not in _loop_backends:
+                _loop_backends[loop] = _import_backend(loop)
+            return _loop_backends[loop]
+    if run is None:
         raise RuntimeError(NO_LOOP)
-    if name not in _loaded:
-        try:
-            _loaded[name] = importlib.import_module(f".{name}_backend", __package__).BACKEND
-        except OSError as error:
-            text = f"the {name} backend cannot be imported: {error.strerror}"
-            raise error_from_errno(error.errno, text) from error
-    return _loaded[name]
+    return run.backend
 
 
-def _running() -> str | None:
-    # The blocking runner may run inside an event loop, and a callback or a signal handler may start another
-    # loop inside of it.
-    run = BLOCKING.run
-    inside = [loop for loop in running_loops() if run is None or loop not in run.within]
-    return inside[0] if inside else None if run is None else "blocking"
+def _import_backend(loop: str) -> Backend:
+    try:
+        if loop == "trio":
+            from .trio_backend import TrioBackend
+
+            return TrioBackend()
+        from .asyncio_backend import AsyncioBackend
+
+        return AsyncioBackend()
+    except OSError as error:
+        message = f"cannot import the {loop} backend: {error.strerror}"
+        raise error_from_errno(error.errno, message) from error
+
+
+def current_run_lock() -> RunLock | None:
+    """Return the lock of the innermost `run_blocking` call in this thread, if there is one."""
+    run = BLOCKING_RUNS.get(threading.get_ident())
+    if run is None:
+        return None
+    return run.lock
 
 
 def running_loops() -> tuple[str, ...]:
-    """Return the event loops that run in this thread. trio is first: it can run inside another loop."""
+    """Return the event loops running in this thread. trio is first, because it can be a guest of asyncio."""
+    # A loop cannot be running unless the program has imported it. AttributeError means that another thread
+    # is still importing it.
     loops: tuple[str, ...] = ()
-    asyncio = sys.modules.get("asyncio.events")
-    if asyncio is not None and asyncio._get_running_loop() is not None:
-        loops = ("asyncio",)
-    if (trio := sys.modules.get("trio")) is not None:
+    trio = sys.modules.get("trio")
+    if trio is not None:
         try:
             trio.lowlevel.current_task()
-        except (AttributeError, RuntimeError):  # the first while trio is being imported
+            loops += ("trio",)
+        except (AttributeError, RuntimeError):
             pass
-        else:
-            loops = ("trio", *loops)
+    asyncio = sys.modules.get("asyncio")
+    if asyncio is not None:
+        try:
+            asyncio.get_running_loop()
+            loops += ("asyncio",)
+        except (AttributeError, RuntimeError):
+            pass
     return loops
 
 
-NO_LOOP: Final = (
-    "no event loop runs here: await this under trio.run or asyncio.run, or, in a program without an event "
-    "loop, use the same names from votequorum_ipc.blocking"
-)
-
-
 def current_time() -> float:
-    """Return the seconds on the running loop's clock: trio's, asyncio's, or `time.monotonic`."""
+    """Return the time in seconds on the backend's clock: trio's, asyncio's or `time.monotonic`."""
     return current().current_time()
 
 
 async def sleep(seconds: float) -> None:
-    """Wait for that many seconds."""
+    """Sleep under the current backend."""
     await current().sleep(seconds)
 
 
 async def checkpoint() -> None:
-    """Let other tasks run, and be cancelled if that is due."""
+    """Let other tasks run, and deliver a pending cancellation."""
     await current().checkpoint()
 
 
 def move_on_after(seconds: float) -> Scope:
-    """End a block after that many seconds: `with move_on_after(2) as scope: ...`, as in trio.
+    """Return a context manager that cancels its block after a timeout, like `trio.move_on_after`.
 
-    `scope.cancelled_caught` then says whether the deadline ended it. Scopes nest. A cancellation from outside
-    is never swallowed.
+    Afterwards, `cancelled_caught` is true if the timeout expired. Scopes can be nested, and never swallow a
+    cancellation from outside.
     """
     return current().move_on_after(seconds)
 
 
 async def shielded(seconds: float, function: Callable[..., Coroutine[Any, Any, object]], *args: Any) -> None:
-    """Await an async function for at most that many seconds, and only then be cancelled: by trio at the next
-    checkpoint, by asyncio at once."""
+    """Run `function(*args)` for at most `seconds`, shielded from cancellation.
+
+    trio delivers a postponed cancellation at the next checkpoint. Under asyncio, this function raises it.
+    """
     backend = current()
 
-    async def limited() -> None:
+    async def run_with_timeout() -> None:
         with backend.move_on_after(seconds):
             await function(*args)
 
-    await backend.shielded(limited)
+    await backend.shielded(run_with_timeout)

@@ -1,182 +1,465 @@
-"""Waiting in the calling thread, without an event loop.
+"""The backend for programs without an event loop.
 
-Strategy: a coroutine that waits through this backend never yields: it blocks in `poll` instead. So one `send`
-runs it to its end. A deadline bounds each `poll`. When a deadline has passed, `DeadlinePassed` propagates
-through the coroutine to its scope, as a cancellation does under trio. A signal handler or a callback may make
-a call in the middle of another call; each call has its own deadlines.
+A coroutine that waits through this backend never yields. It blocks the calling thread instead, so a single
+`send()` runs it to completion. When a deadline passes, `DeadlinePassed` propagates to the scope that set it,
+like a cancellation under trio.
+
+Threads that pass the same `RunLock` to `run_blocking` behave like the tasks of one event loop. A signal
+handler is different: the call that it interrupted cannot continue until the handler returns, so the handler
+must never wait for that call. It may close the handle, but any other use raises `Busy`.
 """
 
 from __future__ import annotations
 
 import contextlib
 import select
+import threading
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from ..errors import Busy, Timeout
-from .backend import BLOCKING, INFINITY, NO_LOOP, BlockingRun, Edges, TaskGroup
+from ..errors import BadHandle, Busy, Timeout
+from .backend import BLOCKING_RUNS, INFINITY, NO_LOOP, BlockingRun, Edges, Event, TaskGroup
+from .polling import PollableFlag, new_poller
+from .run_lock import RunLock
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
 
+__all__ = ["BlockingBackend", "DeadlinePassed", "RunLock", "close_blocking", "run_blocking", "timeout_error"]
+
 T = TypeVar("T")
 
-_LONGEST_POLL: Final = 86400.0
-"""Seconds; poll(2) takes at most 2**31 milliseconds."""
+_MAX_WAIT: Final = 86400.0
+"""Maximum duration of one wait, in seconds. poll(2) accepts at most 2**31 milliseconds."""
+
+_POLL_INTERVAL: Final = 0.005
+"""Seconds between checks when no other thread can wake the caller."""
+
+_REENTRANT_CALL: Final = (
+    "a signal handler interrupted a call on this handle, and a thread can only make one call at a time; "
+    "use a separate handle in the signal handler"
+)
 
 
 class DeadlinePassed(BaseException):
-    """A scope's deadline has passed. Only that scope catches it."""
+    """Cancels a coroutine. Only the scope whose deadline has passed catches it."""
 
 
-class _Scope:
-    """A deadline."""
+def run_blocking(
+    coroutine: Coroutine[Any, Any, T], timeout: float | None = None, lock: RunLock | None = None
+) -> T:
+    """Run a coroutine to completion in the calling thread, and return its result.
 
-    def __init__(self, seconds: float) -> None:
-        self.cancelled_caught = False
-        self._seconds = seconds
+    Args:
+        coroutine: A coroutine that only waits through this backend.
+        timeout: Timeout in seconds, or None for no limit. If this call is nested in another one, the outer
+            timeout does not apply to it.
+        lock: Held while the coroutine runs, and released while it waits. Connections that the coroutine opens
+            can be used by any thread that passes the same lock. Without a lock, they belong to this thread.
 
-    def __enter__(self) -> Self:
-        self._run = _run()
-        self.deadline = self._own = time.monotonic() + self._seconds
-        self._outer: _Scope | None = self._run.scope
-        if self._outer is not None:
-            self.deadline = min(self._own, self._outer.deadline)
-        self._run.scope = self
-        return self
-
-    def __exit__(self, exc_type: type[BaseException] | None, *_: object) -> bool:
-        self._run.scope = self._outer
-        self.cancelled_caught = exc_type is DeadlinePassed and time.monotonic() >= self._own
-        return self.cancelled_caught
-
-
-def run_blocking(coroutine: Coroutine[Any, Any, T], timeout: float | None = None) -> T:
-    """Run a coroutine that waits through this backend to its end, in the calling thread.
-
-    Raises `Timeout` if it takes longer than `timeout` seconds, what the coroutine raises, and `RuntimeError`
-    if it waits for anything else. If this call interrupts another one, the other's deadlines do not apply:
-    they would end this call with a `DeadlinePassed` that it does not catch.
+    Raises:
+        Timeout: The timeout expired.
+        Busy: This is a signal handler that has interrupted a call with the same lock.
+        RuntimeError: The coroutine waited for something that needs an event loop.
     """
-    if timeout is not None:
-        coroutine = _within(coroutine, timeout)
-    outer, BLOCKING.run = BLOCKING.run, BlockingRun()
+    outer = BLOCKING_RUNS.get(threading.get_ident())
+    if outer is not None and _runs_with_lock(outer, lock):
+        coroutine.close()
+        raise Busy(_REENTRANT_CALL)
+    return _run(coroutine, timeout, BlockingRun(BACKEND, lock, outer))
+
+
+def close_blocking(
+    close: Callable[[], Coroutine[Any, Any, None]], timeout: float | None, lock: RunLock | None
+) -> None:
+    """Like `run_blocking(close(), timeout, lock)`, but also safe in a signal handler.
+
+    If the interrupted call holds the lock, it may be accessing shared memory. In that case this function
+    returns immediately, and the interrupted call runs `close` as soon as it releases the lock.
+    """
+
+    def close_unless_closed() -> None:
+        with contextlib.suppress(BadHandle, Timeout):
+            close_blocking(close, timeout, lock)
+
+    outer = BLOCKING_RUNS.get(threading.get_ident())
+    for interrupted in _runs_with_lock(outer, lock):
+        if not interrupted.is_waiting:
+            interrupted.postponed = close_unless_closed
+            return
+    _run(close(), timeout, BlockingRun(BACKEND, lock, outer))
+
+
+def timeout_error(timeout: float) -> Timeout:
+    """Return the exception for a call that has exceeded its timeout."""
+    return Timeout(f"the call did not complete within {timeout:g} s; the handle is still usable")
+
+
+def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[BlockingRun]:
+    """Return the runs that use `lock`, out of `run` and the runs that it is nested in."""
+    runs = []
+    while run is not None and lock is not None:
+        if run.lock is lock:
+            runs.append(run)
+        run = run.outer
+    return runs
+
+
+def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: BlockingRun) -> T:
+    lock = run.lock
+    thread = threading.get_ident()
     try:
-        coroutine.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
+        BLOCKING_RUNS[thread] = run
+        deadline = INFINITY if timeout is None else time.monotonic() + timeout
+        if lock is not None and not lock.acquire(timeout):
+            coroutine.close()
+            raise timeout_error(timeout or 0)
+        if timeout is not None:
+            coroutine = _with_deadline(coroutine, deadline, timeout)
+        try:
+            coroutine.send(None)
+        except StopIteration as stop:
+            result: T = stop.value
+            return result
+        except BaseException:
+            # If a signal handler raised this, it may have prevented the coroutine from waking another thread.
+            if lock is not None and lock.sleepers:
+                lock.wake_all()
+            raise
+        coroutine.close()
+        raise RuntimeError("a blocking call awaited something that requires an event loop")
     finally:
-        BLOCKING.run = outer
-    coroutine.close()
-    raise RuntimeError("a blocking call waited for something that only an event loop can provide")
+        # Python only runs signal handlers around calls and in loops. The order of these statements ensures
+        # that all of them take effect even if a handler raises.
+        run.is_finished = True
+        try:
+            if lock is not None:
+                lock.release()
+        except RuntimeError:
+            pass  # the lock was never acquired
+        finally:
+            if run.outer is None:
+                del BLOCKING_RUNS[thread]
+            else:
+                BLOCKING_RUNS[thread] = run.outer
+            if run.postponed is not None:
+                run.postponed()
 
 
-def _run() -> BlockingRun:
-    run = BLOCKING.run
+async def _with_deadline(coroutine: Coroutine[Any, Any, T], deadline: float, timeout: float) -> T:
+    with _Scope(deadline):
+        return await coroutine
+    raise timeout_error(timeout)
+
+
+def _current_run() -> BlockingRun:
+    run = BLOCKING_RUNS.get(threading.get_ident())
     if run is None:
         raise RuntimeError(NO_LOOP)
     return run
 
 
-async def _within(coroutine: Coroutine[Any, Any, T], timeout: float) -> T:
-    with _Scope(timeout):
-        return await coroutine
-    raise Timeout(f"not done within {timeout:g} s; the handle is still usable: try again, or allow more time")
+class _Scope:
+    """Implements `Scope`."""
+
+    def __init__(self, deadline: float) -> None:
+        self.cancelled_caught = False
+        self._own_deadline = deadline
+        self.deadline = deadline
+        """The earliest deadline of this scope and the enclosing scopes."""
+
+    def __enter__(self) -> Self:
+        self._run = _current_run()
+        self._outer: _Scope | None = self._run.scope
+        if self._outer is not None:
+            self.deadline = min(self._own_deadline, self._outer.deadline)
+        self._run.scope = self
+        return self
+
+    def __exit__(self, exc_type: type[BaseException] | None, *_: object) -> bool:
+        self._run.scope = self._outer
+        self.cancelled_caught = exc_type is DeadlinePassed and time.monotonic() >= self._own_deadline
+        return self.cancelled_caught
 
 
-def _block(poll: Callable[..., Any], seconds: float = INFINITY) -> None:
-    """Call `poll` until it finds something, for at most `seconds`, and not beyond the deadline."""
-    scope: _Scope | None = _run().scope
-    deadline = INFINITY if scope is None else scope.deadline
-    end = time.monotonic() + seconds
-    while (now := time.monotonic()) < deadline:
+def _block(
+    poll: Callable[[float | None], object], seconds: float = INFINITY, wake: Callable[[], None] | None = None
+) -> None:
+    """Release the run's lock, and wait.
+
+    Args:
+        poll: Waits for a number of milliseconds, or forever if given None. Returns a false value on timeout.
+        seconds: Return after this long, even if `poll` has not succeeded.
+        wake: Makes `poll` succeed. Other threads may call it to cause a spurious return.
+
+    Raises:
+        DeadlinePassed: The deadline of an enclosing scope has passed.
+    """
+    run = _current_run()
+    deadline = INFINITY if run.scope is None else run.scope.deadline
+    lock = run.lock
+    if lock is None:
+        _poll_until(poll, seconds, deadline)
+        return
+    try:
+        if wake is not None:
+            lock.sleepers[run] = wake
+        lock.release()
+        run.is_waiting = True
+        if run.postponed is not None:
+            run.postponed()  # closes the file descriptors, so do not poll them afterwards
+            run.postponed = None
+        else:
+            _poll_until(poll, seconds, deadline)
+        run.is_waiting = False
+        lock.acquire()
+    except BaseException:
+        run.is_waiting = False
+        lock.ensure_acquired()
+        raise
+    finally:
+        lock.sleepers.pop(run, None)
+
+
+def _poll_until(poll: Callable[[float | None], object], seconds: float, deadline: float) -> None:
+    now = time.monotonic()
+    end = now + seconds
+    while now < deadline:
         if now >= end:
             return
-        wait = min(deadline, end) - now
-        if poll(None if wait == INFINITY else min(wait, _LONGEST_POLL) * 1000):
+        remaining = min(deadline, end) - now
+        milliseconds = None if remaining == INFINITY else min(remaining, _MAX_WAIT) * 1000
+        if poll(milliseconds):
             return
+        now = time.monotonic()
     raise DeadlinePassed
 
 
-class _Edges(Edges):
-    """See `Edges`. No other task runs in this thread while it waits, so nothing interrupts it."""
+def _sleep(milliseconds: float | None) -> None:
+    time.sleep(_MAX_WAIT if milliseconds is None else milliseconds / 1000)
+
+
+class _Edges:
+    """Implements `Edges` for a connection that belongs to one thread."""
 
     def __init__(self, epoll: select.epoll) -> None:
-        # Not `epoll.poll`: the connection takes the edges itself.
-        poller = select.poll()
-        poller.register(epoll.fileno(), select.POLLIN)
-        self._poll = poller.poll
+        # epoll.poll() would consume the edges, which the connection must do itself.
+        self._poller = new_poller([epoll.fileno()])
 
     async def wait(self, seconds: float | None) -> None:
-        _block(self._poll, INFINITY if seconds is None else seconds)
+        _block(self._poller.poll, INFINITY if seconds is None else seconds)
+
+    def interrupt(self) -> None:
+        pass  # no other task can run while this thread waits
+
+    def close(self) -> None:
+        pass
+
+
+class _SharedEdges:
+    """Implements `Edges` for a connection that threads share."""
+
+    def __init__(self, epoll: select.epoll) -> None:
+        self._interrupted = PollableFlag()
+        self._poller = new_poller([epoll.fileno(), self._interrupted.fileno()])
+        self._is_waiting = False
+        self._is_closed = False
+
+    async def wait(self, seconds: float | None) -> None:
+        try:
+            self._is_waiting = True
+            _block(self._poller.poll, INFINITY if seconds is None else seconds, self.interrupt)
+        finally:
+            self._is_waiting = False
+            if self._is_closed:
+                self._interrupted.close()
+            else:
+                self._interrupted.clear()
+
+    def interrupt(self) -> None:
+        self._interrupted.set()
+
+    def close(self) -> None:
+        self._is_closed = True
+        # Closing a file descriptor does not wake a thread that polls it, so that thread closes the flag.
+        if not self._is_waiting:
+            self._interrupted.close()
+
+
+class _Sleeper:
+    """Lets one thread sleep until another one wakes it. Needs no file descriptor."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def poll(self, milliseconds: float | None) -> bool:
+        if milliseconds is None:
+            return self._lock.acquire()
+        return self._lock.acquire(timeout=milliseconds / 1000)
+
+    def wake(self) -> None:
+        if self._lock.locked():
+            self._lock.release()
+
+
+def _suspend(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None:
+    run = _current_run()
+    if run.lock is None:
+        # Without other threads, this can only be waiting for a call that a signal handler has interrupted.
+        raise Busy(_REENTRANT_CALL)
+    if _runs_with_lock(run.outer, run.lock):
+        # A signal handler is closing the handle. The interrupted call cannot wake it, so it has to poll.
+        _block(_sleep, _POLL_INTERVAL)
+        return
+    sleeper = _Sleeper()
+    try:
+        suspended[waiter] = sleeper.wake
+        _block(sleeper.poll, wake=sleeper.wake)
+    finally:
+        suspended.pop(waiter, None)
+
+
+class _Event:
+    """Implements `Event` for the threads that share a `RunLock`."""
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self.waiters: dict[Any, Callable[[], None]] = {}
+
+    def set(self) -> None:
+        self._is_set = True
+        for wake in list(self.waiters.values()):
+            wake()
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    async def wait(self) -> None:
+        while not self._is_set:
+            _suspend(_current_run(), self.waiters)
+
+
+class _Lock:
+    """A fair lock for the threads that share a `RunLock`. Unlike that lock, it stays held during waits."""
+
+    def __init__(self) -> None:
+        self._queue: list[BlockingRun] = []
+        self._waiters: dict[Any, Callable[[], None]] = {}
+
+    async def __aenter__(self) -> None:
+        run = _current_run()
+        try:
+            self._queue.append(run)
+            while self._owner() is not run:
+                _suspend(run, self._waiters)
+        except BaseException:
+            await self.__aexit__()
+            raise
+
+    async def __aexit__(self, *exc_info: object) -> None:
+        self._queue.remove(_current_run())
+        wake = self._waiters.get(self._owner())
+        if wake is not None:
+            wake()
+
+    def _owner(self) -> BlockingRun | None:
+        # A finished run is still in the queue if KeyboardInterrupt was raised at the start of __aexit__().
+        self._queue = [run for run in self._queue if not run.is_finished]
+        return self._queue[0] if self._queue else None
 
 
 class BlockingBackend:
-    """See `Backend`."""
+    """Implements `Backend`."""
 
     name: Final = "blocking"
-    edges: Final = _Edges
-    lock: Final = contextlib.nullcontext
+    lock: Final = _Lock
+    event: Final = _Event
     current_time = staticmethod(time.monotonic)
+
+    def current_task(self) -> Hashable:
+        return threading.get_ident()
 
     async def sleep(self, seconds: float) -> None:
         if seconds > 0:
-            _block(select.poll().poll, seconds)
-
-    async def checkpoint(self) -> None:
-        await self.checkpoint_if_cancelled()
+            _block(_sleep, seconds)
 
     async def checkpoint_if_cancelled(self) -> None:
-        scope: _Scope | None = _run().scope
+        scope: _Scope | None = _current_run().scope
         if scope is not None and time.monotonic() >= scope.deadline:
             raise DeadlinePassed
 
+    checkpoint = checkpoint_if_cancelled
+
     async def let_others_run(self) -> None:
-        """Nothing to do: there is no other task."""
-
-    def resume(self, task: Any) -> None:
-        """Nothing to do: there is no other task."""
-
-    closing = resume
+        pass  # other threads run as soon as this one waits
 
     def move_on_after(self, seconds: float) -> _Scope:
-        return _Scope(seconds)
+        return _Scope(time.monotonic() + seconds)
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        run = _run()
-        outer, run.scope = run.scope, None
+        run = _current_run()
+        outer_scope = run.scope
+        run.scope = None
         try:
             await function()
         finally:
-            run.scope = outer
+            run.scope = outer_scope
 
     async def wait_readable(self, sock: HasFileno) -> None:
-        _wait_for(sock, select.POLLIN)
+        _block(new_poller([sock.fileno()], select.POLLIN).poll)
 
     async def wait_writable(self, sock: HasFileno) -> None:
-        _wait_for(sock, select.POLLOUT)
+        _block(new_poller([sock.fileno()], select.POLLOUT).poll)
+
+    def edges(self, epoll: select.epoll) -> Edges:
+        if _current_run().lock is None:
+            return _Edges(epoll)
+        return _SharedEdges(epoll)
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
-        raise Busy("a signal handler has interrupted a call on this handle: it takes one call at a time")
+        _suspend(waiter, suspended)
+
+    def resume(self, wake: Callable[[], None]) -> None:
+        wake()
 
     def tasks(self) -> AbstractAsyncContextManager[TaskGroup]:
-        raise RuntimeError("this needs an event loop, trio or asyncio")
+        raise RuntimeError("this function requires an event loop (trio or asyncio)")
 
-    async def wait_for_any(self, connections: Sequence[Any]) -> None:
-        poller = select.poll()
-        for connection in connections:
-            poller.register(connection.epoll.fileno(), select.POLLIN)
+    async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
+        assert interrupt is None or isinstance(interrupt, _Event)
         while not any(connection.has_news() for connection in connections):
-            _block(poller.poll)
+            if interrupt is not None and interrupt.is_set():
+                return
+            _wait_for_edges(connections, interrupt)
+
+    def closing(self, file: Any) -> None:
+        pass  # there is no event loop to notify
 
 
-def _wait_for(sock: HasFileno, events: int) -> None:
-    poller = select.poll()
-    poller.register(sock, events)
-    _block(poller.poll)
+def _wait_for_edges(connections: Sequence[Any], interrupt: _Event | None) -> None:
+    """Wait for an edge on any of the connections, or for `interrupt`. May return spuriously."""
+    run = _current_run()
+    fds = [connection.epoll.fileno() for connection in connections]
+    if run.lock is None:
+        _block(new_poller(fds).poll)
+        return
+    # Another thread may consume an edge first. It then sets this flag if the edge brought news.
+    try:
+        flag = PollableFlag()
+    except OSError:
+        _block(_sleep, _POLL_INTERVAL)
+        return
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(flag.close)
+        for connection in connections:
+            cleanup.enter_context(connection._calling_on_news(flag.set))
+        if interrupt is not None:
+            cleanup.callback(interrupt.waiters.pop, run, None)
+            interrupt.waiters[run] = flag.set
+        _block(new_poller([*fds, flag.fileno()]).poll, wake=flag.set)
 
 
 BACKEND: Final = BlockingBackend()

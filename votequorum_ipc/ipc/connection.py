@@ -1,60 +1,67 @@
-"""A connection to a libqb service, shared by any number of tasks. It starts no tasks or threads.
+"""A connection to a libqb service. Any number of tasks can share it, and it starts no tasks or threads.
 
-Strategy: a call becomes a `PendingCall`, and the `Exchange` keeps what was sent, answered and reported. A
-task that has to wait does so in `Waiting`, where one task does the I/O for all. `Lifetime` knows who may use
-the connection, and frees everything at its end.
+`Connection` is the public face of three objects: `Exchange` tracks requests, responses and events, `Waiting`
+schedules the tasks that wait for them, and `Lifetime` owns the resources.
 """
 
 from __future__ import annotations
 
+import contextlib
 import select
 import sys
-from collections.abc import Iterable, Sequence
-from threading import get_ident
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from ..errors import BadHandle, CsError, TooBig
 from ..types import TransportName
-from .backend import Backend
-from .exchange import PendingCall, Undo, Waiter
+from .backend import Backend, Edges
+from .exchange import CallbackWaiter, PendingCall, Undo, Waiter
 from .handshake import Setup
-from .lifetime import Lifetime, give_time_to_end
+from .lifetime import Lifetime
 from .readiness import Readiness
 from .transport import Transport
 from .waiting import Waiting
 
 
 class Connection:
-    """An open connection to a libqb service: `request`, `next_event`, `aclose`. Made by `connect`.
+    """An open connection to a libqb service. Use `connect` to create one.
 
-    An async context manager. Any number of tasks may use it at once, all in the thread that made it. In
-    another thread, and in a forked child, every method raises `BadHandle`. Events that no task takes are
-    kept, up to `MAX_UNREAD_EVENT_BYTES`.
+    A connection is an async context manager. Any number of tasks may use it concurrently, in the thread that
+    opened it. In other threads, and in a forked child, its methods raise `BadHandle`. Unread events are
+    queued, up to `MAX_UNREAD_EVENT_BYTES`.
+
+    All messages are `bytes` and include their header.
     """
 
-    def __init__(self, setup: Setup, transport: Transport, epoll: select.epoll, backend: Backend) -> None:
-        """Not public: use `connect`."""
+    def __init__(
+        self, setup: Setup, transport: Transport, epoll: select.epoll, edges: Edges, backend: Backend
+    ) -> None:
         self.service = setup.service
         self.server_pid = setup.server.pid
-        """The daemon's process id; 0 if it runs in a pid namespace that is not visible from here."""
+        """The daemon's process id, or 0 if its pid namespace is not visible from this process."""
         self.server_uid = setup.server.uid
-        """The daemon's user, according to the kernel; 65534 also if this user namespace does not map that
-        user."""
+        """The daemon's user id, as reported by the kernel. Users that are not mapped into this user namespace
+        appear as 65534."""
         self.max_msg_size = int(setup.response.max_msg_size)
-        """The largest message in either direction, in bytes."""
+        """Maximum message size in either direction, in bytes."""
         self._transport = transport
         self._epoll = epoll
         self._backend = backend
-        self._waiting = Waiting(transport, epoll, backend)
+        self._waiting = Waiting(transport, epoll, edges, backend)
         self._exchange = self._waiting.exchange
         self._lifetime = Lifetime(setup, transport, epoll, self._waiting, backend)
-        self._lifetime.begin()
+        self._lifetime.register()
 
     @property
     def transport(self) -> TransportName:
-        """Which transport the daemon chose, as corosync.conf calls it in `system.qb_ipc_type`."""
+        """The transport that the daemon chose, named as in `system.qb_ipc_type` in corosync.conf."""
         return self._transport.name
 
-    # --- calls ---
+    @property
+    def has_failed(self) -> bool:
+        """Whether an earlier operation found the connection broken or closed. Does no I/O."""
+        return self._exchange.error is not None
+
+    # --- requests ---
 
     async def request(
         self,
@@ -63,31 +70,43 @@ class Connection:
         response_size: int | None = None,
         deferred: bool = False,
         undo: Undo | None = None,
+        rollback: Undo | None = None,
     ) -> bytes:
-        """Send one message, header included, and wait for the one that answers it.
+        """Send a request and return its response.
 
-        `response_size` is the size of the largest possible answer in bytes (`max_msg_size` by default): the
-        smaller it is, the more requests can be under way at once. `deferred` says that the daemon may answer
-        later requests first.
+        If the call is cancelled, the connection stays usable and the response is dropped when it arrives.
 
-        Cancelling leaves the connection usable; the answer is dropped when it arrives. For a request that
-        creates something in the daemon, such as an iterator, pass `undo`. It is called with the dropped
-        answer, and returns the request that deletes the thing created, or None. That request is sent while a
-        task waits on this connection. The end of the connection deletes everything too.
+        Args:
+            message: The request.
+            response_size: Maximum size of the response in bytes. Defaults to `max_msg_size`. A smaller value
+                allows more requests to be in flight.
+            deferred: Whether the daemon may respond to later requests first.
+            undo: For requests that create something in the daemon, such as an iterator. If the call is
+                cancelled, `undo` is called with the dropped response, and returns a request that deletes the
+                object, or None. That request is sent the next time a task waits on this connection.
+            rollback: For deferred requests whose response the daemon sends even if the client has
+                disconnected. `aclose` waits for the response. If the call was cancelled and the response
+                arrives during that wait, `rollback` is used like `undo`.
 
-        Raises `TooBig` for a message larger than `max_msg_size`, `TryAgain` while the daemon's flow control
-        is on, `Library` when the daemon is gone, `BadHandle` when the connection was closed here or belongs
-        to another thread, process or way to wait, `QueueFull` when it ended because events were not taken.
+        Raises:
+            TooBig: The message is larger than `max_msg_size`.
+            TryAgain: The daemon has enabled flow control.
+            Library: The connection to the daemon was lost.
+            BadHandle: The connection is closed, or belongs to another thread, process or event loop library.
+            QueueFull: The connection was closed because too many events were left unread.
         """
-        await self._begin()
-        call = self._prepared(message, response_size, deferred, undo)
+        await self._check_connected()
+        call = self._new_call(message, response_size, deferred, undo)
+        if rollback is not None:
+            call.rollback = rollback
+            call.deferred = True
         try:
             self._waiting.start(call)
             await self._waiting.wait(call)
         except BaseException:
             self._exchange.abandon(call)
             if self._lifetime.is_open:
-                # The request that undoes it, in case it was answered just as it was cancelled.
+                # If the response arrived together with the cancellation, an undo request is queued now.
                 self._waiting.send()
             raise
         if call.error is not None:
@@ -97,30 +116,92 @@ class Connection:
     async def request_all(
         self, messages: Iterable[bytes], *, response_size: int | None = None
     ) -> list[bytes | CsError]:
-        """Send several messages together, wait for all answers, and return them in the order of the messages.
+        """Send several requests as a batch, and wait for all responses.
 
-        Each result is an answer, or the error that `request` would have raised: `TryAgain` for messages that
-        flow control held up, `Library` for those that were unanswered when the daemon went away. Errors that
-        concern all of them are raised, as by `request`: `TooBig`, `BadHandle`, or `Library` when the
-        connection had been lost before. If cancelled, all answers are dropped.
+        If the call is cancelled, all responses are dropped.
+
+        Returns:
+            One item per request, in order: its response, or the error that `request` would have raised. That
+            is `TryAgain` if flow control blocked the request, or `Library` if the daemon disconnected before
+            responding.
+
+        Raises:
+            TooBig: A message is larger than `max_msg_size`.
+            BadHandle: As for `request`.
+            Library: The connection had already been lost.
         """
-        await self._begin()
-        calls = [self._prepared(message, response_size) for message in messages]
+        await self._check_connected()
+        calls = [self._new_call(message, response_size) for message in messages]
         if not calls:
             await self._backend.checkpoint()
             return []
         await self._send_and_wait(calls)
-        return [call.response if call.error is None else call.error for call in calls]
+        return [call.error or call.response for call in calls]
 
-    async def send(self, message: bytes) -> None:
-        """Send a message, header included, that the service does not answer; return once it is sent.
+    async def request_pair(
+        self,
+        message: bytes,
+        follow_up: Callable[[bytes], bytes | None],
+        *,
+        response_size: int | None = None,
+        undo: Undo | None = None,
+    ) -> list[bytes]:
+        """Send a request and then a dependent one, without any other task's request between the two.
 
-        Do not use it for a request that is answered: all later answers would be mixed up. If cancelled, the
-        message is not sent, unless the cancellation comes too late. Raises as `request` does.
+        Args:
+            message: The first request.
+            follow_up: Given the first response, returns the second request, or None if there is none. It may
+                run in another task. A `CsError` that it raises counts as None.
+            response_size: The maximum size of either response, as for `request`.
+            undo: As for `request`. It applies to the first request, even if only the second one fails.
+
+        Returns:
+            One response for each request that was sent.
         """
-        await self._begin()
-        call = self._prepared(message, 0)
+        await self._check_connected()
+        calls = [self._new_call(message, response_size, deferred=True, undo=undo)]
+
+        def prepare_follow_up(response: bytes) -> PendingCall | None:
+            request = follow_up(response)
+            if request is None:
+                return None
+            calls.append(self._new_call(request, response_size))
+            return calls[-1]
+
+        calls[0].follow_up = prepare_follow_up
+        try:
+            self._exchange.unsent[calls[0]] = None
+            for call in calls:  # the list grows when the first response arrives
+                if self._lifetime.is_open:
+                    self._waiting.send()
+                await self._waiting.wait(call)
+                if call.error is not None:
+                    raise call.error
+        except BaseException:
+            for call in calls:
+                self._exchange.abandon(call)
+            if self._lifetime.is_open:
+                self._waiting.send()
+            raise
+        finally:
+            calls[0].follow_up = None  # break the reference cycle
+        return [call.response for call in calls]
+
+    async def send(self, message: bytes, *, refuse_if_paused: bool = False) -> None:
+        """Send a message that has no response, and return once it is sent.
+
+        Never use this for a request that has a response, or all later responses go to the wrong calls. If the
+        call is cancelled, the message may or may not have been sent. Raises the same errors as `request`.
+
+        Args:
+            message: The message.
+            refuse_if_paused: Also raise `TryAgain` while the server has paused reading requests, as corosync
+                does during synchronization.
+        """
+        await self._check_connected()
+        call = self._new_call(message, 0)
         call.cost = 0
+        call.refuse_if_paused = refuse_if_paused
         await self._send_and_wait([call])
         if call.error is not None:
             raise call.error
@@ -130,7 +211,7 @@ class Connection:
             for call in calls:
                 self._exchange.unsent[call] = None
             self._waiting.send()
-            # In most cases the last answer comes last.
+            # The last call usually completes last, so this is usually the only wait.
             await self._waiting.wait(calls[-1])
             for call in calls:
                 if not call.ready:
@@ -141,78 +222,90 @@ class Connection:
             raise
 
     def post(self, message: bytes, *, response_size: int | None = None) -> None:
-        """Send a request as soon as there is room, and drop its answer. Does not wait.
+        """Queue a request without waiting, and drop its response.
 
-        For cleaning up: later requests reach the daemon after this one. Raises only `TooBig`, since the end
-        of a connection cleans up too.
+        This is meant for cleanup. The request reaches the daemon before any later request. If the connection
+        is lost or closed, nothing happens, because the daemon then cleans up by itself.
+
+        Raises:
+            TooBig: The message is larger than `max_msg_size`.
         """
-        call = self._prepared(message, response_size)
-        if self._exchange.error is None and get_ident() == self._lifetime.thread:
+        call = self._new_call(message, response_size)
+        if self._exchange.error is None and self._lifetime.allows_this_thread():
             call.wanted = False
             self._exchange.unsent[call] = None
             self._waiting.send()
 
-    def _prepared(
+    def _new_call(
         self, message: bytes, response_size: int | None, deferred: bool = False, undo: Undo | None = None
     ) -> PendingCall:
         limit = self.max_msg_size
         if len(message) > limit:
-            raise TooBig(f"{len(message)} bytes, but a message has at most {limit}")
-        size = limit if response_size is None or response_size > limit else response_size
-        return PendingCall(message, self._transport.cost(size), deferred, undo)
+            raise TooBig(f"the message has {len(message)} bytes, but the limit is {limit}")
+        if response_size is None or response_size > limit:
+            response_size = limit
+        return PendingCall(message, self._transport.cost(response_size), deferred, undo)
 
     # --- events ---
 
     async def next_event(self) -> bytes:
-        """Wait for the next event, header included. Each event goes to only one caller, in the daemon's
-        order.
+        """Wait for the next event and return it.
 
-        Events that arrived before the daemon went away are returned first. Then it raises `Library`; or
-        `QueueFull` when more than `MAX_UNREAD_EVENT_BYTES` had gathered, which ends the connection; or
-        `BadHandle` when the connection was closed here or belongs to another thread or process.
+        Events are returned in the order in which the daemon sent them, and each goes to only one caller.
+        `Library` and `QueueFull` are only raised once all earlier events have been returned.
+
+        Raises:
+            Library: The connection to the daemon was lost.
+            QueueFull: Unread events exceeded `MAX_UNREAD_EVENT_BYTES`, which closes the connection.
+            BadHandle: The connection is closed, or belongs to another thread or process.
         """
         while True:
-            # Before an event is taken: a cancelled call must not lose one.
+            # The checkpoint comes before the event is removed, so that a cancellation cannot lose it.
             await self.wait_for_news()
-            if (event := self.next_event_nowait()) is not None:
+            event = self.next_event_nowait()
+            if event is not None:
                 return event
 
     def next_event_nowait(self) -> bytes | None:
-        """Return the next event if one has arrived, else None. Raises as `next_event` does."""
-        self._lifetime.check()
-        if not (self._exchange.events or self.queued_events()):
+        """Return the next event, or None if none has arrived. Raises the same errors as `next_event`."""
+        if self.peek_event() is None:
             return None
         return self._exchange.take_event()
 
+    def peek_event(self) -> bytes | None:
+        """Like `next_event_nowait`, but leave the event in the queue."""
+        self._lifetime.check_open()
+        if not (self._exchange.events or self.queued_events()):
+            return None
+        return self._exchange.events[0]
+
     def queued_events(self) -> int:
-        """Return how many events have arrived and were not taken yet. When no event can come, raises as
-        `next_event` does."""
-        self._lifetime.check()
-        self._waiting.look()
-        events = len(self._exchange.events)
-        if not events:
-            self._lifetime.check(to_call=True)
-        return events
+        """Return the number of unread events. If there are none, raises the same errors as `next_event`."""
+        self._lifetime.check_open()
+        self._waiting.poll()
+        count = len(self._exchange.events)
+        if not count:
+            self._lifetime.check_connected()
+        return count
 
     def leave_events(self) -> None:
-        """From now on, leave events beyond `MAX_UNREAD_EVENT_BYTES` to the daemon, instead of ending the
-        connection.
+        """Leave events beyond `MAX_UNREAD_EVENT_BYTES` with the daemon, instead of closing the connection.
 
-        For events that are a program's own data. The daemon keeps them in its memory, without a limit.
+        Use this if events carry application data. The daemon keeps them in its memory, without a limit.
         """
         self._exchange.leaves_events = True
 
     def has_news(self) -> bool:
-        """Return whether an event has arrived or the connection has ended. Takes and raises nothing."""
+        """Return whether an event is pending or the connection is unusable. Consumes no event."""
         exchange = self._exchange
-        if not self._lifetime.is_open or get_ident() != self._lifetime.thread or exchange.events:
+        if exchange.events or not self._lifetime.is_open or not self._lifetime.allows_this_thread():
             return True
-        self._waiting.look()
+        self._waiting.poll()
         return bool(exchange.events) or exchange.error is not None
 
     async def wait_for_news(self) -> None:
-        """Wait until an event has arrived or the connection has ended; take nothing. See `wait_for_any`."""
-        await self._begin(to_call=False)
+        """Wait until `has_news` is true. To wait for several connections, use `wait_for_any`."""
+        await self._checkpoint_if_cancelled()
         if self.has_news():
             await self._backend.checkpoint()
             return
@@ -223,13 +316,26 @@ class Connection:
         finally:
             self._exchange.event_waiters.pop(waiter, None)
 
-    def fileno(self) -> int:
-        """Return a descriptor that polls readable while an event waits, or when the daemon is gone.
+    @contextlib.contextmanager
+    def _calling_on_news(self, callback: Callable[[], None]) -> Iterator[None]:
+        """Call a function if another thread receives an event or closes the connection during the block."""
+        waiter = CallbackWaiter(callback)
+        try:
+            self._exchange.event_waiters[waiter] = None
+            yield
+        finally:
+            self._exchange.event_waiters.pop(waiter, None)
 
-        For other event loops, like `votequorum_fd_get`. Do not read from it. Raises `BadHandle` as `request`
-        does, `Library` when no descriptors are left.
+    def fileno(self) -> int:
+        """Return a file descriptor that is readable when an event is pending or the daemon has disconnected.
+
+        This is for integration with other event loops, like `votequorum_fd_get`. Do not read from it.
+
+        Raises:
+            BadHandle: The connection is closed, or belongs to another thread or process.
+            Library: The process is out of file descriptors.
         """
-        self._lifetime.check()
+        self._lifetime.check_open()
         if self._exchange.readiness is None:
             readiness = Readiness(self._transport.event_socket, self._transport.setup_socket)
             readiness.set(bool(self._exchange.events))
@@ -238,40 +344,48 @@ class Connection:
 
     @property
     def epoll(self) -> select.epoll:
-        """Not public: for `wait_for_any`."""
+        """The connection's epoll object. For internal use by `wait_for_any`."""
         return self._epoll
 
-    # --- who may use it, and its end ---
+    # --- ownership and closing ---
 
-    async def _begin(self, *, to_call: bool = True) -> None:
-        """Deliver a cancellation that is due. Raises `BadHandle` under another event loop than the
-        connection's. With `to_call`, raises as `Lifetime.check` does, too."""
+    async def _checkpoint_if_cancelled(self) -> None:
         try:
             await self._backend.checkpoint_if_cancelled()
         except RuntimeError as error:
-            raise BadHandle(
-                f"{self!r} was made under {self._backend.name}, which is not running here: "
-                "use it there, or connect again here"
-            ) from error
-        if to_call and (self._exchange.error is not None or get_ident() != self._lifetime.thread):
-            self._lifetime.check(to_call=True)
+            raise self._wrong_backend() from error
+
+    async def _check_connected(self) -> None:
+        """Deliver a pending cancellation, and raise if no request can be sent."""
+        try:
+            await self._backend.checkpoint_if_cancelled()
+        except RuntimeError as error:
+            raise self._wrong_backend() from error
+        if self._exchange.error is not None or not self._lifetime.allows_this_thread():
+            self._lifetime.check_connected()
+
+    def _wrong_backend(self) -> BadHandle:
+        return BadHandle(
+            f"{self!r} was opened under {self._backend.name}, which is not running here; connect again"
+        )
 
     def check_thread(self) -> None:
-        """Raises `BadHandle` in another thread than the connection's own."""
+        """Raise `BadHandle` if the connection belongs to another thread."""
         self._lifetime.check_thread()
 
     async def aclose(self) -> None:
-        """End the connection and free everything, even if cancelled. Tasks that wait on it get `BadHandle`.
+        """Close the connection and release its resources, even if cancelled. Closing twice does nothing.
 
-        A second call does nothing. Raises `BadHandle` in another thread than the connection's own. If the
-        daemon's process has died, this removes its files from /dev/shm, as libqb's client does.
+        Tasks that are waiting on the connection get `BadHandle`. If the daemon has died, its files are
+        removed from /dev/shm, as libqb's client does. If a request with a `rollback` is pending, this first
+        waits up to 60 seconds for its response.
+
+        Raises:
+            BadHandle: The connection belongs to another thread.
         """
         if self._lifetime.is_open:
             self.check_thread()
-            try:
-                await give_time_to_end([self._lifetime])
-            finally:
-                self._lifetime.close()
+            await self._lifetime.aclose()
         await self._backend.checkpoint()
 
     async def __aenter__(self) -> Connection:
@@ -281,10 +395,10 @@ class Connection:
         await self.aclose()
 
     def __del__(self) -> None:
-        # A constructor that failed leaves nothing to free, and at the interpreter's exit `Lifetime` does it.
+        # The attribute is missing if __init__() failed. At interpreter exit, an atexit hook does the cleanup.
         lifetime = getattr(self, "_lifetime", None)
         if lifetime is not None and lifetime.is_open and not sys.is_finalizing():
-            lifetime.forgotten()
+            lifetime.close_leaked()
 
     def __repr__(self) -> str:
         return repr(self._lifetime)

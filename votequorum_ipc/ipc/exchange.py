@@ -1,19 +1,18 @@
-"""The calls and events of a connection, moved between the transport and the tasks that wait.
+"""Tracks the requests, responses and events of a connection. Nothing here waits or uses an event loop.
 
-Strategy: pure bookkeeping; nothing here waits or knows about event loops. Calls are sent in order, as many at
-once as there is room for their responses, and are answered in order. Kinds of call differ as follows:
+Requests are sent in order, and as many are pipelined as there is space for their responses. Responses carry
+no request id, so each one belongs to the oldest call in `unanswered`. There are three special cases:
 
-| call | when sent | its response |
-|---|---|---|
-| any | goes to `unanswered` | is matched with the first call there |
-| `deferred`: the response waits for the cluster | nothing is sent behind it until it is answered | |
-| with a `cost` of 0: the service does not answer it | is done | none comes |
-| unwanted: cancelled, or made only for its effect | | is dropped, or undone if the call says how |
+| call | handling |
+|---|---|
+| `deferred`: the response waits for the cluster | nothing else is sent until its response arrives |
+| `cost` is 0: the service sends no response | it is complete once it is sent |
+| not `wanted`: cancelled, or sent by `post` | its response is dropped, and passed to `undo` if there is one |
 
-Events are taken from the daemon whenever a task looks, and kept here in order. If they stayed in the client's
-ring and filled it, corosync would keep the rest in its own memory, without a limit, and would try again 20
-times a second. Here they are kept up to a limit. If a program lets more gather, it gets the events that were
-kept, and then an error. Only where events are a program's own data, the rest is left to corosync.
+Events are moved from the transport to a local queue whenever a task polls the connection. If they filled the
+event ring instead, corosync would queue the rest in its own memory, without a limit, and retry 20 times per
+second. When the local queue exceeds its limit, the program receives the queued events and then an error.
+Connections whose events carry application data can opt to leave the excess with corosync instead.
 """
 
 from __future__ import annotations
@@ -25,27 +24,27 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from ..errors import CsError, Library, MessageError, QueueFull, TryAgain, is_system_error
+from ..errors import Busy, CsError, Library, MessageError, QueueFull, TryAgain, is_system_error
 from .readiness import Readiness
-from .transport import FLOW_CONTROL_TRY_AGAIN, Transport
+from .transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN, Transport
 
 MAX_UNREAD_EVENT_BYTES: Final = 8 << 20
-"""Bytes of memory that one connection's queued events may take: about 35,000 membership changes of three
-nodes."""
+"""Maximum memory for the queued events of one connection, in bytes. This is enough for about 35,000
+membership changes in a three-node cluster."""
 
 _EVENT_OVERHEAD: Final = 48
-"""CPython's overhead in bytes for a `bytes` object and its place in a queue."""
+"""CPython's overhead for a `bytes` object and its slot in a deque, in bytes."""
 
 LENGTH_CHECK_INTERVAL: Final = 200e-6
-"""Seconds between checks of the shared files' lengths. Each check takes 2 to 3 us, so a busy connection
-spends about 1 % of its time on them. An idle connection checks before each use."""
+"""Seconds between checks for truncated shared files. A check takes 2 to 3 us, so this costs a busy connection
+about 1% of its time. An idle connection checks before each use."""
 
 Undo = Callable[[bytes], bytes | None]
-"""Maps a response that is no longer wanted to the request that undoes what the daemon did, or to None."""
+"""Given the response to a cancelled request, returns a request that reverts its effect, or None."""
 
 
 class Waiter:
-    """A task's wait for something that a connection delivers."""
+    """Represents a task that is waiting for a response or an event."""
 
     __slots__ = ("ready",)
 
@@ -53,75 +52,103 @@ class Waiter:
         self.ready = False
 
 
-class PendingCall(Waiter):
-    """A request that has no response yet."""
+class CallbackWaiter(Waiter):
+    """A waiter that calls a function when it is ready, instead of waking a task."""
 
-    __slots__ = ("cost", "deferred", "error", "message", "response", "undo", "wanted")
+    __slots__ = ("callback",)
+
+    def __init__(self, callback: Callable[[], None]) -> None:
+        super().__init__()
+        self.callback = callback
+
+
+class PendingCall(Waiter):
+    """A request and, once it is ready, its response or error."""
+
+    __slots__ = (
+        "cost",
+        "deferred",
+        "error",
+        "follow_up",
+        "message",
+        "refuse_if_paused",
+        "response",
+        "rollback",
+        "undo",
+        "wanted",
+    )
 
     def __init__(self, message: bytes, cost: int, deferred: bool = False, undo: Undo | None = None) -> None:
         self.ready = False
         self.message = message
         self.cost = cost
-        """How much of the transport's room the response takes; 0 if none comes."""
+        """The transport capacity that the response needs, or 0 if the request has no response."""
         self.deferred = deferred
         self.wanted = True
-        """Whether a task waits for the response."""
+        """Whether a task is waiting for the response."""
         self.undo = undo
+        self.rollback: Undo | None = None
+        """See `Connection.request`."""
+        self.follow_up: Callable[[bytes], PendingCall | None] | None = None
+        """Given the response, returns the call to send next, ahead of all queued calls."""
+        self.refuse_if_paused = False
+        """Whether to fail with `TryAgain` at `FLOW_CONTROL_PAUSED` too."""
         self.response = b""
         self.error: CsError | None = None
 
 
 class Exchange:
-    """The calls and events of one connection. A failure in moving them ends all of them."""
+    """The calls and events of one connection. A transport error fails all pending calls."""
 
     def __init__(self, transport: Transport, wake: Callable[[Waiter], None]) -> None:
-        """`wake` is called for each waiter that has become `ready`."""
+        """Create an exchange that calls `wake` for each waiter that becomes ready."""
         self.unsent: collections.OrderedDict[PendingCall, None] = collections.OrderedDict()
-        """The calls that `send` will send, in this order. Removing any of them is quick, even when thousands
-        of tasks are cancelled."""
+        """The send queue. It is an ordered set, so that cancelling thousands of calls stays fast."""
         self.unanswered: collections.deque[PendingCall] = collections.deque()
         self.events: collections.deque[bytes] = collections.deque()
         self._event_bytes = 0
         self.leaves_events = False
-        """Whether events beyond the limit are left to the daemon, as the C library leaves all of them."""
+        """Whether events beyond the limit stay with the daemon, as all events do with the C library."""
         self._check_lengths_at = 0.0
         self.event_waiters: dict[Waiter, None] = {}
-        """Waiters for an event or the end of the connection. All are woken, and whoever runs first takes the
-        event."""
+        """Waiters for an event or a disconnect. All are woken, and the first one to run gets the event."""
         self.readiness: Readiness | None = None
-        """Tells other event loops that `events` has some."""
+        """Tells foreign event loops whether `events` is non-empty."""
         self.error: CsError | None = None
-        """Why this connection can no longer be used."""
-        self._to_undo = 0
-        """Unanswered calls that will be undone: nothing else is sent before that."""
+        """The error that made the connection unusable."""
+        self._pending_undos = 0
+        """The number of cancelled calls in flight that must be undone before anything else is sent."""
+        self._is_in_transport = False
         self._transport = transport
         self._wake = wake
-        self._room = transport.response_room
+        self._capacity = transport.response_capacity
 
     def send(self) -> None:
-        """Send what may be sent."""
+        """Send as many queued requests as possible."""
         if self.error is None and self.unsent:
             self._guarded(self._send)
 
     def receive(self) -> None:
-        """Take everything that has arrived, and give it to the tasks that wait for it."""
+        """Receive all available responses and events, and wake their waiters."""
         if self.error is None:
             self._guarded(self._receive)
 
-    def ask(self, call: PendingCall) -> bool:
-        """Send a call at once and take what has arrived, which may be its answer: for a caller that is alone.
+    def send_immediately(self, call: PendingCall) -> bool:
+        """Send a request and check for its response. This is the fast path for a single caller.
 
-        Returns False if the call must be queued, because others are under way or there is no room.
+        Returns:
+            False if the call must be queued, because other calls are pending or the transport is full.
         """
         if self.unanswered or self.unsent or self.error is not None:
             return False
-        self._guarded(self._ask, call)
+        self._guarded(self._send_immediately, call)
         if self.error is not None and not call.ready:
-            call.error, call.ready = copy.copy(self.error), True
+            call.error = copy.copy(self.error)
+            call.ready = True
         return call.ready or bool(self.unanswered)
 
     def take_event(self) -> bytes:
-        """Remove and return the first of `events`."""
+        """Remove and return the oldest queued event."""
         event = self.events.popleft()
         self._event_bytes -= len(event) + _EVENT_OVERHEAD
         if self.readiness is not None:
@@ -129,28 +156,44 @@ class Exchange:
         return event
 
     def abandon(self, call: PendingCall) -> None:
-        """Drop a call's response, because its caller was cancelled."""
+        """Drop the response of a call that was cancelled."""
         call.wanted = False
         if call.ready:
             self._undo(call)
         elif call in self.unsent:
             del self.unsent[call]
-        elif call.undo is not None:
-            self._to_undo += 1
+        elif call.undo is not None and call in self.unanswered:
+            self._pending_undos += 1
+
+    def schedule_rollback(self, call: PendingCall) -> None:
+        """Arrange for an abandoned call in flight to be rolled back when its response arrives."""
+        call.undo = call.rollback
+        self._pending_undos += 1
 
     def _undo(self, call: PendingCall) -> None:
         message = None
         if call.undo is not None and call.error is None:
-            with contextlib.suppress(CsError):  # an answer that cannot be decoded names nothing to undo
+            with contextlib.suppress(CsError):  # a malformed response does not identify anything to undo
                 message = call.undo(call.response)
         if message is not None and self.error is None:
-            undoing = PendingCall(message, call.cost)
-            undoing.wanted = False
-            self.unsent[undoing] = None
-            self.unsent.move_to_end(undoing, last=False)
+            undo_call = PendingCall(message, call.cost)
+            undo_call.wanted = False
+            self._queue_first(undo_call)
+
+    def _queue_first(self, call: PendingCall) -> None:
+        self.unsent[call] = None
+        self.unsent.move_to_end(call, last=False)
 
     def fail(self, error: CsError) -> None:
-        """End all waits, each with its own copy of the error."""
+        """Mark the connection as unusable, and wake all waiters. Each call gets its own copy of the error."""
+        try:
+            self._fail(error)
+        except BaseException:
+            # A signal handler has raised. Finish the job, or other threads would wait forever.
+            self._fail(error)
+            raise
+
+    def _fail(self, error: CsError) -> None:
         self.error = error
         for call in (*self.unanswered, *self.unsent):
             call.error = copy.copy(error)
@@ -159,134 +202,153 @@ class Exchange:
         self.unsent.clear()
         self._wake_event_waiters()
 
-    def _guarded(self, move: Callable[..., None], *args: PendingCall) -> None:
+    def _guarded(self, operation: Callable[..., None], *args: PendingCall) -> None:
+        """Run an operation that uses the transport, and abort the connection if it raises."""
+        if self._is_in_transport:
+            raise Busy("a signal handler interrupted a call on this connection")
         try:
-            if time.perf_counter() < self._check_lengths_at or self._lengths_are_good():
-                move(*args)
+            self._is_in_transport = True
+            if time.perf_counter() < self._check_lengths_at or self._check_lengths():
+                operation(*args)
         except QueueFull as error:
-            self._break_off(error)
+            self._abort(error)
         except BaseException as error:
-            if isinstance(error, CsError) or is_system_error(error):
+            if isinstance(error, Library | MessageError) or is_system_error(error):
                 with contextlib.suppress(CsError, OSError):
-                    # Events that the daemon delivered before this are not lost.
+                    # Keep the events that the daemon delivered before the failure.
                     self._receive()
-                self._break_off(_as_cs_error(error))
+                self._abort(_as_cs_error(error))
                 return
-            # A signal handler has raised in here. Half a move is worse than none: the next answer could go to
-            # the wrong call, and corosync blocks while it waits for the byte of a request that it has read.
-            why = f"{type(error).__name__} was raised while a message was being sent or received"
-            self._break_off(Library(f"{why}, so that this connection had to end: connect again"))
+            # A signal handler has raised, and the operation may be half done. The next response could go to
+            # the wrong call, or corosync could block waiting for a notification byte.
+            reason = f"{type(error).__name__} was raised while a message was being sent or received"
+            self._abort(Library(f"the connection was closed because {reason}; reconnect to continue"))
             raise
+        finally:
+            self._is_in_transport = False
 
-    def _lengths_are_good(self) -> bool:
+    def _check_lengths(self) -> bool:
+        """Abort the connection and return False if a shared file has been truncated."""
         self._check_lengths_at = time.perf_counter() + LENGTH_CHECK_INTERVAL
         try:
             self._transport.check_lengths()
-        except (CsError, OSError) as error:
+        except (MessageError, OSError) as error:
             if isinstance(error, OSError) and not is_system_error(error):
                 raise
-            # The shared memory must not be touched any more, not even for events delivered before.
-            self._break_off(_as_cs_error(error))
+            # The shared memory must not be accessed again, not even to read earlier events.
+            self._abort(_as_cs_error(error))
             return False
         return True
 
-    def _break_off(self, error: CsError) -> None:
+    def _abort(self, error: CsError) -> None:
         self.fail(error)
         self._transport.hang_up()
 
     def _send(self) -> None:
         level = self._transport.flow_control()
         if level == FLOW_CONTROL_TRY_AGAIN:
-            self._refuse_unsent()
+            # A call without a waiter stays queued, because there is no caller to retry it.
+            self._reject([call for call in self.unsent if call.wanted])
             return
-        if batch := self._sendable():
-            for _ in range(self._transport.send(batch)):
-                call, _ = self.unsent.popitem(last=False)
-                if not call.cost:
-                    self._transport.expect_no_answer()
-                    self._finish(call)
-                else:
-                    self.unanswered.append(call)
-                    self._room -= call.cost
+        if level == FLOW_CONTROL_PAUSED:
+            self._reject([call for call in self.unsent if call.refuse_if_paused])
+        batch = self._next_batch()
+        if not batch:
+            return
+        for _ in range(self._transport.send(batch)):
+            # Keep the call in at least one queue at all times, so that fail() finds it.
+            call = next(iter(self.unsent))
+            if call.cost:
+                self.unanswered.append(call)
+                self._capacity -= call.cost
+            else:
+                self._transport.expect_no_answer()
+                self._finish(call)
+            del self.unsent[call]
 
-    def _ask(self, call: PendingCall) -> None:
+    def _send_immediately(self, call: PendingCall) -> None:
         transport = self._transport
-        may_send = transport.max_unanswered > 0 and transport.flow_control() != FLOW_CONTROL_TRY_AGAIN
-        if not (may_send and transport.send((call.message,))):
+        if transport.flow_control() == FLOW_CONTROL_TRY_AGAIN or not transport.send((call.message,)):
             return
         response = transport.receive()
         if response is not None and transport.is_idle():
-            call.response, call.ready = response, True
+            call.response = response
+            call.ready = True
             return
         self.unanswered.append(call)
-        self._room -= call.cost
+        self._capacity -= call.cost
         if response is not None:
-            self._answer(response)
+            self._deliver(response)
         self._receive()
 
-    def _refuse_unsent(self) -> None:
-        # A call without a waiter stays queued: no caller could try it again.
-        for call in [call for call in self.unsent if call.wanted]:
-            del self.unsent[call]
-            call.error = TryAgain("the daemon's flow control is on: try again")
+    def _reject(self, calls: list[PendingCall]) -> None:
+        for call in calls:
+            call.error = TryAgain("the daemon has enabled flow control; try again later")
             self._finish(call)
+            del self.unsent[call]
 
-    def _sendable(self) -> list[bytes]:
-        """Return the messages at the head of the queue whose responses will find room."""
+    def _next_batch(self) -> list[bytes]:
+        """Return the requests at the head of the send queue whose responses will fit."""
         batch: list[bytes] = []
-        if self.unanswered and (self._to_undo or self.unanswered[-1].deferred):
+        if self.unanswered and (self._pending_undos or self.unanswered[-1].deferred):
             return batch
-        room = self._room
-        places = self._transport.max_unanswered - len(self.unanswered)
-        idle = not self.unanswered
+        capacity = self._capacity
+        max_count = self._transport.max_unanswered - len(self.unanswered)
+        is_only_call = not self.unanswered
         for call in self.unsent:
-            if len(batch) == places or (call.cost > room and not idle):
+            if len(batch) == max_count or (call.cost > capacity and not is_only_call):
                 break
             batch.append(call.message)
             if call.deferred:
                 break
-            room -= call.cost
-            idle = False
+            capacity -= call.cost
+            is_only_call = False
         return batch
 
     def _receive(self) -> None:
-        receive = self._transport.receive
-        while (response := receive()) is not None:
-            self._answer(response)
-        receive = self._transport.receive_event
+        transport = self._transport
+        while (response := transport.receive()) is not None:
+            self._deliver(response)
         while self._event_bytes <= MAX_UNREAD_EVENT_BYTES:
-            event = receive()
+            event = transport.receive_event()
             if event is None:
                 break
             self.events.append(event)
             self._event_bytes += len(event) + _EVENT_OVERHEAD
-        else:
-            if not self.leaves_events:
-                raise QueueFull(
-                    f"untaken events exceeded {MAX_UNREAD_EVENT_BYTES} bytes: connect and track again"
-                )
-        self._transport.exchange_doorbells()
+        if self._event_bytes > MAX_UNREAD_EVENT_BYTES and not self.leaves_events:
+            raise QueueFull(
+                f"unread events exceeded {MAX_UNREAD_EVENT_BYTES} bytes; reconnect and start tracking again"
+            )
+        transport.exchange_notifications()
         if self.events:
             self._wake_event_waiters()
 
-    def _answer(self, response: bytes) -> None:
-        """Give a response to the first unanswered call."""
+    def _deliver(self, response: bytes) -> None:
+        """Complete the oldest pending call."""
         if not self.unanswered:
-            raise MessageError("the daemon sent an answer without a request", field="response")
-        call = self.unanswered.popleft()
-        self._room += call.cost
+            raise MessageError("the daemon sent a response without a request", field="response")
+        call = self.unanswered[0]
         call.response = response
         call.ready = True
+        self.unanswered.popleft()
+        self._capacity += call.cost
         self._wake(call)
         if not call.wanted and call.undo is not None:
-            self._to_undo -= 1
+            self._pending_undos -= 1
             self._undo(call)
+        if call.wanted and call.follow_up is not None:
+            successor = None
+            with contextlib.suppress(CsError):  # the caller reports a malformed response
+                successor = call.follow_up(response)
+            if successor is not None:
+                self._queue_first(successor)
 
     def _wake_event_waiters(self) -> None:
         if self.readiness is not None:
             self.readiness.set(bool(self.events))
-        while self.event_waiters:
-            self._finish(self.event_waiters.popitem()[0])
+        for waiter in reversed(list(self.event_waiters)):
+            self._finish(waiter)
+        self.event_waiters.clear()
 
     def _finish(self, waiter: Waiter) -> None:
         waiter.ready = True
@@ -294,10 +356,8 @@ class Exchange:
 
 
 def _as_cs_error(error: BaseException) -> CsError:
-    """Return the error for callers. A failed system call ends the connection, so it is `Library` and never
-    `TryAgain`."""
+    """Convert a transport error. A failed system call is fatal, so it maps to `Library`, never `TryAgain`."""
     if isinstance(error, CsError):
         return error
-    return Library(
-        f"a system call on the connection failed: {getattr(error, 'strerror', error)}; connect again"
-    )
+    reason = getattr(error, "strerror", error)
+    return Library(f"a system call on the connection failed: {reason}; reconnect to continue")

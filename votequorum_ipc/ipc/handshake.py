@@ -95,6 +95,7 @@ def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.
     except OSError as error:
         raise error_from_errno(error.errno, f"cannot open a socket: {error.strerror}") from error
     try:
+        sock.setblocking(False)  # the sockets of gevent and eventlet ignore SOCK_NONBLOCK
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         # A connect on a Unix socket never finishes later: it succeeds, is refused, or fails with EAGAIN for a
         # full backlog.

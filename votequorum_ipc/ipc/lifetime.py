@@ -1,15 +1,15 @@
-"""What a connection holds, and how it ends.
+"""Ownership and teardown of a connection's resources.
 
-| end | what happens |
+| cause | effect |
 |---|---|
-| the program closes it | its tasks get `BadHandle`, and everything is freed |
-| the program forgets it, or exits | the same, after a `ResourceWarning` |
-| the daemon is gone | calls raise `Library`; the program still has to close it |
-| the process forks | in the child, calls raise `BadHandle`; it frees its copy, and nothing that is shared |
+| the program closes the connection | waiting tasks get `BadHandle`, and all resources are released |
+| it is garbage collected, or the program exits | the same, after a `ResourceWarning` |
+| the daemon disconnects | calls raise `Library`; the program must still close the connection |
+| the process forks | calls in the child raise `BadHandle`; the child only releases its own copies |
 
-A daemon removes the files of its connections. If its process has died, we do it when we close, as libqb's
-client does. A daemon that is stopping closes its connections some milliseconds before it is gone, so it gets
-time to end first.
+The daemon normally removes a connection's files. If it has died, the client removes them on close, as libqb's
+client does. A daemon that is shutting down closes its connections a few milliseconds before it exits, so the
+client waits briefly before deciding.
 """
 
 from __future__ import annotations
@@ -19,74 +19,105 @@ import copy
 import os
 import select
 import sys
+import threading
+import time
 import warnings
-from collections.abc import Sequence
-from threading import get_ident
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Final
 
 from ..errors import BadHandle, Library
-from .backend import INFINITY, Backend, shielded, sleep
+from .backend import INFINITY, Backend, current_run_lock, shielded, sleep
 from .handshake import Setup
 from .transport import Transport
 from .waiting import Waiting
 
-_DEATH_CHECKS: Final = 3
-_DEATH_CHECK_DELAY: Final = 0.01
-"""How often, and at what interval in seconds, to check whether the server's process is gone, as libqb
-does."""
+_EXIT_CHECKS: Final = 3
+_POLL_INTERVAL: Final = 0.01
+"""Number of checks for the server's exit, and the seconds between them. The values are libqb's."""
+
+MAX_LINGER: Final = 60.0
+"""Maximum time that closing waits for the response to a request with a `rollback`, in seconds. It covers a
+membership change in which a quorum device uses up its default `sync_timeout` of 30 seconds."""
+
+_MAX_LINGER_UNREAD: Final = 0.2
+"""The same limit if the daemon has not even read the request. It discards such a request on disconnect."""
 
 
 class Lifetime:
-    """Everything that one connection holds, from `connect` until its end."""
+    """Owns the resources of one connection, and decides who may use them."""
 
     def __init__(
         self, setup: Setup, transport: Transport, epoll: select.epoll, waiting: Waiting, backend: Backend
     ) -> None:
-        self.thread = get_ident()
-        """The only thread that may use it."""
+        self.run_lock = current_run_lock() if backend.name == "blocking" else None
+        """The lock that threads must hold to use the connection. If None, it belongs to one thread."""
         self.is_open = True
-        """Whether it still has to be closed."""
+        """Whether the resources are still held. This stays true after the daemon disconnects."""
+        self._thread = threading.get_ident()
         self._setup = setup
         self._transport = transport
         self._epoll = epoll
         self._waiting = waiting
         self._exchange = waiting.exchange
         self._backend = backend
-        self._had_time_to_end = False
+        self._waited_for_server_exit = False
 
-    def begin(self) -> None:
-        """Keep it until it is closed. Call this when a `Connection` refers to it. A signal handler may raise
-        before, and would otherwise leave it open for ever."""
+    def register(self) -> None:
+        """Keep this object alive until it is closed.
+
+        Call this only once a `Connection` refers to it. Otherwise an exception from a signal handler could
+        leak it.
+        """
         _open.add(self)
 
     def __repr__(self) -> str:
-        state = "closed" if not self.is_open else "lost" if self._exchange.error else "open"
+        if not self.is_open:
+            state = "closed"
+        elif self._exchange.error is not None:
+            state = "lost"
+        else:
+            state = "open"
         return f"<{state} connection to {self._setup.service!r} over {self._transport.name}>"
 
-    # --- who may use it ---
+    def allows_this_thread(self) -> bool:
+        return self.run_lock is not None or threading.get_ident() == self._thread
 
     def check_thread(self) -> None:
-        """Raises `BadHandle` in another thread than the connection's own."""
-        if self.is_open and get_ident() != self.thread:
-            raise BadHandle(f"{self!r} belongs to another thread: each thread needs its own")
+        """Raise `BadHandle` if the connection is open and belongs to another thread."""
+        if self.is_open and not self.allows_this_thread():
+            raise BadHandle(
+                f"{self!r} belongs to another thread; use votequorum_ipc.blocking to share a handle between "
+                "threads"
+            )
 
-    def check(self, *, to_call: bool = False) -> None:
-        """Raises `BadHandle` if it was closed, or belongs to another thread or process.
-
-        With `to_call`, also raises the error that has ended the connection: nothing can be sent then.
-        """
+    def check_open(self) -> None:
+        """Raise `BadHandle` if the connection is closed, or belongs to another thread or process."""
         self.check_thread()
-        if self._exchange.error is not None and (to_call or not self.is_open):
+        if self._exchange.error is not None and not self.is_open:
             raise copy.copy(self._exchange.error)
 
-    # --- ends ---
+    def check_connected(self) -> None:
+        """Like `check_open`, but also raise the error that disconnected the connection."""
+        self.check_thread()
+        if self._exchange.error is not None:
+            raise copy.copy(self._exchange.error)
+
+    async def aclose(self) -> None:
+        """Wait until it is safe to disconnect, then close. The waits are shielded from cancellation."""
+        try:
+            if self._has_pending_rollback():
+                await shielded(INFINITY, self._linger)
+            await wait_for_server_exit([self])
+        finally:
+            self.close()
 
     def close(self) -> None:
-        """Wake all tasks with `BadHandle`, and free everything."""
+        """Wake all tasks with `BadHandle`, and release all resources."""
         if not self.is_open:
             return
-        server_gone = self._is_lost and self._server_is_dead()
-        # First, so that no task waits on the descriptors closed next.
+        server_gone = self._is_lost() and self._server_is_dead()
+        # Wake the tasks before closing the file descriptors that they wait on.
         self._exchange.fail(BadHandle("this handle was finalized"))
         self.is_open = False
         _open.discard(self)
@@ -95,84 +126,125 @@ class Lifetime:
         if self._exchange.readiness is not None:
             self._backend.closing(self._exchange.readiness)
             self._exchange.readiness.close()
-        # The socket first, as libqb's client does: the server then knows before the rings change.
+        # Like libqb's client, close the socket first, so that the server is notified before the rings change.
         self._setup.socket.close()
         self._transport.close(server_gone=server_gone)
 
-    def forgotten(self) -> None:
-        """Warn that the program has not closed it, and close it."""
+    def close_leaked(self) -> None:
+        """Emit a `ResourceWarning`, and close the connection even if warnings are errors."""
         try:
             warnings.warn(f"unclosed {self!r}", ResourceWarning, source=self, stacklevel=1)
         finally:
-            # even if warnings are errors
-            self._waiting.look()
+            self._waiting.poll()
             self.close()
 
     def close_copy(self) -> None:
-        """In a forked child: free the copies of the parent's descriptors and mappings, and do nothing else.
+        """Release the file descriptors and mappings that a forked child has inherited.
 
-        No task is woken, and no event loop is informed. trio's own descriptors are shared with the parent
-        too, so a child that continued its parent's run would disturb the parent.
+        This wakes no tasks and does not notify the event loop. The loop's own file descriptors are shared
+        with the parent, so using them would disturb the parent.
         """
         self._exchange.error = BadHandle(
-            f"{self!r} belongs to the process that made it, not to this fork: connect again here"
+            f"{self!r} belongs to the parent process and cannot be used after fork(); connect again in the "
+            "child"
         )
         self.is_open = False
+        if self.run_lock is not None:
+            self._waiting.close_copy()
         self._epoll.close()
         if self._exchange.readiness is not None:
             self._exchange.readiness.close()
         self._setup.socket.close()
         self._transport.close_copy()
 
+    # --- requests that must be answered before disconnecting ---
+
+    def _has_pending_rollback(self) -> bool:
+        return any(call.rollback is not None for call in self._exchange.unanswered)
+
+    async def _linger(self) -> None:
+        for delay in self._linger_steps():
+            await sleep(delay)
+
+    def _linger_steps(self) -> Iterator[float]:
+        """Poll until a request with a `rollback` is answered and rolled back. Yields the seconds to sleep."""
+        exchange = self._exchange
+        if not self._has_pending_rollback():
+            return
+        call = exchange.unanswered[-1]  # the request is deferred, so nothing was sent after it
+        was_read = False
+        waited = 0.0
+        while self.is_open:
+            self._waiting.poll()
+            if not (exchange.unanswered or exchange.unsent):
+                return
+            if was_read and not call.ready and not call.wanted and call.undo is None:
+                # The daemon really has deferred the response. An immediate response would have meant that the
+                # request changed nothing, so that there was nothing to roll back.
+                exchange.schedule_rollback(call)
+            was_read = was_read or self._transport.server_has_read_requests()
+            if waited >= (MAX_LINGER if was_read else _MAX_LINGER_UNREAD):
+                return
+            yield _POLL_INTERVAL
+            waited += _POLL_INTERVAL
+
     # --- the daemon's process ---
 
-    @property
     def _is_lost(self) -> bool:
         return isinstance(self._exchange.error, Library)
 
     def _server_is_dead(self) -> bool:
-        """Return whether the daemon's process is gone, so that we must remove its files."""
-        if not self._setup.server.pid:
+        pid = self._setup.server.pid
+        if not pid:
             # Without a pid, libqb's client removes the files whenever the connection was lost.
             return True
-        try:
-            process = os.pidfd_open(self._setup.server.pid)
-        except ProcessLookupError:
-            return True
-        except OSError:
-            return False
-        poll = select.poll()
-        poll.register(process, select.POLLIN)
-        dead = bool(poll.poll(0))  # even if its parent has not taken its status yet
-        os.close(process)
-        return dead
+        return _has_exited(pid)
 
-    def _server_may_be_ending(self) -> bool:
-        return not self._had_time_to_end and self._is_lost and not self._server_is_dead()
+    def _server_may_be_exiting(self) -> bool:
+        return not self._waited_for_server_exit and self._is_lost() and not self._server_is_dead()
 
 
-async def give_time_to_end(lifetimes: Sequence[Lifetime]) -> None:
-    """Wait until the daemons of lost connections are gone, for at most 30 ms. Shielded from cancellation."""
-    ours = [lifetime for lifetime in lifetimes if lifetime.is_open]
-    for lifetime in ours:
+def _has_exited(pid: int) -> bool:
+    """Return whether a process is gone or is a zombie. Avoids pidfd_open(), which is often unavailable."""
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return True
+    except OSError:
+        pass  # the process belongs to another user
+    try:
+        stat = Path(f"/proc/{pid}/stat").read_bytes()
+    except OSError:
+        return False
+    # The state follows the command name, which is in parentheses and may contain anything.
+    return stat.rpartition(b") ")[2].startswith((b"Z", b"X"))
+
+
+async def wait_for_server_exit(lifetimes: Sequence[Lifetime]) -> None:
+    """Wait up to 30 ms for the daemons of lost connections to exit. Shielded from cancellation."""
+    lifetimes = [lifetime for lifetime in lifetimes if lifetime.is_open]
+    for lifetime in lifetimes:
         lifetime.check_thread()
-        lifetime._waiting.look()
+        lifetime._waiting.poll()
+
+    def any_server_may_be_exiting() -> bool:
+        return any(lifetime._server_may_be_exiting() for lifetime in lifetimes)
 
     async def wait() -> None:
-        for _ in range(_DEATH_CHECKS):
-            await sleep(_DEATH_CHECK_DELAY)
-            if not any(lifetime._server_may_be_ending() for lifetime in ours):
+        for _ in range(_EXIT_CHECKS):
+            await sleep(_POLL_INTERVAL)
+            if not any_server_may_be_exiting():
                 break
 
-    if any(lifetime._server_may_be_ending() for lifetime in ours):
+    if any_server_may_be_exiting():
         await shielded(INFINITY, wait)
-    for lifetime in ours:
-        lifetime._had_time_to_end = True
+    for lifetime in lifetimes:
+        lifetime._waited_for_server_exit = True
 
 
 _open: Final[set[Lifetime]] = set()
-"""All open ones of this process. Without it, the garbage collector would finalize the sockets of a forgotten
-connection before the connection."""
+"""All open connections of this process. Without these references, the garbage collector could finalize the
+sockets of a leaked connection before the connection itself."""
 
 
 def _close_copies() -> None:
@@ -185,16 +257,20 @@ os.register_at_fork(after_in_child=_close_copies)
 
 
 def _close_at_exit() -> None:
-    """Close all connections before the interpreter tears down its modules.
+    """Close leaked connections before the interpreter tears down its modules.
 
-    Other threads may still be in a call; their connections are left to the kernel.
+    Connections that another thread could still be using are left to the kernel.
     """
-    for lifetime in [*_open]:
-        if lifetime.thread == get_ident():
-            try:
-                lifetime.forgotten()
-            except ResourceWarning as warning:
-                sys.excepthook(type(warning), warning, warning.__traceback__)
+    for lifetime in list(_open):
+        may_be_in_use = lifetime.run_lock is not None and threading.active_count() > 1
+        if may_be_in_use or not lifetime.allows_this_thread():
+            continue
+        for delay in lifetime._linger_steps():
+            time.sleep(delay)
+        try:
+            lifetime.close_leaked()
+        except ResourceWarning as warning:
+            sys.excepthook(type(warning), warning, warning.__traceback__)
 
 
 atexit.register(_close_at_exit)

@@ -1,19 +1,31 @@
-"""Several connections at once: waiting for any of them, and closing them together."""
+"""Operations on several connections."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from . import lifetime
-from .backend import INFINITY, current
+from .backend import INFINITY, Event, current
 from .connection import Connection
+from .lifetime import wait_for_server_exit
 
 
-async def wait_for_any(connections: Sequence[Connection], seconds: float = INFINITY) -> bool:
-    """Wait until one of these connections has an event or has ended; False if none does within `seconds`.
+async def wait_for_any(
+    connections: Sequence[Connection], seconds: float = INFINITY, interrupt: Event | None = None
+) -> bool:
+    """Wait until one of the connections has an event or is disconnected.
 
-    Takes no event: ask each connection afterwards. Uses no descriptors and leaves nothing running. Raises
-    `BadHandle` if one of them belongs to another thread.
+    No event is consumed, so check each connection afterwards. Nothing keeps running after this returns.
+
+    Args:
+        connections: The connections to wait for.
+        seconds: The timeout.
+        interrupt: An event of the running backend, such as a `trio.Event`. Setting it ends the wait.
+
+    Returns:
+        Whether `Connection.has_news` is true for any of the connections.
+
+    Raises:
+        BadHandle: A connection belongs to another thread.
     """
     backend = current()
     for connection in connections:
@@ -22,13 +34,14 @@ async def wait_for_any(connections: Sequence[Connection], seconds: float = INFIN
         await backend.checkpoint()
         return True
     with backend.move_on_after(seconds):
-        await backend.wait_for_any(connections)
+        await backend.wait_for_any(connections, interrupt)
     return any(connection.has_news() for connection in connections)
 
 
 async def let_servers_end(connections: Sequence[Connection]) -> None:
-    """Wait until the daemons of lost connections are gone, for at most 30 ms, so that `aclose` need not wait.
+    """Wait up to 30 ms for the daemons of lost connections to exit. Shielded from cancellation.
 
-    For closing several connections to one daemon: they wait together. Shielded from cancellation.
+    `Connection.aclose` does the same for a single connection. Call this before closing several connections to
+    one daemon, so that the delay only occurs once.
     """
-    await lifetime.give_time_to_end([connection._lifetime for connection in connections])
+    await wait_for_server_exit([connection._lifetime for connection in connections])

@@ -1,10 +1,8 @@
-"""Connects to a libqb service: the handshake, then the transport that the server has chosen."""
+"""Opens a connection: performs the handshake, then sets up the transport that the server has chosen."""
 
 from __future__ import annotations
 
 import contextlib
-import importlib
-import select
 from collections.abc import Callable, Collection
 from typing import Final
 
@@ -16,16 +14,23 @@ from ..wire.setup import TRANSPORT_SHM, TRANSPORT_SOCKET
 from .backend import current
 from .connecting import connecting
 from .connection import Connection
+from .datagram import SocketTransport
+from .debug_log import with_debug_log
 from .diagnosis import shared_memory_missing
 from .handshake import set_up
-from .logged import logged
+from .polling import new_epoll
+from .shm import ShmTransport
 from .transport import Transport
 
 DEFAULT_MAX_MSG_SIZE: Final = 8192
-"""Large enough for every message of votequorum and quorum. The C clients ask for 1 MiB, for three rings."""
+"""Large enough for every votequorum and quorum message. The C clients request 1 MiB for each of three
+rings."""
 
-TRANSPORTS: Final = {TRANSPORT_SHM: "shm", TRANSPORT_SOCKET: "datagram"}
-"""The module of each transport, by the number in the daemon's setup response."""
+TRANSPORTS: Final[dict[int, Callable[..., Transport]]] = {
+    TRANSPORT_SHM: ShmTransport,
+    TRANSPORT_SOCKET: SocketTransport,
+}
+"""The transport for each `connection_type` in the daemon's handshake response."""
 
 
 @connecting
@@ -36,39 +41,49 @@ async def connect(
     address: Address = None,
     server_uids: Collection[int] | None = None,
 ) -> Connection:
-    """Connect to any libqb service on this machine, such as "votequorum", "cmap" or Pacemaker's "cib_ro".
+    """Connect to a libqb service on this machine.
 
-    `max_msg_size` is the size to ask for, in bytes. The server may grant more; `Connection.max_msg_size` says
-    how much it granted. `address` is None for the service's own name, "@name" for another abstract socket, a
-    path for a socket in the file system, or a connected stream socket, which then belongs to the connection.
-    `server_uids` are the users whose server is trusted. By default, these are root and the caller's effective
-    uid if `address` is None, and all users if the caller gives an address.
+    Args:
+        service: The name of the service, such as "votequorum", "cmap" or Pacemaker's "cib_ro".
+        max_msg_size: The maximum message size to request, in bytes. The server may grant more; see
+            `Connection.max_msg_size`.
+        address: None for the service's default socket, "@name" for another abstract socket, the path of a
+            socket in the file system, or a connected stream socket. The connection takes ownership of a
+            socket.
+        server_uids: The user ids that the server may run as. If `address` is None, the default is root and
+            the caller's effective uid. With an explicit address, the default is any user.
 
-    Raises `Library` when nothing listens there, `Access` when this user may not use it, `Security` when the
-    server's user is not trusted (nothing that it sent has been used), `TryAgain` while the daemon starts,
-    `NotSupported` for an unknown transport, `MessageError` when the other end speaks another protocol, and
-    other `CsError`s when the server refuses.
+    Raises:
+        Library: Nothing is listening at the address.
+        Access: This user is not allowed to connect.
+        Security: The server runs as an untrusted user. None of its data has been used.
+        TryAgain: The daemon is still starting.
+        NotSupported: The server uses an unknown transport.
+        MessageError: The server speaks a different protocol.
+        CsError: The server refused the connection for another reason.
     """
     check_platform()
-    if not service or not 0 < max_msg_size < 1 << 32:
-        raise InvalidParam("a service has a name, and max_msg_size is a positive uint32")
+    if not service:
+        raise InvalidParam("the service name must not be empty")
+    if not 0 < max_msg_size < 1 << 32:
+        raise InvalidParam(f"max_msg_size must be a positive uint32, got {max_msg_size}")
     backend = current()
     setup = await set_up(service, max_msg_size, address, server_uids)
-    with contextlib.ExitStack() as undo:
-        undo.callback(setup.socket.close)
-        kind = setup.response.connection_type
-        if kind not in TRANSPORTS:
-            raise NotSupported(f"{service!r} uses transport {kind}, which is unknown here")
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(setup.socket.close)
+        connection_type = setup.response.connection_type
+        if connection_type not in TRANSPORTS:
+            raise NotSupported(f"{service!r} uses unknown transport {connection_type}")
+        transport_class = TRANSPORTS[connection_type]
         try:
-            make: Callable[..., Transport]
-            make = importlib.import_module(f".{TRANSPORTS[kind]}", __package__).TRANSPORT
-            epoll = undo.enter_context(select.epoll())
-            transport = make(setup.socket, setup.response, epoll, trusted=setup.server.uid == 0)
-            transport = logged(transport, service)
+            epoll = cleanup.enter_context(new_epoll())
+            edges = backend.edges(epoll)
+            cleanup.callback(edges.close)
+            transport = transport_class(setup.socket, setup.response, epoll, trusted=setup.server.uid == 0)
         except SharedFileMissing as error:
             raise shared_memory_missing(setup.socket, error.path) from None
         except OSError as error:
-            text = f"no descriptors for a connection to {service!r}: {error.strerror}"
-            raise error_from_errno(error.errno, text) from error
-        undo.pop_all()
-    return Connection(setup, transport, epoll, backend)
+            message = f"cannot create the file descriptors for a connection to {service!r}: {error.strerror}"
+            raise error_from_errno(error.errno, message) from error
+        cleanup.pop_all()
+    return Connection(setup, with_debug_log(transport, service), epoll, edges, backend)

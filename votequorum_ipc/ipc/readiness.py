@@ -1,53 +1,48 @@
-"""A descriptor for other event loops, which polls readable while an event waits.
+"""The file descriptor behind `Connection.fileno`, which is readable while an event is pending.
 
-Strategy: an event is either still in the kernel, so that the transport's event socket is readable, or already
-in this process, which an eventfd signals. An epoll descriptor over both is readable when either is.
+A pending event is either still in the kernel, which makes the transport's event socket readable, or already
+queued in this process, which sets a flag. An epoll object combines the two.
 """
 
 from __future__ import annotations
 
 import contextlib
-import os
 import select
 import socket
 
 from ..errors import error_from_errno
+from .polling import PollableFlag, new_epoll
 
 
 class Readiness:
-    """The descriptor, and the eventfd in it."""
+    """An epoll object that is readable when an event is pending or the daemon has disconnected."""
 
     def __init__(self, event_socket: socket.socket, setup_socket: socket.socket) -> None:
-        """`setup_socket` makes it readable at the connection's end. Raises `CsError` without descriptors."""
-        self._is_set = False
         try:
-            with contextlib.ExitStack() as undo:
-                self._held = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-                undo.callback(os.close, self._held)
-                self._epoll = undo.enter_context(select.epoll())
-                self._epoll.register(self._held, select.EPOLLIN)
+            with contextlib.ExitStack() as cleanup:
+                self._has_queued_events = PollableFlag()
+                cleanup.callback(self._has_queued_events.close)
+                self._epoll = cleanup.enter_context(new_epoll())
+                self._epoll.register(self._has_queued_events, select.EPOLLIN)
                 self._epoll.register(event_socket, select.EPOLLIN | select.EPOLLRDHUP)
                 if event_socket is not setup_socket:
                     self._epoll.register(setup_socket, select.EPOLLRDHUP)
-                undo.pop_all()
+                cleanup.pop_all()
         except OSError as error:
-            raise error_from_errno(error.errno, f"no descriptor to poll: {error.strerror}") from error
+            message = f"cannot create a file descriptor to poll: {error.strerror}"
+            raise error_from_errno(error.errno, message) from error
 
     def fileno(self) -> int:
-        """Return the descriptor."""
         return self._epoll.fileno()
 
-    def set(self, held: bool) -> None:
-        """Make the descriptor readable if this process holds events."""
-        if held == self._is_set:
-            return
-        self._is_set = held
-        if held:
-            os.eventfd_write(self._held, 1)
+    def set(self, has_queued_events: bool) -> None:
+        """Record whether events are queued in this process."""
+        if has_queued_events:
+            self._has_queued_events.set()
         else:
-            os.eventfd_read(self._held)
+            self._has_queued_events.clear()
 
     def close(self) -> None:
-        """Free the descriptors. Tell the event loop before, with `Backend.closing`."""
+        """Close the file descriptors. Call `Backend.closing` first to notify the event loop."""
         self._epoll.close()
-        os.close(self._held)
+        self._has_queued_events.close()

@@ -1,7 +1,7 @@
-"""Several tasks at once, under trio and asyncio.
+"""Helpers that run several tasks concurrently under trio or asyncio.
 
-Strategy: a function here returns when all of its tasks have ended. If one of them fails, or the caller is
-cancelled, the others are cancelled. Without an event loop there are no tasks, so each raises `RuntimeError`.
+Each function returns only after all of its tasks have finished. If a task fails or the caller is cancelled,
+the remaining tasks are cancelled. The blocking backend has no tasks, and raises `RuntimeError`.
 """
 
 from __future__ import annotations
@@ -10,18 +10,21 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, TypeVar
 
 from .._util.exception_groups import collapse_exception_group
-from .backend import INFINITY, current
+from .backend import INFINITY, Event, current
 
 T = TypeVar("T")
 
-Companion = Callable[[Callable[[], object]], Coroutine[Any, Any, None]]
-"""Gets a function that cancels the work, and is cancelled itself when the work has ended."""
+BackgroundTask = Callable[[Callable[[], object]], Coroutine[Any, Any, None]]
+"""An async function whose argument is a function that cancels the main work."""
 
 
-async def run_beside(work: Callable[[], Awaitable[T]], companion: Companion) -> T | None:
-    """Run `work` to its end, with `companion` beside it. Returns the result; None if it was cancelled.
+async def run_with_background_task(work: Callable[[], Awaitable[T]], background: BackgroundTask) -> T | None:
+    """Run `work` while `background` runs in another task, then cancel that task.
 
-    Raises what either of them raises.
+    An exception from either function propagates.
+
+    Returns:
+        The result of `work`, or None if the background task cancelled it.
     """
     backend = current()
     result = None
@@ -29,28 +32,34 @@ async def run_beside(work: Callable[[], Awaitable[T]], companion: Companion) -> 
         async with backend.tasks() as (start, cancel):
             scope: Any = backend.move_on_after(INFINITY)
             with scope:
-                start(companion, scope.cancel)
+                start(background, scope.cancel)
                 result = await work()
             cancel()
     return result
 
 
-async def run_together(functions: Iterable[Callable[[], Coroutine[Any, Any, None]]]) -> None:
-    """Run all functions at the same time, to their ends."""
+async def run_concurrently(functions: Iterable[Callable[[], Coroutine[Any, Any, None]]]) -> None:
+    """Run each function in its own task, and wait for all of them."""
     with collapse_exception_group():
         async with current().tasks() as (start, _):
             for function in functions:
                 start(function)
 
 
-async def first_with_news(connections: Sequence[Any]) -> None:
-    """See `Backend.wait_for_any`."""
+async def wait_for_first_news(connections: Sequence[Any], interrupt: Event | None) -> None:
+    """Implement `Backend.wait_for_any` with one task per connection."""
 
-    async def wait(connection: Any) -> None:
-        await connection.wait_for_news()
+    async def wait_then_cancel(wait: Callable[[], Awaitable[object]]) -> None:
+        await wait()
         cancel()
 
     with collapse_exception_group(alike=True):
         async with current().tasks() as (start, cancel):
             for connection in connections:
-                start(wait, connection)
+                start(wait_then_cancel, connection.wait_for_news)
+            if interrupt is not None:
+                start(wait_then_cancel, interrupt.wait)
+
+
+run_beside = run_with_background_task
+run_together = run_concurrently

@@ -1,14 +1,17 @@
-"""What a connection needs from any transport. No transport waits.
+"""The interface that a connection needs from a transport.
 
-Strategy: every method returns at once. A task waits only on the connection's epoll descriptor, in which a
-transport registers its sockets edge-triggered. An edge says "look again", and the waiting task looks at
-everything. So a response in shared memory can wake a task, though the server sends no byte for it.
+No transport method blocks. A transport registers its sockets, edge-triggered, with the connection's epoll
+object, and tasks only wait on that. After any edge, the woken task checks everything. This is how a response
+in shared memory can wake a task even though the server sends no notification for it.
 """
 
 from __future__ import annotations
 
+import fcntl
 import select
 import socket
+import struct
+import termios
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
@@ -19,66 +22,83 @@ from ..types import TransportName
 EDGES: Final = select.EPOLLIN | select.EPOLLOUT | select.EPOLLRDHUP | select.EPOLLET
 
 FLOW_CONTROL_TRY_AGAIN: Final = 1
-"""The flow control level at which libqb's client refuses to send (its `fc_enable_max`). At level 2, which
-corosync sets while it synchronises, requests are sent and wait in the ring."""
+"""The flow control level at which libqb's client refuses to send (`fc_enable_max`). At level 2, which
+corosync sets during synchronization, requests are sent and wait in the ring."""
 
-ENDED: Final = "corosync was stopped or died: its log says which; start it, then connect again"
-"""What the loss of a connection's other end means, and what to do."""
+FLOW_CONTROL_PAUSED: Final = 2
+"""The flow control level at which the server leaves requests unread. Only libcpg's mcast refuses to send."""
+
+DAEMON_GONE_HINT: Final = "corosync has stopped or crashed; check its log, restart it and reconnect"
+
+_BEING_FREED: Final = 1
+"""The value of TIOCOUTQ for data that has been read but not freed yet: `sock_wfree` keeps one unit while it
+wakes the sender. An unread byte counts as its whole buffer, which is several hundred units."""
 
 
 class Transport(Protocol):
-    """Moves one connection's messages. What is defined here suits a transport whose messages each wake the
-    other end."""
+    """Carries the messages of one connection. The defaults assume that every message wakes the peer."""
 
     name: TransportName
-    """Its name in corosync.conf, under `system.qb_ipc_type`."""
-    response_room: int
-    """How much room there is for the responses to all unanswered requests."""
+    """The value of `system.qb_ipc_type` in corosync.conf that selects this transport."""
+    response_capacity: int
+    """The space available for the responses to all pending requests, in the unit of `cost`."""
     max_unanswered: int
-    """How many requests may be unanswered now."""
+    """Maximum number of requests in flight."""
     event_socket: socket.socket
-    """The socket that is readable while an event waits."""
+    """The socket that is readable while an event is pending."""
+    request_socket: socket.socket
+    """The socket that carries requests, or their notification bytes."""
     setup_socket: socket.socket
     files: Sequence[Memory]
-    """Its shared files."""
+    """The shared-memory files."""
     cost: Callable[[int], int]
-    """How much of `response_room` a response of this many bytes takes."""
+    """Returns how much of `response_capacity` a response of the given size in bytes needs."""
     receive: Callable[[], bytes | None]
-    """Returns the next response, if one has arrived."""
+    """Returns the next response, or None if none has arrived."""
 
     def check_lengths(self) -> None:
-        """Raises `MessageError` if a shared file was truncated, so that an access would raise SIGBUS."""
+        """Raise `MessageError` if a shared file was truncated, because accessing it would cause SIGBUS."""
         check_lengths(self.files)
 
     def flow_control(self) -> int:
-        """Return the server's flow control level. Raises `Library` if the server has unmapped its end."""
+        """Return the server's flow control level. Raises `Library` if the server has released the rings."""
 
     def send(self, messages: Sequence[bytes]) -> int:
-        """Send as many of the requests as there is room for, and return their number."""
+        """Send as many of the requests as possible, and return the number sent."""
 
     def expect_no_answer(self) -> None:
-        """Called after `send`: the next of the requests just sent will not be answered."""
+        """Record that one of the requests just sent has no response."""
+        return
 
     def receive_event(self) -> bytes | None:
-        """Return the next event, if one has arrived."""
+        """Return the next event, or None if none has arrived."""
 
     def is_idle(self) -> bool:
-        """Return whether nothing else has arrived and no doorbell is due. False means "look"."""
+        """Return True if it is certain that there is nothing to receive and no notification byte is due."""
         return False
 
-    def exchange_doorbells(self) -> None:
-        """Send and receive the doorbell bytes that are due on the setup socket."""
+    def exchange_notifications(self) -> None:
+        """Send and receive any notification bytes that are due on the setup socket."""
+        return
 
-    def answered_later(self) -> bool:
-        """Return whether the server has read every request's byte: then no edge will announce a response."""
+    def server_has_read_requests(self) -> bool:
+        """Return whether the server has read everything from `request_socket`. True if that is unknown."""
+        try:
+            (unread,) = struct.unpack("=i", fcntl.ioctl(self.request_socket, termios.TIOCOUTQ, bytes(4)))
+        except OSError:
+            return True
+        return bool(unread <= _BEING_FREED)
+
+    def needs_polling(self) -> bool:
+        """Return whether the next response will arrive without an edge."""
         return False
 
     def hang_up(self) -> None:
-        """Tell the server that this connection is over, without freeing anything yet."""
+        """Disconnect from the server without releasing any resources."""
         hang_up(self.setup_socket)
 
     def close(self, *, server_gone: bool) -> None:
-        """Free everything but the setup socket; remove the files of a server that died."""
+        """Release everything except the setup socket. If `server_gone`, also remove the server's files."""
 
     def close_copy(self) -> None:
-        """In a forked child: free what this process inherited, and leave everything shared alone."""
+        """Release the resources that a forked child has inherited, without modifying shared state."""

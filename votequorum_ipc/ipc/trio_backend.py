@@ -1,7 +1,4 @@
-"""Waiting under trio.
-
-Strategy: use trio's own operations directly where they exist.
-"""
+"""The trio backend."""
 
 from __future__ import annotations
 
@@ -12,12 +9,12 @@ from typing import Any, Final
 
 import trio
 
-from .backend import Edges, TaskGroup
-from .tasks import first_with_news
+from .backend import TaskGroup
+from .tasks import wait_for_first_news
 
 
-class _Edges(Edges):
-    """See `Edges`. Nothing is registered between waits, so `close` has nothing to do."""
+class _Edges:
+    """Implements `Edges`."""
 
     def __init__(self, epoll: select.epoll) -> None:
         self._epoll = epoll
@@ -30,30 +27,35 @@ class _Edges(Edges):
                 with trio.move_on_after(seconds):
                     await trio.lowlevel.wait_readable(self._epoll)
         except trio.ClosedResourceError:
-            pass  # interrupted
+            pass  # raised by interrupt()
 
     def interrupt(self) -> None:
         trio.lowlevel.notify_closing(self._epoll)
 
+    def close(self) -> None:
+        pass  # nothing stays registered between waits
+
 
 class TrioBackend:
-    """See `Backend`."""
+    """Implements `Backend`."""
 
     name: Final = "trio"
     edges: Final = _Edges
     lock: Final = trio.Lock
+    event: Final = trio.Event
+    current_task = staticmethod(trio.lowlevel.current_task)
     current_time = staticmethod(trio.current_time)
     sleep = staticmethod(trio.sleep)
     checkpoint = staticmethod(trio.lowlevel.checkpoint)
     checkpoint_if_cancelled = staticmethod(trio.lowlevel.checkpoint_if_cancelled)
     resume = staticmethod(trio.lowlevel.reschedule)
-    wait_for_any = staticmethod(first_with_news)
+    wait_for_any = staticmethod(wait_for_first_news)
     let_others_run = staticmethod(trio.lowlevel.cancel_shielded_checkpoint)
     wait_readable = staticmethod(trio.lowlevel.wait_readable)
     wait_writable = staticmethod(trio.lowlevel.wait_writable)
 
     def move_on_after(self, seconds: float) -> trio.CancelScope:
-        # trio.move_on_after takes no negative time.
+        # trio.move_on_after() rejects negative timeouts.
         return trio.CancelScope(deadline=trio.current_time() + seconds)
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
@@ -73,9 +75,6 @@ class TrioBackend:
         async with trio.open_nursery() as nursery:
             yield nursery.start_soon, nursery.cancel_scope.cancel
 
-    def closing(self, descriptor: Any) -> None:
-        with contextlib.suppress(RuntimeError):  # outside of a trio run no task waits
-            trio.lowlevel.notify_closing(descriptor)
-
-
-BACKEND: Final = TrioBackend()
+    def closing(self, file: Any) -> None:
+        with contextlib.suppress(RuntimeError):  # trio is not running, so no task is waiting
+            trio.lowlevel.notify_closing(file)

@@ -1,19 +1,18 @@
-"""The tasks that wait on a connection. One of them does the I/O for all, so nothing runs in the background.
+"""Schedules the tasks that wait on a connection. One of them does the I/O for all, so none runs in the
+background. Under the blocking backend, the tasks are threads.
 
-Strategy: the first task that has to wait becomes the I/O task. It lets the others add their requests, sends
-all requests together, and looks for its response: for a moment without waiting, then after each edge of the
-connection's epoll descriptor. The other tasks are suspended. Each is woken when its response arrives, or when
-it is its turn to be the I/O task. So a response wakes its caller directly.
+The first task that has to wait becomes the I/O task. It lets the other tasks queue their requests, sends them
+as a batch, and checks for its response: first by spinning briefly, then after each edge of the connection's
+epoll object. The other tasks are suspended until their response arrives or it is their turn to do the I/O.
 
-| a waiter is | where | how that ends |
+| state of a waiter | stored in | next state |
 |---|---|---|
-| suspended | in `suspended` | woken, as it is ready or the next I/O task |
-| woken | nowhere: the event loop has its task | runs: is ready, does the I/O, or is suspended again |
-| the I/O task | `io_task` | is ready or cancelled |
-| ready | its result is in the waiter | returns to its caller |
+| suspended | `suspended` | woken, because it is ready or is the next I/O task |
+| woken | the event loop's run queue | ready, I/O task, or suspended again |
+| I/O task | `io_task` | ready or cancelled |
+| ready | nowhere; the waiter holds its result | returns to the caller |
 
-Whoever stops waiting, for whatever reason, wakes the next I/O task if there is none. So every waiter is
-served.
+Whenever a task stops waiting and there is no I/O task, it wakes a successor. No waiter is left unserved.
 """
 
 from __future__ import annotations
@@ -23,161 +22,174 @@ from typing import Any, Final
 
 from ..errors import Library, error_from_errno
 from ..ring.sockets import HANG_UP
-from .backend import Backend
-from .exchange import Exchange, PendingCall, Waiter
-from .transport import ENDED, Transport
+from .backend import Backend, Edges
+from .exchange import CallbackWaiter, Exchange, PendingCall, Waiter
+from .transport import DAEMON_GONE_HINT, EDGES, Transport
 
-_FIRST_DELAY: Final = 0.0005
-_LONGEST_DELAY: Final = 0.02
-"""Seconds between looks for a response that comes without an edge: doubled from the first to the longest."""
+_MIN_DELAY: Final = 0.0005
+_MAX_DELAY: Final = 0.02
+"""Bounds of the exponential backoff, in seconds, when polling for a response that causes no edge."""
 
-_LOOKS_OF_A_POLL: Final = 30
-_POLLS_IN_VAIN: Final = 3
-_POLL_AGAIN_AFTER: Final = 100
-"""After so many polls in vain, none for the rest of a hundred calls."""
+_SPIN_ITERATIONS: Final = 30
+_MAX_FAILED_SPINS: Final = 3
+_SPIN_RETRY_PERIOD: Final = 100
+"""After `_MAX_FAILED_SPINS` consecutive failures, spinning is only retried once in this many calls."""
 
 
 class Waiting:
-    """A connection's waiting tasks, and the I/O that one of them does for all."""
+    """The waiting tasks of one connection."""
 
-    def __init__(self, transport: Transport, epoll: select.epoll, backend: Backend) -> None:
+    def __init__(self, transport: Transport, epoll: select.epoll, edges: Edges, backend: Backend) -> None:
         self.exchange = Exchange(transport, self.wake)
         self.suspended: dict[Waiter, Any] = {}
-        """In the order of their arrival, with what the backend needs to resume each."""
+        """The backend's resume token for each suspended waiter, in arrival order."""
         self.io_task: Waiter | None = None
-        self._io_task_waits = False
-        """Whether the I/O task waits for an edge. Otherwise it is about to send everything queued."""
-        self._waiters = 0
-        """How many tasks are in `wait`."""
+        self._io_task_is_asleep = False
+        """Whether the I/O task is waiting for an edge. If not, it is about to send all queued requests."""
+        self._waiter_count = 0
         self._transport = transport
         self._epoll = epoll
         self._backend = backend
-        self._edges = backend.edges(epoll)
-        self._delay = _FIRST_DELAY
-        self._polls_in_vain = 0
-        """How many calls found no answer by polling, or did not poll, since the last that did."""
-
-    # --- what a connection asks for ---
+        self._edges = edges
+        self._delay = _MIN_DELAY
+        self._calls_since_successful_spin = 0
 
     def start(self, call: PendingCall) -> None:
-        """Send a call: at once if no other task waits, else together with the calls of others."""
-        if self._waiters or not self.exchange.ask(call):
+        """Send a request immediately if no other task is waiting. Otherwise add it to the next batch."""
+        if self._waiter_count or not self.exchange.send_immediately(call):
             self.exchange.unsent[call] = None
-            if self._io_task_waits:
+            if self._io_task_is_asleep:
                 self.exchange.send()
 
     def send(self) -> None:
-        """Send what is queued, unless the I/O task is about to."""
-        if self.io_task is None or self._io_task_waits:
+        """Send the queued requests, unless the I/O task is about to."""
+        if self.io_task is None or self._io_task_is_asleep:
             self.exchange.send()
 
     async def wait(self, waiter: Waiter) -> None:
-        """Wait until this waiter is ready."""
-        self._waiters += 1
+        """Wait until `waiter.ready` is true."""
+        self._waiter_count += 1
         try:
             if waiter.ready:
                 await self._backend.let_others_run()
             while not waiter.ready:
                 if self.io_task is None:
                     await self._do_io(waiter)
-                else:
-                    await self._backend.suspend(waiter, self.suspended)
+                    continue
+                await self._backend.suspend(waiter, self.suspended)
+                if self._io_task_is_asleep and not waiter.ready:
+                    # A spurious wake-up. The I/O task may be stuck behind a signal handler.
+                    self.poll()
         finally:
-            self._waiters -= 1
+            self._waiter_count -= 1
             if self.suspended and self.io_task is None:
                 self.wake(next(iter(self.suspended)))
 
-    def look(self) -> None:
-        """Take everything that has arrived, and send whatever waited for room."""
-        # Take the edges before looking at anything: an edge that comes later then ends the next wait.
-        hung_up = False
-        for descriptor, edges in self._epoll.poll(0):
-            if edges & HANG_UP and descriptor == self._transport.setup_socket.fileno():
-                hung_up = True
-        self.exchange.receive()
-        if hung_up and self.exchange.error is None:
-            self.exchange.fail(Library(f"the daemon closed the connection: {ENDED}"))
+    def poll(self) -> None:
+        """Receive everything that has arrived, and send queued requests. Does not block."""
+        setup_socket = self._transport.setup_socket
+        try:
+            # Consume the edges first, so that anything arriving after receive() ends the next wait.
+            hung_up = False
+            for fd, events in self._epoll.poll(0):
+                if events & HANG_UP and fd == setup_socket.fileno():
+                    hung_up = True
+            self.exchange.receive()
+            if hung_up and self.exchange.error is None:
+                self.exchange.fail(Library(f"the daemon closed the connection: {DAEMON_GONE_HINT}"))
+        except BaseException:
+            # A signal handler has raised. Re-arm the socket, or a hang-up could go unnoticed.
+            self._epoll.modify(setup_socket, EDGES)
+            raise
         self.exchange.send()
         if self.exchange.unanswered and self.io_task is not None:
-            # If another task does the I/O, this may have taken the only edge for an answer that is still to
-            # come. That task must then use a timer.
+            # This may have consumed the only edge for a response that is still to come. In that case the I/O
+            # task has to switch to a timer.
             self.wake(self.io_task)
 
     def wake(self, waiter: Waiter) -> None:
-        """Let a waiter run. Does nothing if it is neither suspended nor waiting for an edge."""
+        """Wake a waiter. Does nothing if its task is already runnable."""
         if waiter in self.suspended:
             self._backend.resume(self.suspended.pop(waiter))
-        elif waiter is self.io_task and self._io_task_waits:
-            # Another task took the edge that it waits for, and whatever came with it.
-            self._edges.interrupt()
+        elif waiter is self.io_task:
+            if self._io_task_is_asleep:
+                self._edges.interrupt()
+        elif isinstance(waiter, CallbackWaiter):
+            waiter.callback()
 
     def close(self) -> None:
-        """The epoll descriptor is about to be closed, and no task waits any more."""
+        """Prepare for the epoll object to be closed. All waiters must have been woken."""
         self._edges.close()
-        # The exchange also refers to this: without this line, only the garbage collector could free them.
-        del self.exchange
+        del self.exchange  # break the reference cycle
 
-    # --- one task at a time ---
+    def close_copy(self) -> None:
+        """Close the file descriptors of the blocking backend that a forked child has inherited."""
+        self._edges.close()
 
     async def _do_io(self, waiter: Waiter) -> None:
-        """Send and receive for all tasks until this waiter is ready."""
+        """Send and receive on behalf of all tasks until `waiter` is ready."""
         exchange = self.exchange
         self.io_task = waiter
         try:
-            # The others add their requests now, and the daemon has time to answer.
+            # Let other tasks queue their requests. This also gives the daemon time to respond.
             await self._backend.let_others_run()
-            if self._waiters > len(self.suspended) + 1:
-                # Some that were woken have not run yet: trio runs tasks in any order.
+            if self._waiter_count > len(self.suspended) + 1:
+                # Some woken tasks have not run yet, because trio schedules tasks in arbitrary order.
                 await self._backend.let_others_run()
             exchange.send()
             exchange.receive()
             if not waiter.ready and exchange.unanswered and not self.suspended:
-                self._poll(waiter)
+                self._spin(waiter)
             while not waiter.ready:
-                self.look()
+                self.poll()
                 if not waiter.ready:
                     await self._wait_for_edge()
         finally:
             self.io_task = None
 
-    def _poll(self, waiter: Waiter) -> None:
-        """Look for an answer for some 30 us, unless that is in vain: a daemon on another CPU needs that long,
-        and waiting for it takes longer."""
-        turn = self._polls_in_vain % _POLL_AGAIN_AFTER
-        self._polls_in_vain += 1
-        for _ in range(_LOOKS_OF_A_POLL if turn < _POLLS_IN_VAIN else 0):
+    def _spin(self, waiter: Waiter) -> None:
+        """Busy-wait about 30 us for a response, unless that has failed recently.
+
+        A daemon on another CPU responds within that time, which is less than it takes to sleep and wake up.
+        """
+        failures = self._calls_since_successful_spin % _SPIN_RETRY_PERIOD
+        self._calls_since_successful_spin += 1
+        if failures >= _MAX_FAILED_SPINS:
+            return
+        for _ in range(_SPIN_ITERATIONS):
             self.exchange.receive()
             if waiter.ready:
-                self._polls_in_vain = 0
+                self._calls_since_successful_spin = 0
                 return
 
     async def _wait_for_edge(self) -> None:
-        """Wait for an edge, or until a response may have come without one.
+        """Wait for an edge, or until it is time to poll for a deferred response.
 
-        Raises `NoMemory` or `NoSpace` if the kernel cannot register another descriptor.
+        Raises:
+            NoMemory, NoSpace: The kernel cannot register another file descriptor.
         """
-        delay = self._delay_for_later()
-        self._io_task_waits = True
+        delay = self._next_poll_delay()
+        self._io_task_is_asleep = True
         try:
             await self._edges.wait(delay)
         except OSError as error:
-            # The event loop could not register the descriptor. Nothing is lost: the next waiter may succeed.
+            # The connection is still intact, and the next waiter may succeed.
             reason = error.strerror or str(error)
             raise error_from_errno(error.errno, f"cannot wait for the daemon: {reason}") from error
         finally:
-            self._io_task_waits = False
+            self._io_task_is_asleep = False
 
-    def _delay_for_later(self) -> float | None:
-        """Seconds after which to look for a response that no edge will announce; None if one will.
+    def _next_poll_delay(self) -> float | None:
+        """Return the seconds until the next poll, or None if an edge will announce the next response.
 
-        Once the daemon has read every request's byte, no edge will. It answers before it reads the byte, so a
-        response that has already arrived still has an edge to come; any other response comes later.
+        The edge comes from the daemon reading a request's notification byte, which it normally does after
+        responding. A response that is still missing once all bytes have been read will cause no edge.
         """
         if not self.exchange.unanswered:
-            self._delay = _FIRST_DELAY
+            self._delay = _MIN_DELAY
             return None
-        if not self._transport.answered_later():
+        if not self._transport.needs_polling():
             return None
         delay = self._delay
-        self._delay = min(delay * 2, _LONGEST_DELAY)
+        self._delay = min(delay * 2, _MAX_DELAY)
         return delay

@@ -31,6 +31,7 @@ import threading
 from collections.abc import Sequence
 from typing import Final
 
+from .._util.green import original
 from ..errors import MessageError
 from ..wire.fields import struct_format
 from ..wire.parts import offset_of
@@ -106,7 +107,7 @@ class Ring:
         semaphore = (trusted_semaphore if trusted else guarded_semaphore)(header, _SEM)
         self._post, self._try_wait, self.queued = semaphore
         # x86 does not store before it has loaded.
-        self._loads = None if MACHINE == "x86_64" else threading.Lock()
+        self._loads = None if MACHINE == "x86_64" else original(threading, "Lock")()
         """A lock that is held. To release it and take it again completes all earlier loads before any later
         store.
 
@@ -214,9 +215,8 @@ class Ring:
 
     def publish(self, count: int) -> None:
         """Let the reader see `count` more chunks."""
-        post = self._post
         for _ in range(count):
-            if post():
+            if self._post():
                 raise MessageError("it cannot be incremented", field="ring header.posted_sem")
 
     def read(self) -> bytes | None:
@@ -289,6 +289,8 @@ class Ring:
         if self.closed:
             return
         self.closed = True
+        # These functions hold raw addresses, and would crash the process once the file is unmapped.
+        self._post = self._try_wait = _raise_closed
         if count_out:
             with contextlib.suppress(MessageError, OSError):
                 self.check_length()
@@ -300,6 +302,10 @@ class Ring:
         """Remove both files, if they are still there."""
         for path in self.paths:
             remove_shared_file(path)
+
+
+def _raise_closed() -> int:
+    raise ValueError("the ring is closed")
 
 
 def _text(raw: bytes) -> str:

@@ -84,6 +84,7 @@ def datagram_socket(max_msg_size: int, name: str, peer: str | None = None) -> so
     """Return a socket for messages of up to that size, with a name, connected to `peer`. Raises OSError."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
+        sock.setblocking(False)  # the sockets of gevent and eventlet ignore SOCK_NONBLOCK
         # libqb treats a name that begins with "/" as abstract, even with filesystem sockets. If we bound
         # first, a stranger who waits for the name could send before the connect.
         if peer is not None:

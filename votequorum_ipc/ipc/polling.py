@@ -1,0 +1,109 @@
+"""File descriptor primitives that also work after gevent or eventlet have monkey patched the process.
+
+gevent removes `select.epoll` and replaces `select.poll` with a cooperative version. eventlet removes both,
+and only offers a cooperative `select.select`.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import sys
+from collections.abc import Iterable
+from types import BuiltinFunctionType
+from typing import Final, Protocol
+
+from .._util.green import original
+
+_EVENTFD_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)
+
+
+def new_epoll() -> select.epoll:
+    """Create an epoll object, even if monkey patching has removed `select.epoll`."""
+    if hasattr(select, "epoll"):
+        return select.epoll()
+    epoll: select.epoll = original(select, "epoll")()
+    return epoll
+
+
+class Poller(Protocol):
+    """The part of `select.poll` that the blocking backend uses."""
+
+    def poll(self, milliseconds: float | None, /) -> object:
+        """Wait until a file descriptor is ready. Returns a false value on timeout."""
+
+
+def new_poller(fds: Iterable[int], events: int = select.POLLIN) -> Poller:
+    """Return a poller for some file descriptors. Under gevent or eventlet, it lets other greenlets run."""
+    if not isinstance(select.select, BuiltinFunctionType):
+        return _GreenPoller(fds, events)
+    poller = select.poll()
+    for fd in fds:
+        poller.register(fd, events)
+    return poller
+
+
+class _GreenPoller:
+    """Waits in the hub of gevent or eventlet.
+
+    The hub only sees a temporary epoll object that wraps the file descriptors. Another greenlet may close
+    them during the wait, which can abort gevent's event loop. Two greenlets may also wait for the same file
+    descriptor, which eventlet forbids.
+    """
+
+    def __init__(self, fds: Iterable[int], events: int) -> None:
+        self._fds = list(fds)
+        self._events = events
+
+    def poll(self, milliseconds: float | None, /) -> object:
+        with new_epoll() as epoll:
+            for fd in self._fds:
+                epoll.register(fd, self._events)  # POLLIN and POLLOUT equal EPOLLIN and EPOLLOUT
+            # Prefer poll(): gevent's select() rejects file descriptors above FD_SETSIZE.
+            if hasattr(select, "poll"):
+                poller = select.poll()
+                poller.register(epoll.fileno(), select.POLLIN)
+                return poller.poll(milliseconds)
+            seconds = None if milliseconds is None else milliseconds / 1000
+            readable, _, _ = select.select([epoll.fileno()], [], [], seconds)
+            return readable
+
+
+class PollableFlag:
+    """A boolean with a file descriptor that is readable while it is true. Callers must serialize access."""
+
+    def __init__(self) -> None:
+        """Create a cleared flag.
+
+        Raises:
+            OSError: The process is out of file descriptors.
+        """
+        self._is_set = False
+        self._is_closed = False
+        try:
+            self._read_fd = self._write_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        except (AttributeError, OSError):
+            # Python was built without eventfd(), or a seccomp filter rejects it.
+            self._read_fd, self._write_fd = os.pipe()
+
+    def fileno(self) -> int:
+        return self._read_fd
+
+    def set(self) -> None:
+        if not self._is_set and not self._is_closed:
+            self._is_set = True
+            os.write(self._write_fd, _EVENTFD_INCREMENT)
+
+    def clear(self) -> None:
+        if self._is_set and not self._is_closed:
+            self._is_set = False
+            os.read(self._read_fd, len(_EVENTFD_INCREMENT))
+
+    def close(self) -> None:
+        """Close the file descriptor. Afterwards, all methods do nothing."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        os.close(self._read_fd)
+        if self._write_fd != self._read_fd:
+            os.close(self._write_fd)

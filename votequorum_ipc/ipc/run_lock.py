@@ -1,0 +1,87 @@
+"""The lock that lets threads share a blocking handle.
+
+The clients are coroutines, written for tasks that only switch when one of them waits. A `RunLock` gives
+threads the same guarantee: a thread holds it while it runs a coroutine, and releases it whenever the
+coroutine waits. No code above the backend needs a lock of its own.
+
+A signal handler can raise `KeyboardInterrupt` after any function call, including the one that acquires a
+lock. The locks here are `RLock`s because an `RLock` records its owner atomically, so cleanup code can always
+try to release it. They are never acquired recursively.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+import weakref
+from collections.abc import Callable
+from typing import Final
+
+_NO_TIMEOUT: Final = -1
+
+_MIN_TIMEOUT: Final = 0.1
+"""Minimum time to wait for the lock, in seconds. Other threads only hold it briefly, and that must not make a
+call with `timeout=0` fail."""
+
+
+class RunLock:
+    """Serializes the threads that run coroutines on one handle or watcher. See `run_blocking`."""
+
+    def __init__(self) -> None:
+        self._reset()
+        _all_locks.add(self)
+
+    def _reset(self) -> None:
+        self._lock = threading.RLock()
+        # Python's locks are not fair, so a thread that makes calls in a loop could starve the others. A
+        # thread that has to wait holds the turnstile, and later threads queue behind it.
+        self._turnstile = threading.RLock()
+        self._is_contended = False
+        self.release = self._lock.release
+        """Release the lock. Raises `RuntimeError` unless this thread holds it."""
+        self.sleepers: dict[object, Callable[[], None]] = {}
+        """A wake-up function for each call that has released the lock in order to wait."""
+
+    def acquire(self, timeout: float | None = None) -> bool:
+        """Acquire the lock. Returns False if that takes more than `timeout` seconds."""
+        if not self._is_contended and self._lock.acquire(False):
+            return True
+        if timeout is None or timeout > threading.TIMEOUT_MAX:
+            timeout = _NO_TIMEOUT
+        else:
+            timeout = max(timeout, _MIN_TIMEOUT)
+        try:
+            if not self._turnstile.acquire(timeout=timeout):
+                return False
+            self._is_contended = True
+            return self._lock.acquire(timeout=timeout)
+        finally:
+            self._is_contended = False
+            try:  # noqa: SIM105 - a signal handler could raise inside contextlib.suppress()
+                self._turnstile.release()
+            except RuntimeError:
+                pass
+
+    def ensure_acquired(self) -> None:
+        """Acquire the lock after an exception has left it unknown whether this thread holds it."""
+        with contextlib.suppress(RuntimeError):
+            self.release()
+        self.acquire()
+
+    def wake_all(self) -> None:
+        """Make every waiting call check its condition again. The caller must hold the lock."""
+        for wake in list(self.sleepers.values()):
+            wake()
+
+
+_all_locks: Final = weakref.WeakSet[RunLock]()
+
+
+def _reset_after_fork() -> None:
+    # The thread that holds a lock may not exist in the child.
+    for lock in _all_locks:
+        lock._reset()
+
+
+os.register_at_fork(after_in_child=_reset_after_fork)
