@@ -96,5 +96,5 @@ def test_a_node_accepts_only_one_of_them(node: Daemon) -> None:
     ours = start(node, other)
     ours.wait()
     log = (node.directory / "device.log").read_text()
-    assert "a device with another name than 'ours' is registered" in log
+    assert "cannot register quorum device 'ours': " in log
     end(theirs)

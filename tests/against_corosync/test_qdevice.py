@@ -517,7 +517,7 @@ async def test_after_a_split_an_unused_device_name_is_remembered_until_a_device_
         await until_name(one, "device")
         assert not (await one.info()).flags & REGISTERED
         with pytest.raises(
-            Exist, match=r"'device', on another node, or .* start and stop a device of that name"
+            Exist, match=r"'device' is registered on another node, or .* start and stop a device with that"
         ):
             async with device_on(pair[1], "another"):
                 pass
@@ -584,7 +584,7 @@ LOADED_LATER = {
     "last_man_standing": {"last_man_standing": 1},
     "auto_tie_breaker": {"auto_tie_breaker": 1, "wait_for_all": 1},
     "allow_downscale": {"allow_downscale": 1},
-    "device.votes is not": {"expected_votes": 2},
+    "device.votes must be set": {"expected_votes": 2},
     "must exceed": {"expected_votes": 2},
 }
 """The initial configuration, to which a device is then loaded, and the setting that the refusal names."""
@@ -601,7 +601,7 @@ async def test_the_refusal_of_a_device_that_the_configuration_excludes_names_the
     start_daemon: StartDaemon, setting: str
 ) -> None:
     nodes = (Node(1), Node(2))
-    votes = None if setting == "device.votes is not" else 1
+    votes = None if setting == "device.votes must be set" else 1
     node = start_daemon(Config(nodes=nodes, quorum=LOADED_LATER[setting]))
     load(node, Config(nodes=nodes, quorum=LOADED_LATER[setting], device=Device(model="x", votes=votes)))
     with node.namespace():
@@ -665,7 +665,7 @@ async def test_any_number_but_0_is_a_vote_as_in_c(single: Daemon, number: int) -
 async def test_a_vote_that_is_not_a_uint32_is_refused(single: Daemon, number: int) -> None:
     with single.namespace():
         async with await Votequorum.initialize() as handle:
-            with pytest.raises(InvalidParam, match="cast_vote is a uint32"):
+            with pytest.raises(InvalidParam, match="cast_vote must be a uint32"):
                 await handle.qdevice_poll("device", number, RingId(1, 1))
 
 

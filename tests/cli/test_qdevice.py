@@ -112,7 +112,7 @@ def test_a_device_that_is_left_registered_can_be_unregistered(shell: Shell) -> N
     assert shell.status()["flags"] == []
     for name in ([], ["--name", "device"]):
         complaint = shell.run("unregister", *name, exits=1)
-        assert "so there is nothing to unregister; votequorum-ipc status shows which" in complaint
+        assert "no quorum device is registered on this node; votequorum-ipc status shows" in complaint
         assert "qdevice_" not in complaint
 
 
@@ -120,9 +120,7 @@ def test_a_device_with_another_name_is_not_unregistered_but_named(shell: Shell) 
     with shell.device("--exec", "true") as process:
         line(process)
         complaint = shell.run("unregister", "--name", "wrong", exits=1)
-        assert (
-            "the device registered on this node is called 'device', not 'wrong': give that name" in complaint
-        )
+        assert "is named 'device', not 'wrong'; use that name" in complaint
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
 
@@ -133,7 +131,7 @@ def test_a_device_whose_registration_was_removed_ends_with_an_error(shell: Shell
         assert json.loads(shell.run("unregister", "--json"))["unregistered"] == "device"
         assert process.wait() == 1
         complaint = complaints(process)
-        assert "the quorum device 'device' has been unregistered: start it again" in complaint
+        assert "quorum device 'device' was unregistered; restart it" in complaint
         assert "qdevice_" not in complaint
 
 
@@ -141,7 +139,7 @@ def test_a_second_process_for_the_device_is_refused(shell: Shell) -> None:
     with shell.device("--exec", "true") as process:
         line(process)
         complaint = shell.run("run", "--name", "device", "--exec", "true", exits=1)
-        assert "another process runs the quorum device 'device' here: end it first" in complaint
+        assert "quorum device 'device' is already running on this node" in complaint
         assert f"by process {process.pid}" in shell.run("status")
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
@@ -241,7 +239,7 @@ def test_a_device_whose_reader_has_exited_keeps_voting_and_says_so_once(
         process.terminate()
         assert process.wait(DEADLINE) == 0
         assert complaints(process) == (
-            "votequorum-ipc: the output is lost: Broken pipe; this program goes on without it\n"
+            "votequorum-ipc: cannot write to stdout: Broken pipe; continuing and discarding output\n"
         )
     assert shell.status()["flags"] == []
 
@@ -254,7 +252,7 @@ def test_a_device_whose_reader_is_stopped_keeps_voting(shell: Shell, tmp_path: P
             until_votes(shell, flag, votes)
         process.terminate()
         assert process.wait(DEADLINE) == 0
-        assert "the output is lost: it is not being read" in complaints(process)
+        assert "cannot write to stdout: it is not being read" in complaints(process)
 
 
 def test_a_device_started_without_an_output_votes(shell: Shell) -> None:
@@ -281,6 +279,6 @@ def test_a_vote_that_cannot_be_withdrawn_is_an_exit_code_and_two_complaints(shel
         event = json.loads(line(process, "left_behind"))
         assert "counts its vote until quorum.device.timeout" in event["left_behind"][0]
         assert process.wait() == 1
-        assert "votequorum-ipc: quorum device device has ended, but corosync counts its vote" in complaints(
+        assert "votequorum-ipc: quorum device device has stopped, but corosync counts its vote" in complaints(
             process
         )

@@ -20,7 +20,7 @@ from tests.running.support import STUBBORN, Run, hurry
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
 
-def guardian(run: Run) -> int:
+def supervisor(run: Run) -> int:
     """Its process id."""
     pid = run.process.pid
     return int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
@@ -41,7 +41,7 @@ def test_the_command_runs_only_while_there_is_quorum(cluster: SimulatedClusterPr
             run.says("sh starts: this node has quorum")
             run.prints("works")
             cluster.partition({1}, {2, 3})
-            run.says("sh ends: no quorum")
+            run.says("sh stops: no quorum")
             run.says("waits: no quorum")
 
 
@@ -72,19 +72,19 @@ def test_the_command_ends_if_run_is(cluster: SimulatedClusterProxy, number: sign
             assert run.rest() == ""
         else:
             run.send(signal.SIGCONT)
-            run.says("sh ends: ")
+            run.says("sh stops: ")
             run.says("sh starts: ")
             run.prints("child")
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
-def test_the_command_ends_in_time_if_its_guardian_cannot(
+def test_the_command_ends_in_time_if_its_supervisor_cannot(
     cluster: SimulatedClusterProxy, number: signal.Signals
 ) -> None:
     options = ["--stop-within", "1", "--cleanup", "echo cleaned"]
     with Run(cluster.address(1), *options, "--", "sh", "-c", STUBBORN) as run:
         run.prints("child")
-        os.kill(guardian(run), number)
+        os.kill(supervisor(run), number)
         cluster.partition({1}, {2, 3})
         assert (run.rest(), run.exit_code()) == ("cleaned\n", 125)
 
@@ -93,12 +93,12 @@ def test_the_command_goes_on_while_corosync_restarts(cluster: SimulatedClusterPr
     with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
         run.prints("works")
         cluster.kill(1)
-        run.says("sh goes on: quorum is unknown")
+        run.says("sh continues: quorum is unknown")
         # A corosync that has just started is alone at first.
         cluster.up(1, groups=[{1}, {2, 3}])
-        run.says("sh goes on: no quorum")
+        run.says("sh continues: no quorum")
         cluster.heal()
-        run.says("sh goes on: this node has quorum")
+        run.says("sh continues: this node has quorum")
         run.send(signal.SIGTERM)
         assert (run.rest(), run.exit_code()) == ("", 128 + signal.SIGTERM)
 
@@ -108,7 +108,7 @@ def test_the_command_does_not_go_on_for_ever_without_corosync(cluster: Simulated
     with Run(cluster.address(1), "--", "sleep", "1000") as run:
         run.says("sleep starts")
         cluster.kill(1)
-        run.says("sleep ends: ")
+        run.says("sleep stops: ")
         run.says("waits: quorum is unknown")
 
 
@@ -132,7 +132,7 @@ def test_children_that_a_command_leaves_behind_are_ended(cluster: SimulatedClust
         "run", "--address", cluster.address(1), "sh", "-c", "setsid sleep 1000 & echo works"
     )
     assert (done.stdout, done.returncode) == ("works\n", 0)
-    assert "sh has ended with exit status 0; 1 more of its processes were ended too" in done.stderr
+    assert "sh exited with status 0; terminated 1 of its child processes" in done.stderr
 
 
 def test_a_failed_cleanup_is_a_failure(cluster: SimulatedClusterProxy) -> None:
@@ -174,7 +174,7 @@ def test_a_service_manager_may_signal_all_processes_at_once(cluster: SimulatedCl
     script = "trap 'exit 7' TERM; echo works; while :; do sleep 0.1; done"
     with Run(cluster.address(1), "--cleanup", "echo cleaned", "--", "sh", "-c", script) as run:
         run.prints("works")
-        for pid in (guardian(run), run.process.pid):
+        for pid in (supervisor(run), run.process.pid):
             os.kill(pid, signal.SIGTERM)
         assert (run.rest(), run.exit_code()) == ("cleaned\n", 7)
 

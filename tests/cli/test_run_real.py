@@ -16,11 +16,11 @@ def test_the_command_ends_when_its_node_is_cut_off_or_corosync_is_frozen(cluster
     with Run(cluster3[1].host, *WORKS) as run:
         run.prints("works")
         cluster3.isolate(1)
-        run.says("sh ends: no quorum: 1 of 3 votes is present")
+        run.says("sh stops: no quorum: 1 of 3 votes is present")
         cluster3.heal()
         run.prints("works")
         with cluster3[1].frozen():
-            run.says("sh ends: ")
+            run.says("sh stops: ")
             run.says("waits: ")
         run.prints("works")
 
@@ -31,10 +31,10 @@ def test_a_restart_of_corosync_does_not_stop_the_command(start_cluster: StartClu
     with Run(cluster[1].host, *WORKS) as run:
         run.prints("works")
         cluster[1].stop()
-        run.says("sh goes on: quorum is unknown")
+        run.says("sh continues: quorum is unknown")
         cluster[1].start()
         cluster.wait_agreed()
-        run.says("sh goes on: this node has quorum")
+        run.says("sh continues: this node has quorum")
         run.process.terminate()
         assert run.rest() == ""
 

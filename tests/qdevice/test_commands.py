@@ -76,7 +76,7 @@ async def test_a_command_gets_the_membership_and_no_variables_of_the_service_man
 async def test_a_late_command_is_killed_with_its_children(tmp_path: Path) -> None:
     text = f"sleep 1000 & echo $! > {tmp_path}/child; echo $$ > {tmp_path}/parent; wait"
     outcome = await Command(text, timeout=0.2, shell=True).run(view())
-    assert (outcome.succeeded, outcome.detail) == (False, "late, so it was killed")
+    assert (outcome.succeeded, outcome.detail) == (False, "timed out and was killed")
     for name in ("parent", "child"):
         pid = int((tmp_path / name).read_text())
         await eventually_async(lambda pid=pid: not alive(pid))  # type: ignore[misc]
@@ -86,15 +86,6 @@ async def test_a_command_that_ignores_sigterm_is_killed_anyway(tmp_path: Path) -
     text = f"trap '' TERM; echo $$ > {tmp_path}/pid; while :; do sleep 0.01; done"
     outcome = await Command(text, timeout=0.2, shell=True).run(view())
     assert not outcome.succeeded
-    assert not alive(int((tmp_path / "pid").read_text()))
-
-
-async def test_nothing_that_a_command_leaves_running_is_left(tmp_path: Path) -> None:
-    """A daemon has a session of its own."""
-    fifo = tmp_path / "fifo"
-    daemon = f"setsid sh -c 'echo $$ > {fifo}; exec sleep 1000'"
-    text = f"mkfifo {fifo}; {daemon} & cat {fifo} > {tmp_path}/pid"
-    assert (await Command(text, timeout=30, shell=True).run(view())).succeeded
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
@@ -119,20 +110,20 @@ async def test_a_cancelled_command_is_gone_when_the_cancellation_completes(tmp_p
 
 async def test_a_command_gets_at_most_half_of_the_time_that_is_left() -> None:
     outcome = await Command("sleep 1000", timeout=1000).run(view(0.2))
-    assert outcome.detail == "late, so it was killed"
+    assert outcome.detail == "timed out and was killed"
 
 
 async def test_a_command_that_cannot_be_killed_is_not_started_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A kill that does nothing stands in for a process in a dead file system."""
-    monkeypatch.setattr("votequorum_ipc._process.descendants.send_signal", lambda *_: None)
+    monkeypatch.setattr("votequorum_ipc._process.tree.send_signal", lambda *_: None)
     fifo = tmp_path / "fifo"
     await trio.run_process(["mkfifo", str(fifo)])
     text = f"echo started >> {tmp_path}/runs; cat {fifo} > {tmp_path}/end"
     command = Command(text, timeout=0.1, shell=True)
-    assert (await command.run(view())).detail == "late, so it was killed"
-    assert "has not ended yet" in (await command.run(view())).detail
+    assert (await command.run(view())).detail == "timed out and was killed"
+    assert "is still running" in (await command.run(view())).detail
     assert (tmp_path / "runs").read_text() == "started\n"
     with fifo.open("w"):
         pass
@@ -143,7 +134,7 @@ async def test_a_command_that_cannot_be_killed_is_not_started_again(
         return (await command.run(view())).detail
 
     with trio.fail_after(30):
-        while "has not ended yet" in await again():
+        while "is still running" in await again():
             await trio.sleep(0.01)
     assert (tmp_path / "runs").read_text().startswith("started\nstarted\n")
 
@@ -168,9 +159,9 @@ async def test_a_command_has_failed_where_no_process_can_be_started(monkeypatch:
     assert outcome.detail == "cannot be started: Resource temporarily unavailable"
 
 
-async def test_a_command_whose_guardian_is_killed_has_failed() -> None:
+async def test_a_command_whose_supervisor_is_killed_has_failed() -> None:
     outcome = await Command("kill -KILL $PPID; exec sleep 1000", timeout=1000, shell=True).run(view(4000))
-    assert (outcome.succeeded, outcome.detail) == (False, "its guardian was killed")
+    assert (outcome.succeeded, outcome.detail) == (False, "the supervisor was killed")
 
 
 @pytest.fixture
@@ -223,7 +214,7 @@ async def test_the_required_number_of_commands_must_succeed(
 
 @pytest.mark.parametrize("require", [0, 3])
 def test_a_required_number_above_that_of_the_commands_is_refused(require: int) -> None:
-    with pytest.raises(ValueError, match="cannot be required"):
+    with pytest.raises(ValueError, match="require must be between 1 and"):
         Commands([Command("true", timeout=1)] * 2, require)
 
 

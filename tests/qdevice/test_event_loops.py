@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from functools import partial
 
 import pytest
@@ -98,6 +99,26 @@ def test_asyncio_withdraws_the_vote_of_a_device_that_nobody_cancelled(pair):
 
     assert asyncio.run(main()).cancelled()
     asyncio.run(until_flag(pair, REGISTERED, is_set=False))
+
+
+def test_a_yes_is_discarded_if_another_task_blocks_the_loop_right_after_it(pair, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.qdevice.run.MAX_VOTE_AGE", 0.05)
+
+    async def vote(view):
+        asyncio.get_running_loop().call_soon(time.sleep, 0.1)
+        return True
+
+    async def first_ballot():
+        ballots = asyncio.Queue()
+        device = run_qdevice("device", vote, address=pair.address(), report=ballots.put_nowait)
+        task = asyncio.create_task(device)
+        try:
+            return await ballots.get()
+        finally:
+            task.cancel()
+
+    ballot = asyncio.run(first_ballot())
+    assert (ballot.vote, ballot.reason) == (None, "the decision took too long")
 
 
 def test_asyncio_run_raises_why_a_device_is_refused():

@@ -31,7 +31,7 @@ from tests.real.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import InfoFlags, RingId, Timeout
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
 from votequorum_ipc.cluster import DeviceConfig
-from votequorum_ipc.qdevice import Lease, LeaseDirectory, View, Vote, run_qdevice
+from votequorum_ipc.qdevice import Ballot, Lease, LeaseDirectory, View, Vote, run_qdevice
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulated_cluster_in_thread
 
 from .support import ALIVE, CAST, REGISTERED, need
@@ -144,7 +144,7 @@ async def test_a_service_that_is_not_there_raises() -> None:
         port = probe.getsockname()[1]
     with pytest.raises(OSError, match="refused"):
         await Endpoint(f"http://127.0.0.1:{port}/")(view(1))
-    with pytest.raises(ValueError, match="no http address"):
+    with pytest.raises(ValueError, match="must start with http"):
         Endpoint("file:///etc/passwd")
 
 
@@ -172,9 +172,9 @@ async def test_a_silent_holder_loses_its_lease_and_notices(leases: Leases) -> No
 async def test_a_new_holder_has_no_vote_until_the_old_ones_votes_have_expired(leases: Leases) -> None:
     first, second = leases(), leases(silence=0.0)
     assert await first(view(1))
-    await until(second, lambda: view(2), False)
-    while "votes for the holder before it" not in second.reason:
-        assert not await second(view(2))
+    assert not await second(view(2))  # It reads the record,
+    assert not await second(view(2))  # and takes over when the record has not changed.
+    assert second.reason.startswith("node 2 holds the lease, but votes for the previous holder may count")
     assert not await first(view(1))
     # The holder's process starts again, and does not forget how long it has to wait.
     assert not await leases()(view(2))
@@ -219,7 +219,7 @@ async def test_a_directory_keeps_the_last_two_records(tmp_path: Path) -> None:
 @pytest.mark.parametrize("text", ["{", "{}", "[]", '{"format": 2}'])
 async def test_a_record_that_cannot_be_read_raises(tmp_path: Path, text: str) -> None:
     (tmp_path / "lease.7").write_text(text)
-    with pytest.raises(OSError, match=r"record 7 cannot be read|has format 2"):
+    with pytest.raises(OSError, match=r"record 7 is invalid|unsupported lease format 2"):
         await Lease(tmp_path)(view(1))
 
 
@@ -237,7 +237,7 @@ async def test_an_invalid_answer_from_redis_raises(reply: bytes) -> None:
 
     async with trio.open_nursery() as nursery:
         [listener] = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
-        with pytest.raises(OSError, match="Redis answers"):
+        with pytest.raises(OSError, match="reply from Redis"):
             await Lease(RedisStore("127.0.0.1", listener.socket.getsockname()[1]))(view(1))
         nursery.cancel_scope.cancel()
 
@@ -264,39 +264,45 @@ async def decisions(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIter
             yield lambda _: Lease(RedisStore("127.0.0.1", port))
 
 
-async def quorate(cluster: SimulatedCluster) -> list[int]:
-    """The nodes that are quorate once both their devices have decided."""
-    await eventually_async(lambda: not any(map(cluster.model.is_synchronising, (1, 2))))
-    return [node for node in (1, 2) if cluster.model.node(node).quorate]
+async def next_votes(ballots: dict[int, list[Ballot]], after: set[RingId | None]) -> dict[int, Ballot]:
+    """Each node's first vote, whether yes or no, in a ring that is not in `after`."""
+
+    def cast(node: int) -> list[Ballot]:
+        return [each for each in ballots[node] if each.vote is not None and each.ring_id not in after]
+
+    await eventually_async(lambda: all(map(cast, ballots)))
+    return {node: cast(node)[0] for node in ballots}
 
 
 @pytest.mark.parametrize(
-    ("decisions", "go_on"),
+    ("decisions", "survivors"),
     [
-        ("ping_gateway", 2),
-        ("http_endpoint", 2),
-        ("lease_file", 1),
-        ("redis_lease", 1),
+        ("ping_gateway", [1, 2]),
+        ("http_endpoint", [1, 2]),
+        ("lease_file", [1]),
+        ("redis_lease", [1]),
     ],
     indirect=["decisions"],
 )
-async def test_the_number_of_sides_that_survive_a_two_node_split(decisions: Decisions, go_on: int) -> None:
+async def test_the_number_of_sides_that_survive_a_two_node_split(
+    decisions: Decisions, survivors: list[int]
+) -> None:
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,
         trio.open_nursery() as nursery,
     ):
-        for node in (1, 2):
-            run: Any = partial(run_qdevice, "device", decisions(node), 0.05, address=cluster.address(node))
-            await nursery.start(run)
-        async with await cluster.connect(1) as handle:
-            with trio.fail_after(DEADLINE):
-                while CAST not in (await handle.getinfo()).flags:
-                    await trio.sleep(0.005)
+        ballots: dict[int, list[Ballot]] = {}
+        for node in (1, 2):  # One after the other, so that node 1 gets the lease.
+            ballots[node] = []
+            options: Any = {"address": cluster.address(node), "report": ballots[node].append}
+            await nursery.start(partial(run_qdevice, "device", decisions(node), 0.05, **options))
+            together = await next_votes(ballots, after=set())
+        assert [ballot.vote for ballot in together.values()] == [True, True]
         cluster.partition({1}, {2})
-        # The second node's device may cast its first vote only now.
-        with trio.fail_after(DEADLINE):
-            while len(await quorate(cluster)) != go_on:
-                await trio.sleep(0.005)
+        apart = await next_votes(ballots, after={together[1].ring_id})
+        assert [node for node in (1, 2) if apart[node].vote] == survivors
+        assert not any(map(cluster.model.is_synchronising, (1, 2)))
+        assert [node for node in (1, 2) if cluster.model.node(node).quorate] == survivors
         nursery.cancel_scope.cancel()
 
 
@@ -384,7 +390,7 @@ async def test_a_failing_decision_casts_no_vote_and_prints_one_line(tmp_path: Pa
                 process.terminate()
                 told += b"".join([part async for part in process.stderr])
     assert told.decode().splitlines() == [
-        "quorum device lease does not vote: the decision failed: "
+        "quorum device lease does not vote: the vote callback failed: "
         f"FileNotFoundError: [Errno 2] No such file or directory: '{directory}'",
         "quorum device lease votes: node 1 holds the lease",
     ]

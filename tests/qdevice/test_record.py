@@ -150,3 +150,13 @@ def test_the_directory_of_records(monkeypatch: pytest.MonkeyPatch) -> None:
     assert runtime_directory() == Path("/run/user/1000/votequorum-ipc")
     monkeypatch.setenv("RUNTIME_DIRECTORY", "/run/a:/run/b")
     assert runtime_directory() == Path("/run/a")
+
+
+def test_locking_works_on_a_python_without_the_constants(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("F_OFD_GETLK", "F_OFD_SETLK"):
+        monkeypatch.delattr(f"fcntl.{name}", raising=False)
+    with open_recorder(tmp_path, "device", None) as record_ballot:
+        record_ballot(BALLOT)
+        assert read_record(tmp_path, "device", None) == BALLOT

@@ -176,7 +176,7 @@ async def test_a_decision_that_is_neither_true_nor_false_is_no_vote(
         return answer  # type: ignore[no-any-return]
 
     await running.start(pair, vote)
-    assert "True or False" in (await running.until(False)).reason
+    assert "must return a bool" in (await running.until(False)).reason
 
 
 async def test_a_decision_that_raises_withdraws_the_vote_and_is_made_again(
@@ -198,7 +198,7 @@ async def test_a_decision_that_raises_withdraws_the_vote_and_is_made_again(
         await eventually_async(lambda: len(running.ballots) > count + 2)
     assert await flags(pair) & (ALIVE | CAST) == ALIVE
     assert [record.message for record in caplog.records] == [
-        "quorum device device does not vote: the decision failed: OSError: the disk is gone"
+        "quorum device device does not vote: the vote callback failed: OSError: the disk is gone"
     ]
     broken.clear()
     await running.until(True)
@@ -267,6 +267,23 @@ async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(hasty: Simulate
         assert CAST in await flags(hasty)
         await device.cast(False, view)
         assert CAST not in await flags(hasty)
+
+
+async def test_a_yes_is_not_cast_if_the_loop_is_blocked_before_it_is_sent(
+    mock_clock: trio.testing.MockClock, pair: SimulatedCluster
+) -> None:
+    mock_clock.rate = 1
+    async with QuorumDevice("device", address=pair.address(1)) as device, trio.open_nursery() as nursery:
+        view = await device.next_view()
+
+        async def block() -> None:
+            mock_clock.jump(6)
+
+        nursery.start_soon(block)
+        with pytest.raises(Timeout, match="s late"):
+            await device.cast(True, view)
+        assert view.time_left > 0
+        assert CAST not in await flags(pair)
 
 
 # --- membership changes ---
@@ -446,7 +463,7 @@ async def test_pauses_grow_while_the_daemon_is_away_and_start_over_after_its_ret
 
     class Noted(Backoff):
         def pause(self) -> float:
-            pauses[self].append(self._next)
+            pauses[self].append(self._next_delay)
             return super().pause() / 100
 
     monkeypatch.setattr(services, "Backoff", Noted)
@@ -540,7 +557,7 @@ async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
 
     monkeypatch.setattr(Votequorum, "qdevice_update", unheard)
     async with QuorumDevice("device", address=hasty.address(1)) as device:
-        with pytest.raises(Timeout, match="has not confirmed"):
+        with pytest.raises(Timeout, match="did not confirm"):
             await device.rename("other")
         assert device.name == "device"
 
@@ -548,8 +565,8 @@ async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
 @pytest.mark.parametrize(
     ("foreign", "error", "text"),
     [
-        (lambda handle: handle.qdevice_unregister("device"), NotExist, "has been unregistered: start it"),
-        (lambda handle: handle.qdevice_update("device", "theirs"), InvalidParam, "called 'theirs'; start"),
+        (lambda handle: handle.qdevice_unregister("device"), NotExist, "was unregistered; restart it"),
+        (lambda handle: handle.qdevice_update("device", "theirs"), InvalidParam, "by 'theirs'; restart"),
     ],
 )
 async def test_a_device_that_another_client_unregisters_ends_with_an_error(
@@ -573,7 +590,7 @@ async def test_a_device_that_cannot_start_says_why(pair: SimulatedCluster) -> No
     async with QuorumDevice("device", address=address):
         refused = await _raised(lambda: run_qdevice("other", yes, address=address))
         assert type(refused) is Exist
-        assert "'device', on this node: use that name, or unregister it first" in str(refused)
+        assert "'device' is registered on this node; use that name, or run" in str(refused)
     assert type(await _raised(lambda: run_qdevice("", yes, address=address))) is InvalidParam
     pair.kill(1)
     assert type(await _raised(lambda: run_qdevice("device", yes, address=address))) is Library

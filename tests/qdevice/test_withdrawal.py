@@ -29,6 +29,7 @@ from votequorum_ipc import (
 )
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.qdevice import QuorumDevice, withdrawal
+from votequorum_ipc.retry import retry
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
 from .support import CAST, MASTER_WINS, NONE, REGISTERED, log_times, watch
@@ -87,9 +88,9 @@ async def test_if_a_reload_has_excluded_devices_the_vote_is_withdrawn_and_the_re
         async with cmap:
             assert await cmap.get("runtime.votequorum.qdevice_master_wins") == 1
     [left] = device.left_behind
-    assert "let the partition with a device's vote win" in left
-    assert "leaves no room for a quorum device" in left
-    assert f"quorum device device has ended, but {left}" in caplog.messages
+    assert "master_wins remains enabled" in left
+    assert "does not allow a quorum device" in left
+    assert f"quorum device device has stopped, but {left}" in caplog.messages
 
 
 def reload(cluster: Cluster, config: Config) -> None:
@@ -111,7 +112,34 @@ async def test_a_daemon_that_does_not_answer_is_not_reported_to_have_released_th
         await device.__aexit__(None, None, None)
     [left] = device.left_behind
     assert "counts its vote until quorum.device.timeout" in left
-    assert "no answer" in left
+    assert "no response" in left
+
+
+async def test_a_device_that_is_cancelled_while_it_registers_is_not_left_registered(
+    start_cluster: StartCluster,
+) -> None:
+    """The registration stays pending while the token is lost, and completes in the next ring."""
+    device = Device(model="votequorum-ipc", votes=1)
+    pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=device, totem={"token": 1000}))
+    register = Votequorum.qdevice_register
+
+    async def register_and_cancel(handle: Votequorum, name: str) -> None:
+        if not scope.cancel_called:
+            pair[2].kill()
+            scope.deadline = trio.current_time() + 0.1
+        await register(handle, name)
+
+    async with watch(pair[1]) as (one,):
+        with pytest.MonkeyPatch.context() as patch, pair[1].namespace(), trio.CancelScope() as scope:
+            patch.setattr(Votequorum, "qdevice_register", register_and_cancel)
+            async with QuorumDevice("device"):
+                pytest.fail("the registration did not wait for the next ring")
+        await one.settled(1)
+        # A later request through the ring is delivered after the registration.
+        with pair[1].namespace():
+            handle = await Votequorum.initialize()
+        async with handle:
+            await retry(handle.qdevice_register, "another")
 
 
 # --- cases that a real one cannot be made to show ---
@@ -125,7 +153,7 @@ async def test_a_daemon_that_does_not_answer_is_not_reported_to_have_released_th
 async def test_the_vote_is_withdrawn_whatever_happens_to_master_wins(
     pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, failing: Failing
 ) -> None:
-    monkeypatch.setattr(withdrawal, "STEP_SECONDS", 0.1)
+    monkeypatch.setattr(withdrawal, "STEP_TIMEOUT", 0.1)
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         monkeypatch.setattr(Votequorum, "qdevice_master_wins", failing)
@@ -136,13 +164,13 @@ async def test_the_vote_is_withdrawn_whatever_happens_to_master_wins(
 async def test_a_vote_that_cannot_be_withdrawn_is_reported(
     pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(withdrawal, "STEP_SECONDS", 0.1)
+    monkeypatch.setattr(withdrawal, "STEP_TIMEOUT", 0.1)
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
     assert await flags(pair) & EVERYTHING == REGISTERED | CAST
     [left] = device.left_behind
-    assert left.startswith("corosync counts its vote until quorum.device.timeout has passed: no answer")
+    assert left.startswith("corosync counts its vote until quorum.device.timeout expires: no response")
     assert [record.levelno for record in caplog.records] == [logging.WARNING]
 
 
@@ -226,19 +254,19 @@ async def test_a_device_that_a_reload_has_excluded_withdraws_its_old_registratio
     assert await flags(shut_out) & EVERYTHING == NONE
     # Without a device in the configuration, corosync still allows master_wins to be turned off.
     refused = shut_out.config.device is not None
-    assert ["this node stays set" in sentence for sentence in device.left_behind] == [True] * refused
+    assert ["master_wins remains enabled" in sentence for sentence in device.left_behind] == [True] * refused
 
 
 async def test_an_old_registration_that_cannot_be_withdrawn_is_reported(
     shut_out: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(withdrawal, "STEP_SECONDS", 0.1)
+    monkeypatch.setattr(withdrawal, "STEP_TIMEOUT", 0.1)
     monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
     device = QuorumDevice("device", address=shut_out.address(1))
     with pytest.raises(Access):
         await device.__aenter__()
     assert REGISTERED in await flags(shut_out)
-    assert "corosync counts its vote until quorum.device.timeout has passed" in device.left_behind[-1]
+    assert "corosync counts its vote until quorum.device.timeout expires" in device.left_behind[-1]
 
 
 @pytest.mark.parametrize(("name", "stays"), [("another", False), ("device", True)])

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final
 from unittest import mock
 
-from votequorum_ipc.running.rules import Contender, Message, Says, Terms
+from votequorum_ipc.running.rules import Contender, Message, MessageKind, Terms, _Echo
 
 from . import histories
 from .histories import Scene, Work, World
@@ -21,106 +21,106 @@ Defect = Callable[[], contextlib.AbstractContextManager[Any]]
 
 
 def one_message_is_a_proof() -> contextlib.AbstractContextManager[Any]:
-    came_back = Contender._came_back
+    came_back = Contender._handle_echo
 
     def alone(self: Contender, message: Message, node: int, stay: Any, now: float) -> None:
-        stay.back = (message, -math.inf)
+        stay.last_echo = _Echo(message, -math.inf)
         came_back(self, message, node, stay, now)
 
-    return mock.patch.object(Contender, "_came_back", alone)
+    return mock.patch.object(Contender, "_handle_echo", alone)
 
 
 def messages_count_in_any_ring() -> contextlib.AbstractContextManager[Any]:
-    heard = Contender.heard
+    heard = Contender.on_message
 
     def anywhere(self: Contender, message: Message, node: int, now: float) -> None:
-        heard(self, dataclasses.replace(message, ring=self._stay and self._stay.ring), node, now)
+        heard(self, dataclasses.replace(message, ring=self._ring_state and self._ring_state.ring), node, now)
 
-    return mock.patch.object(Contender, "heard", anywhere)
+    return mock.patch.object(Contender, "on_message", anywhere)
 
 
 def quorum_does_not_matter() -> contextlib.AbstractContextManager[Any]:
-    decided = Contender.decided
+    decided = Contender.on_quorum
     return mock.patch.object(
-        Contender, "decided", lambda self, ring, quorate, now: decided(self, ring, True, now)
+        Contender, "on_quorum", lambda self, ring, quorate, now: decided(self, ring, True, now)
     )
 
 
 def _outlasts_a_ring(*names: str) -> Defect:
     """What a member knows of one ring counts in the next one, too."""
-    settle = Contender._settle
+    settle = Contender._update_ring_state
 
     def continued(self: Contender, now: float) -> None:
-        before = self._stay or getattr(self, "_before", None)
+        before = self._ring_state or getattr(self, "_before", None)
         settle(self, now)
         self._before = before
-        if self._stay is not None and before is not None and self._stay is not before:
+        if self._ring_state is not None and before is not None and self._ring_state is not before:
             for name in names:
-                setattr(self._stay, name, getattr(before, name))
+                setattr(self._ring_state, name, getattr(before, name))
 
-    return lambda: mock.patch.object(Contender, "_settle", continued)
+    return lambda: mock.patch.object(Contender, "_update_ring_state", continued)
 
 
 def a_lease_begins_when_its_proof_is_here() -> contextlib.AbstractContextManager[Any]:
-    proven = Contender._proven
+    proven = Contender._handle_confirmed
 
     def later(self: Contender, message: Message, stay: Any, now: float) -> None:
-        proven(self, dataclasses.replace(message, sent=now) if self.until else message, stay, now)
+        proven(self, dataclasses.replace(message, sent=now) if self.deadline else message, stay, now)
 
-    return mock.patch.object(Contender, "_proven", later)
+    return mock.patch.object(Contender, "_handle_confirmed", later)
 
 
 def others_are_not_heard() -> contextlib.AbstractContextManager[Any]:
     """Nobody's messages interrupt the quiet time."""
-    return mock.patch.object(Contender, "_heard_other")
+    return mock.patch.object(Contender, "_handle_peer_message")
 
 
 def the_order_of_claims_does_not_matter() -> contextlib.AbstractContextManager[Any]:
-    heard = Contender._heard_other
+    heard = Contender._handle_peer_message
 
     def only_holders(self: Contender, message: Message, node: int, stay: Any, now: float) -> None:
-        if message.kind is Says.HOLDS or stay.claimed_at is None:
+        if message.kind is MessageKind.HOLD or stay.claimed_at is None:
             heard(self, message, node, stay, now)
 
-    return mock.patch.object(Contender, "_heard_other", only_holders)
+    return mock.patch.object(Contender, "_handle_peer_message", only_holders)
 
 
 def anybody_frees_the_lock() -> contextlib.AbstractContextManager[Any]:
-    heard = Contender._heard_stopped
+    heard = Contender._handle_stopped
 
     def believing(self: Contender, sender: str, now: float) -> None:
-        if self._stay is not None:
-            self._stay.holders = {sender: 0}
+        if self._ring_state is not None:
+            self._ring_state.holders = {sender: 0}
         heard(self, sender, now)
 
-    return mock.patch.object(Contender, "_heard_stopped", believing)
+    return mock.patch.object(Contender, "_handle_stopped", believing)
 
 
 def the_terms_of_others_do_not_matter() -> contextlib.AbstractContextManager[Any]:
-    return mock.patch.object(Contender, "_quiet", property(lambda self: self.terms.quiet))
+    return mock.patch.object(Contender, "_quiet_period", property(lambda self: self.terms.quiet_period))
 
 
 def a_lease_outlasts_longer_timeouts() -> contextlib.AbstractContextManager[Any]:
-    return mock.patch.object(Contender, "_keep_to_terms")
+    return mock.patch.object(Contender, "_apply_terms")
 
 
 def _quiet(function: Callable[[Terms], float]) -> Defect:
-    return lambda: mock.patch.object(Terms, "quiet", property(function))
+    return lambda: mock.patch.object(Terms, "quiet_period", property(function))
 
 
 def a_frozen_corosync_is_believed() -> contextlib.AbstractContextManager[Any]:
-    return mock.patch.object(Contender, "_doubt")
+    return mock.patch.object(Contender, "_distrust_quorum")
 
 
 def a_newcomer_believes_a_frozen_corosync() -> contextlib.AbstractContextManager[Any]:
-    heard = Contender._heard_stopped
+    heard = Contender._handle_stopped
 
     def believing(self: Contender, sender: str, now: float) -> None:
-        if self._stay is not None:
-            self._stay.since = -math.inf
+        if self._ring_state is not None:
+            self._ring_state.joined_at = -math.inf
         heard(self, sender, now)
 
-    return mock.patch.object(Contender, "_heard_stopped", believing)
+    return mock.patch.object(Contender, "_handle_stopped", believing)
 
 
 def nobody_ends_the_work_of_a_lost_run() -> contextlib.AbstractContextManager[Any]:
@@ -140,8 +140,8 @@ DEFECTS: Final[dict[str, tuple[Defect, Callable[[Scene], None]]]] = {
     "messages count in any ring": (messages_count_in_any_ring, histories.frozen_soon_after_a_reload),
     "quorum does not matter": (quorum_does_not_matter, histories.mended_late),
     "the quiet time outlasts a ring": (_outlasts_a_ring("quiet_since"), histories.waiter_changes_sides),
-    "what was free stays free": (_outlasts_a_ring("free"), histories.unheard_claim),
-    "a claim outlasts a ring": (_outlasts_a_ring("claimed_at", "won"), histories.unheard_claim),
+    "what was free stays free": (_outlasts_a_ring("released"), histories.unheard_claim),
+    "a claim outlasts a ring": (_outlasts_a_ring("claimed_at", "claim_won"), histories.unheard_claim),
     "a lease begins when its proof is here": (
         a_lease_begins_when_its_proof_is_here,
         histories.thawed_for_a_moment,

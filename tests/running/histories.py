@@ -15,7 +15,7 @@ import random
 from collections.abc import Callable
 from typing import Any, Final
 
-from votequorum_ipc.running.rules import HEARTBEAT, Contender, Message, Says, Terms
+from votequorum_ipc.running.rules import HEARTBEAT, Contender, Message, MessageKind, Terms, _PeerTerms
 from votequorum_ipc.types import RingId
 
 from .corosync import DEVICE_KEEPS, Corosync
@@ -37,16 +37,16 @@ class Work:
     ends: bool = False
     """Whether it has been told to end."""
     told_by_run: bool = False
-    """Whether it was not the guardian's own decision."""
+    """Whether it was not the supervisor's own decision."""
 
 
 class Member:
-    """`run` on a node: it hears of things late, and may be frozen or killed. Its guardian is neither."""
+    """`run` on a node: it hears of things late, and may be frozen or killed. Its supervisor is neither."""
 
     def __init__(self, world: World, node: int, name: str) -> None:
         self.world, self.node, self.id = world, node, name
         self.contender = Contender(name, world.terms, world.now)
-        self.contender._asked[""] = (world.longest, world.now)
+        self.contender._peer_terms[""] = _PeerTerms(world.longest, world.now)
         self.alive, self.frozen, self.in_group = True, False, False
         self.asked = 0
         """The life of the corosync that it has asked to join."""
@@ -60,19 +60,19 @@ class Member:
     # --- what corosync tells (the protocol `Client`) ---
 
     def ring(self, ring: RingId) -> None:
-        self._tell(self._from_cpg, 0.001, self.contender.joined, ring)
+        self._tell(self._from_cpg, 0.001, self.contender.on_ring, ring)
 
     def decision(self, ring: RingId, quorate: bool) -> None:
         self._tell(
-            self._from_quorum, self.world.random.random() * 0.01, self.contender.decided, ring, quorate
+            self._from_quorum, self.world.random.random() * 0.01, self.contender.on_quorum, ring, quorate
         )
 
     def deliver(self, node: int, message: Message) -> None:
-        self._tell(self._from_cpg, 0.001, self.contender.heard, message, node)
+        self._tell(self._from_cpg, 0.001, self.contender.on_message, message, node)
 
     def lost(self) -> None:
         self.in_group = False
-        self._tell(self._from_cpg, 0.001, self.contender.disconnected)
+        self._tell(self._from_cpg, 0.001, self.contender.on_disconnect)
 
     def _tell(self, queue: list[Any], late: float, function: Callable[..., None], *args: Any) -> None:
         queue.append((function, args))
@@ -105,16 +105,16 @@ class Member:
     def _act(self) -> None:
         """Send what the rules say, and start, prolong or end the work."""
         contender, world = self.contender, self.world
-        if contender.until is not None and not world.now < contender.until:
+        if contender.deadline is not None and not world.now < contender.deadline:
             contender.tick(world.now)
-        if contender.until is None:
+        if contender.deadline is None:
             if self.work is not None:
                 world.end(self.work, contender.reason, by_run=True)
         elif self.work is None:
-            self.work = world.begin(self, contender.until)
+            self.work = world.begin(self, contender.deadline)
         else:
-            world.change(self.work, contender.until)
-        # The guardian knows a shorter time before the others do.
+            world.change(self.work, contender.deadline)
+        # The supervisor knows a shorter time before the others do.
         for message in contender.outgoing:
             world.request(self.node, message)
         contender.outgoing.clear()
@@ -122,11 +122,11 @@ class Member:
             self._gone("ends")
 
     def work_ended(self, work: Work) -> None:
-        """The guardian tells that nothing is left of the work. It tells the group if this process is dead, or
+        """The supervisor reports that the work has stopped. It tells the group if this process is dead, or
         was frozen when the time was over."""
         if self.alive and not self.frozen:
             self.work = None
-            self.contender.ended(self.world.now, for_good=self.leaves)
+            self.contender.on_work_stopped(self.world.now, final=self.leaves)
             self._act()
         else:
             self.ended_meanwhile = work
@@ -143,7 +143,7 @@ class Member:
             if self.work is not None:
                 self.world.end(self.work, "asked to end", by_run=True)
             else:
-                self.contender.ended(self.world.now, for_good=True)
+                self.contender.on_work_stopped(self.world.now, final=True)
                 self._act()
 
     def kill(self) -> None:
@@ -185,7 +185,7 @@ class World(Corosync):
     def __init__(self, seed: int, nodes: int, *, device: bool = False) -> None:
         super().__init__(seed, nodes, device=device)
         self.terms = TERMS[device]
-        self.longest = self.terms.quiet
+        self.longest = self.terms.quiet_period
         """The longest quiet time so far. A newcomer could not know of it: docs/lock.md excludes that."""
         self.members: list[Member] = []
         self.works: list[Work] = []
@@ -203,7 +203,7 @@ class World(Corosync):
         """Other timeouts are configured, and the members read them, except for one."""
         self.note(f"a lease lasts {lease:g} s")
         self.terms = dataclasses.replace(self.terms, lease=lease)
-        self.longest = max(self.longest, self.terms.quiet)
+        self.longest = max(self.longest, self.terms.quiet_period)
         for member in self.members:
             if member is not but:
                 member.contender.terms = self.terms
@@ -239,7 +239,7 @@ class World(Corosync):
         return work
 
     def change(self, work: Work, until: float) -> None:
-        """Tell the guardian a later time, or an earlier one."""
+        """Tell the supervisor a later time, or an earlier one."""
         earlier, work.until = until < work.until, until
         if earlier:
             self.after(until - self.now, self._guard, work)
@@ -266,9 +266,9 @@ class World(Corosync):
         work.member.work_ended(work)
 
     def say_stopped(self, member: Member, times: int = 4) -> None:
-        """The guardian says it for a `run` that cannot."""
+        """The supervisor says it for a `run` that cannot."""
         if times:
-            message = Message(Says.STOPPED, member.id, None, self.now, self.terms)
+            message = Message(MessageKind.STOPPED, member.id, None, self.now, self.terms)
             self.request(member.node, message)
             self.after(HEARTBEAT, self.say_stopped, member, times - 1)
 
@@ -409,9 +409,9 @@ def unheard_claim_after_waiting(scene: Scene) -> None:
     world, before = scene.world, scene.holder
     mute = scene.others[0]
     scene.holder.kill()
-    world.after(world.terms.quiet - 0.5, world.unless_mended, world.mute.__setitem__, mute, True)
+    world.after(world.terms.quiet_period - 0.5, world.unless_mended, world.mute.__setitem__, mute, True)
     scene.watch(
-        world.terms.quiet + 15,
+        world.terms.quiet_period + 15,
         lambda: world.holder() not in (None, before),
         lambda: scene.cut_off(world.works[0].member.node),
     )
@@ -602,7 +602,7 @@ def history(seed: int, situation: Callable[[Scene], None] | None = None) -> Outc
         world.after(chance.random() / 2, world.start, node)
         if node == 0 or chance.random() < 0.8:
             world.after(1 + chance.random() * 3, world.member, node)
-    world.run(world.terms.quiet + 14)
+    world.run(world.terms.quiet_period + 14)
     holder = world.holder()
     if situation is not None and holder is not None:
         world.note(f"--- {situation.__name__}")
@@ -612,10 +612,10 @@ def history(seed: int, situation: Callable[[Scene], None] | None = None) -> Outc
         for _ in range(chance.randint(0 if situation else 2, 9)):
             _fault(world)
             world.run(chance.choice((0.2, 1, 3, 8, 15)) * chance.random() * 2)
-    world.run(45 + world.terms.quiet * (situation in WITH_DEVICE))
+    world.run(45 + world.terms.quiet_period * (situation in WITH_DEVICE))
     _mend_all(world, chance)
-    world.run(world.terms.quiet + 5)
-    patience = 2 * world.terms.quiet
+    world.run(world.terms.quiet_period + 5)
+    patience = 2 * world.terms.quiet_period
     while world.violation is None and world.holder() is None:
         if patience < 0:
             world.violation = "nobody runs it, though all is well"

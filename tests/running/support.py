@@ -37,7 +37,7 @@ class Run:
     def __exit__(self, *exc_info: object) -> None:
         with self.process:
             self.process.kill()
-            self.rest()  # its guardian ends what is left
+            self.rest()  # its supervisor ends what is left
 
     def prints(self, line: str) -> None:
         """Wait for the next line of the command."""

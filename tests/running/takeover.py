@@ -132,7 +132,7 @@ def on_stage(nodes: Cluster, directory: Path, stop_within: float, *options: str)
         yield stage
     finally:
         for run in stage.runs.values():
-            run.signal(signal.SIGKILL)  # the guardians end the commands
+            run.signal(signal.SIGKILL)  # the supervisors end the commands
             run.close()
 
 
@@ -168,10 +168,10 @@ EVENTS: Final[dict[str, Callable[[Stage, int], None]]] = {
     "`run` gets SIGTERM": _end,
     "`run` is killed": _kill_run,
     "`run` hangs": _freeze_run,
-    "its node is cut off": _cut_off,
-    "its corosync is stopped": _stop_corosync,
-    "its corosync is killed": _kill_corosync,
-    "its corosync hangs": _freeze_corosync,
+    "the node is isolated": _cut_off,
+    "corosync is stopped": _stop_corosync,
+    "corosync is killed": _kill_corosync,
+    "corosync hangs": _freeze_corosync,
 }
 """What happens to the node that runs the command."""
 
@@ -190,7 +190,7 @@ def _row(event: str, seconds: list[float]) -> str:
 def main(times: int, out: bool) -> None:
     """Measure with corosync's default timeouts; some minutes for each time."""
     leftovers.reap()
-    table = "| what happens | seconds |\n|---|--:|\n"
+    table = "| Event on the holder | Seconds |\n|---|--:|\n"
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
         config = Config(nodes=three_nodes(), totem={"token": 3000, "token_coefficient": 650})
         nodes = stack.enter_context(cluster(config, Path(directory)))

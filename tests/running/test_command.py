@@ -7,18 +7,18 @@ import os
 
 import pytest
 
-from votequorum_ipc._process.supervisor import Task
+from votequorum_ipc._process.supervisor import Job
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.running import command
-from votequorum_ipc.running.command import CommandEnded, GuardedCommand
-from votequorum_ipc.running.runner import Overtaken
+from votequorum_ipc.running.command import CommandExited, SupervisedCommand
+from votequorum_ipc.running.runner import Interrupted
 
 
 @pytest.fixture
 def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What the command says. This process must not adopt the orphans of other tests."""
-    monkeypatch.setattr(command, "adopt_orphans", lambda: None)
-    monkeypatch.setattr(command, "_FIRST_PAUSE", 0.01)
+    monkeypatch.setattr(command, "become_subreaper", lambda: None)
+    monkeypatch.setattr(command, "_INITIAL_RETRY_DELAY", 0.01)
     return []
 
 
@@ -28,15 +28,24 @@ async def test_a_command_is_tried_again_when_the_machine_can_start_it(
     def full() -> int:
         raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
 
-    work = GuardedCommand(Task(["true"], {}, 1, say=said.append))
-    work.may_run_until(boottime() + 60)
+    work = SupervisedCommand(Job(["true"], {}, 1, log=said.append))
+    work.set_deadline(boottime() + 60)
     with monkeypatch.context() as busy:
         busy.setattr(os, "fork", full)
-        with pytest.raises(Overtaken):
+        with pytest.raises(Interrupted):
             await work.run()
-    assert said[0].startswith("cannot be started: Resource temporarily unavailable; the next attempt is in ")
-    with pytest.raises(CommandEnded, match="exit status 0"):
+    assert said[0].startswith("cannot be started: Resource temporarily unavailable; retrying in ")
+    with pytest.raises(CommandExited, match="exited with status 0"):
         await work.run()
+
+
+def test_no_command_is_started_without_a_subreaper(monkeypatch: pytest.MonkeyPatch) -> None:
+    def denied(*_: int) -> None:
+        raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
+
+    monkeypatch.setattr("votequorum_ipc._util.kernel._prctl", denied)
+    with pytest.raises(OSError, match="allow prctl in the seccomp profile"):
+        SupervisedCommand(Job(["true"], {}, 1))
 
 
 def test_no_command_is_started_that_could_not_be_ended(
@@ -44,5 +53,5 @@ def test_no_command_is_started_that_could_not_be_ended(
 ) -> None:
     """In another pid namespace than that of /proc, this process has another number."""
     monkeypatch.setattr(os, "getpid", lambda: 1)
-    with pytest.raises(OSError, match="mount the proc of this pid namespace"):
-        GuardedCommand(Task(["true"], {}, 1))
+    with pytest.raises(OSError, match="mount /proc for this namespace"):
+        SupervisedCommand(Job(["true"], {}, 1))

@@ -23,9 +23,9 @@ from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.running import lock
 from votequorum_ipc.running.group import LockGroup, decode, encode
 from votequorum_ipc.running.lock import LockPermit
-from votequorum_ipc.running.permit import Standing
-from votequorum_ipc.running.rules import Message, Says, Terms
-from votequorum_ipc.running.settings import why_not
+from votequorum_ipc.running.permit import Permission
+from votequorum_ipc.running.rules import Message, MessageKind, Terms
+from votequorum_ipc.running.settings import unsafe_reason
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
 
@@ -43,35 +43,35 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 @every_way()
 async def test_the_permission_is_renewed_until_the_work_has_ended(shm_daemon: Daemon, quick: None) -> None:
     async with aclosing(LockPermit("renewed", stop_within=0.1)) as permit:
-        while (first := await permit.standing()).until is None:
+        while (first := await permit.next_permission()).deadline is None:
             pass
-        renewed = await permit.standing()
-        assert renewed.until is not None
-        assert boottime() < first.until < renewed.until < math.inf
-        await permit.ended(for_good=False)
-        assert (await permit.standing()).until is None
+        renewed = await permit.next_permission()
+        assert renewed.deadline is not None
+        assert boottime() < first.deadline < renewed.deadline < math.inf
+        await permit.release(final=False)
+        assert (await permit.next_permission()).deadline is None
         # the others know, so it is free at once
-        while (await permit.standing()).until is None:
+        while (await permit.next_permission()).deadline is None:
             pass
-        await permit.ended(for_good=True)
+        await permit.release(final=True)
 
 
 @every_way()
 async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
     shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lock, "_ANSWERS_WITHIN", 1.5)
+    monkeypatch.setattr(lock, "_RESPONSE_TIMEOUT", 1.5)
     with shm_daemon.frozen():
         async with aclosing(LockPermit("frozen", stop_within=0.1)) as permit:
-            assert await permit.standing() == Standing(None, "corosync does not answer")
+            assert await permit.next_permission() == Permission(None, "corosync is not responding")
     async with aclosing(LockPermit("frozen", stop_within=0.1)) as permit:
-        while (await permit.standing()).until is None:
+        while (await permit.next_permission()).deadline is None:
             pass
         with shm_daemon.frozen():
-            while (standing := await permit.standing()).until is not None:
+            while (permission := await permit.next_permission()).deadline is not None:
                 pass
-            assert "did not answer in time" in standing.reason
-            await permit.ended(for_good=False)
+            assert "did not respond in time" in permission.reason
+            await permit.release(final=False)
 
 
 async def test_a_member_that_corosync_refuses_asks_more_and_more_rarely(
@@ -87,10 +87,10 @@ async def test_a_member_that_corosync_refuses_asks_more_and_more_rarely(
 
     monkeypatch.setattr(LockGroup, "connect", refused)
     async with aclosing(LockPermit("refused", stop_within=1)) as permit:
-        permit._knows_terms = True  # it was allowed before
-        assert await permit.standing() == Standing(None, "refused")
+        permit._has_read_terms = True  # it was allowed before
+        assert await permit.next_permission() == Permission(None, "refused")
         with trio.move_on_after(60):
-            await permit.standing()
+            await permit.next_permission()
     assert attempts < 20
 
 
@@ -101,14 +101,14 @@ async def test_the_configuration_is_looked_at_again_after_a_reload(
         return Terms(lease=0.4, stop_within=0.1), "unsafe"
 
     async with aclosing(LockPermit("reloaded", stop_within=0.1)) as permit, await Cfg.initialize() as cfg:
-        while (await permit.standing()).until is None:
+        while (await permit.next_permission()).deadline is None:
             pass
         monkeypatch.setattr(lock, "read_terms", unsafe)
         await cfg.reload_config()
-        while (standing := await permit.standing()).until is not None:
+        while (permission := await permit.next_permission()).deadline is not None:
             pass
-        assert standing.reason.startswith("unsafe; or use --fenced")
-        await permit.ended(for_good=True)
+        assert permission.reason.startswith("unsafe; or use --fenced")
+        await permit.release(final=True)
 
 
 async def test_a_lock_needs_no_new_connection_while_it_is_held(
@@ -117,15 +117,15 @@ async def test_a_lock_needs_no_new_connection_while_it_is_held(
     """As where /dev/shm is full. A reload lets it look at the configuration again."""
     monkeypatch.setattr(FailoverTimes, "total", 2.0)
     async with aclosing(LockPermit("full", stop_within=0.1)) as permit, await Cfg.initialize() as cfg:
-        while (await permit.standing()).until is None:
+        while (await permit.next_permission()).deadline is None:
             pass
         for client in (Cmap, Cpg, Quorum, Votequorum):
             monkeypatch.setattr(client, "initialize", None)
         await cfg.reload_config()
         for _ in range(3):
-            assert (await permit.standing()).until is not None
+            assert (await permit.next_permission()).deadline is not None
         assert permit._group.current
-        assert not permit._group.current.unsettled
+        assert not permit._group.current.config_changed
 
 
 async def test_a_ghost_in_the_group_does_not_keep_the_lock(shm_daemon: Daemon, quick: None) -> None:
@@ -133,9 +133,9 @@ async def test_a_ghost_in_the_group_does_not_keep_the_lock(shm_daemon: Daemon, q
     async with await Cpg.initialize() as ghost, aclosing(LockPermit("house", stop_within=0.1)) as permit:
         ghost._pid = 1  # not this process
         await ghost.join("votequorum-ipc:house")
-        while (await permit.standing()).until is None:
+        while (await permit.next_permission()).deadline is None:
             pass
-        await permit.ended(for_good=True)
+        await permit.release(final=True)
 
 
 def test_a_name_that_no_group_can_have_is_refused() -> None:
@@ -145,7 +145,7 @@ def test_a_name_that_no_group_can_have_is_refused() -> None:
 
 
 def test_work_that_may_take_for_ever_to_end_is_refused() -> None:
-    with pytest.raises(InvalidParam, match="wait for ever"):
+    with pytest.raises(InvalidParam, match="wait forever"):
         LockPermit("web", stop_within=math.inf)
 
 
@@ -155,7 +155,7 @@ NONE = InfoFlags(0)
 TERMS = st.builds(Terms, *[st.floats(0, 1e6)] * 3)
 MESSAGES = st.builds(
     Message,
-    st.sampled_from(Says),
+    st.sampled_from(MessageKind),
     st.text(),
     st.none() | st.builds(RingId, st.integers(0, 2**32 - 1), st.integers(0, 2**64 - 1)),
     st.floats(0, 1e9),
@@ -186,7 +186,7 @@ def test_what_no_member_would_say_is_no_message(
 ) -> None:
     for text in (raw, json.dumps(json.loads(encode(message)) | changed).encode()):
         heard = decode(text)
-        assert heard is None or heard.terms.quiet < math.inf
+        assert heard is None or heard.terms.quiet_period < math.inf
 
 
 def _info(flags: InfoFlags = NONE, expected: int = 3, device: int = 0) -> NodeInfo:
@@ -197,10 +197,10 @@ NODELIST = {f"nodelist.node.{at}.nodeid": at + 1 for at in range(3)}
 
 
 def test_a_configuration_in_which_any_two_quorate_partitions_have_a_node_in_common_is_accepted() -> None:
-    assert why_not(_info(InfoFlags.WAIT_FOR_ALL), NODELIST) == ""
-    assert why_not(_info(expected=2), NODELIST) == ""
-    assert why_not(_info(expected=4, device=1), NODELIST) == ""
-    assert why_not(_info(expected=3, device=1), NODELIST) == ""  # it has not registered yet
+    assert unsafe_reason(_info(InfoFlags.WAIT_FOR_ALL), NODELIST) == ""
+    assert unsafe_reason(_info(expected=2), NODELIST) == ""
+    assert unsafe_reason(_info(expected=4, device=1), NODELIST) == ""
+    assert unsafe_reason(_info(expected=3, device=1), NODELIST) == ""  # it has not registered yet
 
 
 @pytest.mark.parametrize(
@@ -211,12 +211,12 @@ def test_a_configuration_in_which_any_two_quorate_partitions_have_a_node_in_comm
         (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing: remove it"),
         (_info(InfoFlags.AUTO_TIE_BREAKER), "auto_tie_breaker: use a quorum device"),
         (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale: remove it"),
-        (_info(expected=1), "1 of 3 votes are a quorum: run votequorum-ipc setexpected 3"),
-        (_info(device=2), "2 of 5 votes are a quorum"),
+        (_info(expected=1), "the quorum is 1 of 3 votes: run votequorum-ipc setexpected 3"),
+        (_info(device=2), "the quorum is 2 of 5 votes"),
     ],
 )
 def test_any_other_configuration_is_refused_with_advice(info: NodeInfo | None, advice: str) -> None:
-    assert advice in why_not(info, NODELIST)
+    assert advice in unsafe_reason(info, NODELIST)
 
 
 async def test_the_next_of_three_nodes_gets_it_when_the_first_is_cut_off(quick: None) -> None:
@@ -227,9 +227,9 @@ async def test_the_next_of_three_nodes_gets_it_when_the_first_is_cut_off(quick: 
         async with aclosing(LockPermit("three", stop_within=0.1, address=address)) as permit:
             held = False
             while True:
-                until = (await permit.standing()).until
+                until = (await permit.next_permission()).deadline
                 if until is None and held:
-                    await permit.ended(for_good=False)
+                    await permit.release(final=False)
                 if until is not None and not held:
                     holders.append(node)
                 held = until is not None
@@ -241,4 +241,5 @@ async def test_the_next_of_three_nodes_gets_it_when_the_first_is_cut_off(quick: 
         first = holders[0]
         cluster.partition({first}, {1, 2, 3} - {first})
         await eventually_async(lambda: len(holders) == 2)
+        assert holders[1] != first
         nursery.cancel_scope.cancel()

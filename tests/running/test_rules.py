@@ -74,23 +74,23 @@ def test_of_two_holders_that_meet_one_keeps_the_lock_though_the_other_ends_at_on
     first, second, waiting = members = [Contender(name, Terms(5, 1), 0) for name in ("a", "b", "c")]
     _together([first], RingId(1, 1), 0)
     _together([second, waiting], RingId(2, 1), 0)
-    assert None not in (first.until, second.until)
+    assert None not in (first.deadline, second.deadline)
     _together(members, RingId(1, 2), 20)
-    assert [member.until is None for member in members] == [False, True, True]
+    assert [member.deadline is None for member in members] == [False, True, True]
 
 
 def _together(members: list[Contender], ring: RingId, now: float) -> None:
     """Members spend 20 seconds in a ring. What the first of them say comes first, and work ends at once."""
     for member in members:
-        member.joined(ring, now)
-        member.decided(ring, True, now)
+        member.on_ring(ring, now)
+        member.on_quorum(ring, True, now)
     for _ in range(40):
         while sender := next((member for member in members if member.outgoing), None):
             message = sender.outgoing.pop(0)
             for member in members:
-                member.heard(message, members.index(sender), now)
-                if member.until is None and member._runs:
-                    member.ended(now)
+                member.on_message(message, members.index(sender), now)
+                if member.deadline is None and member._work_may_be_running:
+                    member.on_work_stopped(now)
         now += HEARTBEAT
         for member in members:
             member.tick(now)
@@ -111,7 +111,7 @@ def test_after_short_timeouts_are_back_a_takeover_is_as_fast_as_before() -> None
     holder = world.holder()
     holder.kill()
     world.kill(holder.node)
-    _go_on(world, world.terms.quiet + 15)
+    _go_on(world, world.terms.quiet_period + 15)
     assert world.holder() not in (None, holder)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import functools
 import logging
 import signal
@@ -48,13 +49,13 @@ async def test_work_is_awaited_to_its_end_before_it_starts_again(
         finally:
             cluster.heal()
             await shielded(0.05, sleep, DEADLINE)
-            seen.append("ends")
+            seen.append("stops")
         return "not cancelled"
 
     assert await run_while_quorate(work, 5, address=cluster.address(1)) == "done"
-    assert seen == ["starts", "ends", "starts", "ends", "starts"]
+    assert seen == ["starts", "stops", "starts", "stops", "starts"]
     decisions = [message.partition(":")[0] for message in caplog.messages]
-    assert [each for each in decisions if each != "waits"] == ["starts", "ends", "starts", "ends", "starts"]
+    assert [each for each in decisions if each != "waits"] == ["starts", "stops", "starts", "stops", "starts"]
 
 
 @in_each_loop
@@ -178,9 +179,9 @@ def test_the_process_is_killed_if_the_work_blocks_its_loop_but_not_without_a_wat
 @pytest.mark.parametrize(
     ("options", "complaint"),
     [
-        ({"stop_within": 0}, "stop_within is a positive number of seconds"),
-        ({"stop_within": "x"}, "stop_within is a positive number of seconds"),
-        ({"lock": 5}, "lock is a name"),
+        ({"stop_within": 0}, "stop_within must be a positive number of seconds"),
+        ({"stop_within": "x"}, "stop_within must be a positive number of seconds"),
+        ({"lock": 5}, "lock must be a str"),
     ],
 )
 async def test_an_invalid_argument_is_named(options: dict[str, Any], complaint: str) -> None:
@@ -189,5 +190,20 @@ async def test_an_invalid_argument_is_named(options: dict[str, Any], complaint: 
 
 
 async def test_a_coroutine_in_place_of_its_function_is_an_error_that_says_what_to_write() -> None:
-    with contextlib.closing(sleep(0)) as called, pytest.raises(TypeError, match="give the function itself"):
+    with contextlib.closing(sleep(0)) as called, pytest.raises(TypeError, match="pass work, not work"):
         await run_while_quorate(called)  # type: ignore[arg-type]
+
+
+async def test_work_runs_without_kernel_timers_only_if_the_watchdog_is_disabled(
+    cluster: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def denied(signum: int) -> None:
+        raise OSError(errno.ENOSYS, "Function not implemented")
+
+    async def work() -> str:
+        return "done"
+
+    monkeypatch.setattr("votequorum_ipc.running.coroutine.KillTimer", denied)
+    with pytest.raises(OSError, match="or pass watchdog=False"):
+        await run_while_quorate(work, address=cluster.address(1))
+    assert await run_while_quorate(work, address=cluster.address(1), watchdog=False) == "done"

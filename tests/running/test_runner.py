@@ -10,36 +10,36 @@ from tests.real.waiting import DEADLINE
 from tests.ways import TASKS, every_way
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.ipc.backend import sleep
-from votequorum_ipc.running.permit import Standing
-from votequorum_ipc.running.runner import Overtaken, StillRuns, run_permitted
+from votequorum_ipc.running.permit import Permission
+from votequorum_ipc.running.runner import Interrupted, StopFailed, run_permitted
 
-YES, NO = Standing(math.inf, "yes"), Standing(None, "no")
+YES, NO = Permission(math.inf, "yes"), Permission(None, "no")
 
 
 class Script:
-    """A permit that says these standings, then nothing; and YES each time the work has ended.
+    """A permit that says these permissions, then nothing; and YES each time the work has ended.
 
     `heard` has what the permit was told, and when the work started.
     """
 
-    def __init__(self, *standings: Standing) -> None:
-        self.standings = [*standings]
+    def __init__(self, *permissions: Permission) -> None:
+        self.permissions = [*permissions]
         self.heard: list[object] = []
         self.announced: list[str] = []
 
     async def aclose(self) -> None:
         self.heard.append("closed")
 
-    async def standing(self) -> Standing:
-        if not self.standings:
+    async def next_permission(self) -> Permission:
+        if not self.permissions:
             await sleep(DEADLINE)
-        return self.standings.pop(0)
+        return self.permissions.pop(0)
 
-    async def ended(self, *, for_good: bool) -> None:
-        self.heard.append("ended for good" if for_good else "ended")
-        self.standings = [YES]
+    async def release(self, *, final: bool) -> None:
+        self.heard.append("ended for good" if final else "ended")
+        self.permissions = [YES]
 
-    async def ended_in_guardian(self) -> None:
+    async def release_in_supervisor(self) -> None:
         raise NotImplementedError
 
     def announce(self, decision: str, reason: str) -> None:
@@ -73,14 +73,14 @@ async def test_the_end_is_told_after_each_run() -> None:
 
 @in_each_loop
 async def test_work_ends_when_its_permission_runs_out() -> None:
-    permit = Script(Standing(boottime() + 0.2, "for a moment"))
+    permit = Script(Permission(boottime() + 0.2, "for a moment"))
     assert await permit.run(None, "done") == "done"
     assert [each for each in permit.heard if each != "starts"] == ["ended", "ended for good", "closed"]
 
 
 @in_each_loop
 async def test_a_permission_that_has_run_out_is_given_back_unused() -> None:
-    permit = Script(Standing(boottime(), "late"))
+    permit = Script(Permission(boottime(), "late"))
     await permit.run("done")
     assert permit.heard == ["ended", "starts", "ended for good", "closed"]
 
@@ -88,51 +88,51 @@ async def test_a_permission_that_has_run_out_is_given_back_unused() -> None:
 @in_each_loop
 async def test_work_that_was_ended_from_outside_starts_again() -> None:
     permit = Script(YES)
-    await permit.run(Overtaken(), "done")
+    await permit.run(Interrupted(), "done")
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop
 async def test_the_log_tells_why_work_was_ended_from_outside() -> None:
     permit = Script(YES)
-    await permit.run(Overtaken("no renewal in time"), "done")
-    assert permit.announced[1] == "ends: no renewal in time"
+    await permit.run(Interrupted("no renewal in time"), "done")
+    assert permit.announced[1] == "stops: no renewal in time"
 
 
 @in_each_loop
 async def test_the_log_tells_that_corosync_has_not_answered() -> None:
-    permit = Script(Standing(boottime() + 0.2, "yes"))
+    permit = Script(Permission(boottime() + 0.2, "yes"))
     await permit.run(None, "done")
-    silence = "corosync has not answered in time; the other nodes may go on without this one"
-    assert permit.announced[:2] == ["starts: yes", f"ends: {silence}"]
+    silence = "corosync did not respond in time; the other nodes may continue without this one"
+    assert permit.announced[:2] == ["starts: yes", f"stops: {silence}"]
 
 
 @in_each_loop
 async def test_the_log_tells_why_nobody_could_tell_until_the_end() -> None:
     until = boottime() + 0.2
-    permit = Script(Standing(until, "yes"), Standing(until, "unknown", "it restarts"))
+    permit = Script(Permission(until, "yes"), Permission(until, "unknown", "it restarts"))
     await permit.run(None, "done")
-    doubt = "unknown: it restarts; the other nodes may go on without this one"
-    assert permit.announced[1:3] == ["goes on: unknown: it restarts", f"ends: {doubt}"]
+    doubt = "unknown: it restarts; the other nodes may continue without this one"
+    assert permit.announced[1:3] == ["continues: unknown: it restarts", f"stops: {doubt}"]
 
 
 @in_each_loop
 async def test_the_end_is_not_told_if_something_may_still_run() -> None:
     permit = Script(YES)
-    with pytest.raises(StillRuns):
-        await permit.run(StillRuns())
+    with pytest.raises(StopFailed):
+        await permit.run(StopFailed())
     assert permit.heard == ["starts", "closed"]
 
 
 async def test_the_log_tells_changes_and_not_each_detail() -> None:
     """A text that counts seconds is another one each time."""
-    undecided = [Standing(None, "quorum is unknown", f"for about {seconds} s") for seconds in range(3)]
-    permit = Script(*undecided, NO, YES, *[Standing(math.inf, "yes", str(each)) for each in range(3)], NO)
+    undecided = [Permission(None, "quorum is unknown", f"for about {seconds} s") for seconds in range(3)]
+    permit = Script(*undecided, NO, YES, *[Permission(math.inf, "yes", str(each)) for each in range(3)], NO)
     await permit.run(None, "done")
     assert permit.announced == [
         "waits: quorum is unknown: for about 0 s",
         "waits: no",
         "starts: yes",
-        "ends: no",
+        "stops: no",
         "starts: yes",
     ]

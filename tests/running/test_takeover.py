@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import itertools
 import json
+import signal
+import sys
+import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,6 +21,8 @@ from tests.real.config import Config, Device, Node
 from tests.real.daemon import Daemon
 from tests.real.waiting import eventually
 from tests.running.takeover import EVENTS, NAME, Stage, on_stage
+from votequorum_ipc import InfoFlags
+from votequorum_ipc.blocking import Votequorum
 
 STOP_WITHIN = 1.0
 
@@ -37,10 +44,10 @@ def test_one_of_three_nodes_runs_it_and_then_another(cluster3: Cluster, tmp_path
         }
         other = votequorum_ipc(cluster3[1], "run", "--lock", NAME, "--stop-within", "2", "--", "true")
         assert other.returncode == 125
-        assert f"node{first} runs it with 1 s to stop, and this node would with 2 s" in other.stderr
+        assert f"node{first} uses 1 s, but this node uses 2 s" in other.stderr
         stage.measure(EVENTS["`run` gets SIGTERM"])
         second = stage.holder()
-        stage.measure(EVENTS["its node is cut off"])
+        stage.measure(EVENTS["the node is isolated"])
         assert votequorum_ipc(cluster3[second], "holder", NAME).returncode == 1
         assert not stage.overlaps()
 
@@ -95,8 +102,55 @@ def test_two_nodes_and_a_device(start_cluster: StartCluster, tmp_path: Path) -> 
         eventually(lambda: len(stage.lines()) > before + 1000)
         assert {node for _, node in stage.lines()} == {first}
         nodes.heal()
-        stage.measure(EVENTS["its node is cut off"])
+        stage.measure(EVENTS["the node is isolated"])
         assert not stage.overlaps()
+
+
+LEASE_DEVICE = """
+import sys, trio
+from votequorum_ipc.qdevice import Lease, run_qdevice
+trio.run(run_qdevice, "lease", Lease(sys.argv[1], silence=3))
+"""
+
+
+@pytest.mark.thorough
+def test_it_runs_once_while_a_flapping_link_keeps_a_dead_devices_vote(
+    start_cluster: StartCluster, tmp_path: Path
+) -> None:
+    """Each membership change restarts sync_timeout, so `getinfo` reports quorum in both partitions."""
+    device = Device(model="lease", votes=1, timeout=3000, sync_timeout=8000)
+    totem = {"token": 800, "token_coefficient": 0}
+    nodes = start_cluster(Config(nodes=tuple(map(Node, (1, 2, 3, 4))), device=device, totem=totem))
+    store = tmp_path / "lease"
+    store.mkdir()
+
+    def has_flag(node: int, flag: InfoFlags) -> bool:
+        with nodes[node].namespace(), Votequorum.initialize() as votequorum:
+            return flag in votequorum.getinfo().flags
+
+    devices = {}
+    for node in (1, 2, 3, 4):  # Node 1 gets the lease.
+        argv = [sys.executable, "-c", LEASE_DEVICE, str(store)]
+        devices[node] = nodes[node].host.start(argv, tmp_path / f"device{node}.log")
+        eventually(partial(has_flag, node, InfoFlags.QDEVICE_CAST_VOTE))
+    nodes.partition([1, 2], [3, 4])
+    nodes.wait_agreed()
+
+    with on_stage(nodes, tmp_path, STOP_WITHIN) as stage:
+        first = stage.holder()
+        assert first in (1, 2)
+        devices[1].signal(signal.SIGKILL)
+        devices[2].signal(signal.SIGKILL)
+        flaps = itertools.cycle([([1], [2], [3, 4]), ([1, 2], [3, 4])])
+        for groups in itertools.islice(flaps, 20):
+            nodes.partition(*groups)
+            time.sleep(4)  # The period of the flapping link, which must be shorter than sync_timeout.
+            if stage.lines()[-1][1] != first:
+                break
+
+        assert (has_flag(1, InfoFlags.QUORATE), has_flag(3, InfoFlags.QUORATE)) == (True, True)
+        holders = [node for node, _ in itertools.groupby(node for _, node in sorted(stage.lines()))]
+        assert holders in ([first, 3], [first, 4]), stage.describe()
 
 
 def quorate(node: Daemon) -> bool:
@@ -108,7 +162,7 @@ def test_run_refuses_a_lock_with_two_node(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1), Node(2, "127.0.0.2")), quorum={"two_node": 1})
     refused = votequorum_ipc(start_daemon(config), "run", "--lock", "web", "--", "true")
     assert refused.returncode == 125
-    assert "two partitions may be quorate at once with two_node" in refused.stderr
+    assert "two partitions can both be quorate with two_node" in refused.stderr
     assert "--fenced" in refused.stderr
 
 
@@ -121,10 +175,10 @@ def test_after_a_split_without_fencing_one_of_two_nodes_goes_on(
         first = stage.holder()
         nodes.isolate(1)
         eventually(lambda: {node for _, node in stage.lines()} == {1, 2}, otherwise=stage.describe)
-        assert " ends: " not in stage.said(first)
+        assert " stops: " not in stage.said(first)
         nodes.heal()
-        eventually(lambda: any(" ends: " in stage.said(node) for node in (1, 2)), otherwise=stage.describe)
-        winner = 2 if " ends: " in stage.said(1) else 1
+        eventually(lambda: any(" stops: " in stage.said(node) for node in (1, 2)), otherwise=stage.describe)
+        winner = 2 if " stops: " in stage.said(1) else 1
         waits = f"waits: node{winner} holds the lock\n"
         eventually(lambda: stage.said(3 - winner).endswith(waits), otherwise=stage.describe)
         before = len(stage.lines())

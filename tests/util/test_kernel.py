@@ -7,4 +7,4 @@ from votequorum_ipc._util import kernel
 
 def test_timers_are_found_where_the_c_library_has_none() -> None:
     """As with a glibc older than 2.34."""
-    assert kernel._library_of_timers(SimpleNamespace())._name == "librt.so.1"
+    assert kernel._find_timer_library(SimpleNamespace())._name == "librt.so.1"

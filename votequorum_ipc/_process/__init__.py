@@ -1,7 +1,12 @@
-"""Runs commands, and ends them with everything that they have started.
+"""Process supervision for `run`, quorum device commands and monitor hooks.
 
-Strategy: each run of a command has a guardian, a forked process that does nothing else. The guardian adopts
-orphans. So whatever the command starts stays below the guardian, also a daemon in a session of its own, and
-everything has ended when the kernel says that no child is left. Programs hear from the guardian how the
-command has ended. So they need no SIGCHLD, and a status that is lost is not taken for a success.
+Commands are started by a supervisor, a forked process that does nothing else. The supervisor is a subreaper,
+so everything that a command starts remains its descendant, including daemons in their own sessions. Once the
+supervisor has no children left, the command is known to have stopped completely.
+
+The supervisor reports the exit status over a socket. The calling program therefore does not depend on
+SIGCHLD, and a lost exit status is never mistaken for success.
+
+`supervisor` is the child's side of that socket and `supervised` the parent's. `session` builds on them to run
+short commands with a timeout.
 """

@@ -1,7 +1,7 @@
-"""What a program inherits from the one that started it: signals and the environment.
+"""Signal dispositions and environment variables inherited from the parent process.
 
-A parent may have blocked signals, or ignore them: a shell after `trap '' TERM`, or a program that reads them
-from a descriptor. A program that relies on a signal takes it back, and a command starts as from a shell.
+The parent may have ignored signals (a shell after `trap '' TERM`) or blocked them (a program that uses
+signalfd). Our programs restore the signals that they need, and commands start with default dispositions.
 """
 
 from __future__ import annotations
@@ -10,28 +10,37 @@ import os
 import signal
 from typing import Final
 
-_RELIED_ON: Final = (signal.SIGTERM, signal.SIGCHLD)
-"""Signals that a program needs, whatever its parent did with them. `nohup` may ignore SIGHUP, and a shell
-ignores SIGINT for a program in the background."""
+_REQUIRED_SIGNALS: Final = (signal.SIGTERM, signal.SIGCHLD)
+"""Signals that must not stay ignored. SIGHUP and SIGINT may: `nohup` ignores the former on purpose, and
+shells ignore the latter for background jobs."""
 
-_NOT_FOR_COMMANDS: Final = ("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC")
+_SYSTEMD_VARIABLES: Final = ("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC")
 
 
-def take_signals_back() -> None:
-    """Let this program receive the signals that it relies on. To be called when it starts."""
-    for number in _RELIED_ON:
-        if signal.getsignal(number) is signal.SIG_IGN:
-            signal.signal(number, signal.SIG_DFL)
+def restore_signals() -> None:
+    """Unblock all signals, and stop ignoring SIGTERM and SIGCHLD. Call this at program start."""
+    for signum in _REQUIRED_SIGNALS:
+        if signal.getsignal(signum) is signal.SIG_IGN:
+            signal.signal(signum, signal.SIG_DFL)
+    unblock_signals()
+
+
+take_signals_back = restore_signals
+
+
+def reset_signal_handlers() -> None:
+    """Restore the default disposition of every signal."""
+    for signum in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
+        signal.signal(signum, signal.SIG_DFL)
+
+
+def unblock_signals() -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
 
 
-def reset_signals() -> None:
-    """Let all signals do what they do by default. To be called in a process that becomes a command."""
-    for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
-        signal.signal(number, signal.SIG_DFL)
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-
-
-def environment_for_commands() -> dict[str, str]:
-    """This process's environment, without what the service manager meant for this process alone."""
-    return {name: value for name, value in os.environ.items() if name not in _NOT_FOR_COMMANDS}
+def inherited_environment() -> dict[str, str]:
+    """Return a copy of the environment without the systemd variables that are meant only for this process."""
+    environment = dict(os.environ)
+    for name in _SYSTEMD_VARIABLES:
+        environment.pop(name, None)
+    return environment

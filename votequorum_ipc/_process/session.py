@@ -1,44 +1,71 @@
-"""A short command that runs again and again, as those of quorum devices and hooks."""
+"""Short commands that run repeatedly with a timeout, for quorum devices and monitor hooks."""
 
 from __future__ import annotations
 
+import contextlib
 import shlex
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from .._util.kernel import boottime
-from ..ipc.backend import move_on_after
-from .inherited import environment_for_commands
-from .supervised import GuardedRun
-from .supervisor import Task, how_it_ended
+from ..ipc.backend import checkpoint, move_on_after
+from .inherited import inherited_environment
+from .supervised import SupervisedProcess
+from .supervisor import Job, describe_returncode
 
 GRACE: Final = 0.5
-"""Seconds from SIGTERM to SIGKILL."""
+"""The grace period between SIGTERM and SIGKILL, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How one run of a command ended."""
+    """The result of one run of a command."""
 
     command: str
     succeeded: bool
-    """It ended in time, with status 0."""
+    """Whether the command exited with status 0 before its timeout."""
     detail: str
-    """Such as "exit status 1"."""
+    """A human-readable description, such as "exit status 1"."""
 
 
 class SessionCommand:
-    """A command that runs at most once at a time. Raises `ValueError` for an empty or malformed text."""
+    """A command that runs in its own session, with at most one run in progress at a time.
+
+    Args:
+        text: The command line. It is split with `shlex.split`, unless `shell` is true.
+        shell: Run the command line with /bin/sh.
+
+    Raises:
+        ValueError: The command line is empty or has unbalanced quotes.
+    """
 
     def __init__(self, text: str, *, shell: bool = False) -> None:
-        """`text` is split into words as a shell does, or passed to /bin/sh if `shell`."""
         self.text = text
-        self._argv: Sequence[str] = ["/bin/sh", "-c", text] if shell else shlex.split(text)
+        if shell:
+            self._argv = ["/bin/sh", "-c", text]
+        else:
+            self._argv = shlex.split(text)
         if not self._argv or not text.strip():
-            raise ValueError("an empty command")
-        self._last: GuardedRun | None = None
+            raise ValueError("the command must not be empty")
+        self._process: SupervisedProcess | None = None
+        self._reuse_supervisor = False
+
+    @contextlib.contextmanager
+    def reusing_supervisor(self) -> Iterator[None]:
+        """Keep one supervisor for all runs in the block, which saves two forks of this process per run.
+
+        The runs must use the same streams and variable names. They do not see later changes to the state of
+        this process, such as its environment, working directory or user.
+        """
+        self._reuse_supervisor = True
+        try:
+            yield
+        finally:
+            self._reuse_supervisor = False
+            if self._process is not None:
+                self._process.close()
 
     async def run(
         self,
@@ -48,27 +75,48 @@ class SessionCommand:
         stdin: int = subprocess.DEVNULL,
         stdout: int = subprocess.DEVNULL,
     ) -> Outcome:
-        """Run the command once, for at most `seconds`, with `environment` added to this process's own.
+        """Run the command once.
 
-        When this returns, or is cancelled, the command and all that it has started have ended, unless
-        something cannot be killed, because it hangs in a dead file system, say.
+        If the command exits on its own, the rest of its session is terminated, but daemons that have called
+        setsid(2) keep running. On timeout or cancellation, every process that it started is terminated. If a
+        process cannot be killed, for example on a hung file system, further runs fail until it has exited.
+
+        Args:
+            seconds: The timeout.
+            environment: Variables to add to the environment of this process.
+            stdin: As for `subprocess.Popen`.
+            stdout: As for `subprocess.Popen`.
         """
-        if self._last is not None and self._last.how() is None:
-            return self._failed("the last run could not be killed and has not ended yet")
-        variables = {**environment_for_commands(), **environment}
-        task = Task(self._argv, variables, GRACE, stdin=stdin, stdout=stdout)
-        run = self._last = GuardedRun(task, boottime() + seconds)
-        try:
-            with move_on_after(seconds) as scope:
-                await run.ended()
-        finally:
-            ended = await run.end()
-        if ended.not_started:
-            return self._failed(f"cannot be started: {ended.not_started}")
-        if ended.status is None or not ended.by_itself:
-            in_vain = ended.failure and not scope.cancelled_caught
-            return self._failed(ended.failure if in_vain else "late, so it was killed")
-        return Outcome(self.text, ended.status == 0, how_it_ended(ended.status))
+        if self._process is not None and self._process.poll() is None:
+            await checkpoint()
+            return self._failure("the previous run could not be killed and is still running")
 
-    def _failed(self, detail: str) -> Outcome:
+        deadline = boottime() + seconds
+        if self._process is None or not self._process.restart(environment, deadline):
+            job = Job(
+                self._argv,
+                {**inherited_environment(), **environment},
+                stop_within=GRACE,
+                stdin=stdin,
+                stdout=stdout,
+                keep_daemons=True,
+                reusable=self._reuse_supervisor,
+            )
+            self._process = SupervisedProcess(job, deadline)
+        process = self._process
+        try:
+            with move_on_after(seconds) as timeout:
+                await process.wait()
+        finally:
+            result = await process.stop()
+
+        if result.start_error:
+            return self._failure(f"cannot be started: {result.start_error}")
+        if result.exited and result.returncode is not None:
+            return Outcome(self.text, result.returncode == 0, describe_returncode(result.returncode))
+        if result.stop_error and not timeout.cancelled_caught:
+            return self._failure(result.stop_error)
+        return self._failure("timed out and was killed")
+
+    def _failure(self, detail: str) -> Outcome:
         return Outcome(self.text, False, detail)

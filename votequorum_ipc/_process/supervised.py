@@ -1,125 +1,219 @@
-"""One run of a command in the care of a guardian, as the program sees it that wants the command."""
+"""The parent's handle on a supervisor process. `supervisor` describes the protocol."""
 
 from __future__ import annotations
 
 import contextlib
-import json
 import math
 import os
 import signal
 import socket
 import warnings
+from collections.abc import Mapping
 from typing import Final
 
 from .._util.kernel import boottime
 from ..ipc.backend import INFINITY, current, move_on_after, shielded, sleep
-from .descendants import Descendants, check_proc, descendants
-from .supervisor import WORD_SIZE, Ended, Task, be_guardian, end_all, leave_signals_to_others
+from .procfs import descendants_of, has_own_proc
+from .supervisor import (
+    Job,
+    NextState,
+    Result,
+    receive_message,
+    run_supervisor,
+    send_message,
+    stop_and_clean_up,
+    survive_forwarded_signals,
+)
+from .tree import ProcessTree, send_signal, signals_blocked
 
-_LATE: Final = 0.5
-"""How many seconds the guardian may be late with ending the command, until it counts as hanging."""
+_STOP_MARGIN: Final = 0.5
+"""Seconds by which the supervisor may exceed `Job.stop_within` before it is considered hung."""
 
-_LOOK: Final = 0.1
-"""Seconds between two looks for the guardian's answer, where the system cannot watch for it."""
+_HANDOVER_TIMEOUT: Final = 5.0
+"""Extra seconds for a supervisor that has no children left. It may be running `Job.on_parent_lost`."""
 
-_TELLING: Final = 5.0
-"""How many more seconds the guardian has when nothing runs any more: it may be telling other nodes."""
+_POLL_INTERVAL: Final = 0.1
+"""Seconds between polls of the channel when the event loop cannot watch it."""
+
+_lingering_pids: set[int] = set()
+"""Supervisors in state `NextState.REAPING`. Those that have exited are reaped before the next fork."""
 
 
-class GuardedRun:
-    """A running command. It ends in time even if this process dies or hangs."""
+class SupervisedProcess:
+    """A command that is terminated by its deadline, even if this process dies or hangs.
 
-    def __init__(self, task: Task, until: float) -> None:
-        """Start it. It may run until `until`, on the clock of `boottime`."""
-        self._task = task
-        self._how: Ended | None = None
-        self._end_by = math.inf
+    The constructor forks a supervisor, which starts the command. If that fails, the error is in the `Result`.
+
+    Args:
+        job: The command and its options.
+        deadline: When to terminate the command, as a `boottime` value.
+    """
+
+    def __init__(self, job: Job, deadline: float) -> None:
+        self._job = job
+        self._result: Result | None = None
+        self._command_pid: int | None = None
+        self._idle = False
+        self._stop_deadline = math.inf
+        _reap_lingering_supervisors()
         try:
-            check_proc()
-            self._pid, self._guardian = _start_guardian(task, until)
+            self._supervisor_pid, self._channel = _fork_supervisor(job, deadline)
         except OSError as error:
-            self._how = Ended(by_itself=False, status=None, not_started=error.strerror or "")
+            self._result = Result(exited=False, returncode=None, start_error=error.strerror or "")
 
-    def may_run_until(self, when: float) -> None:
-        """Change the time at which the guardian ends it."""
-        self._say(f"until {when}" if when > boottime() else "end")
+    def set_deadline(self, deadline: float) -> None:
+        """Move the deadline. A deadline in the past terminates the command."""
+        if deadline > boottime():
+            self._send("deadline", deadline)
+        else:
+            self._send("stop")
 
-    def forward(self, number: signal.Signals) -> None:
-        """Send a signal to the command."""
-        self._say(f"signal {int(number)}")
+    def send_signal(self, signum: signal.Signals) -> None:
+        """Have the supervisor forward a signal to the command."""
+        self._send("signal", int(signum))
 
-    def how(self) -> Ended | None:
-        """How it has ended; None if it has not ended yet."""
-        if self._how is None:
+    def poll(self) -> Result | None:
+        """Return the result, or None if the command or one of its processes is still running."""
+        while self._result is None:
             try:
-                answer = self._guardian.recv(WORD_SIZE)
-            except BlockingIOError:
-                return None
-            except ConnectionError:
-                answer = b""
-            killed = Ended(by_itself=False, status=None, failure="its guardian was killed")
-            self._how = Ended(**json.loads(answer)) if answer else killed
-            self._guardian.close()
-            with contextlib.suppress(ChildProcessError):  # this process ignores SIGCHLD
-                os.waitpid(self._pid, 0)
-        return self._how
+                message = receive_message(self._channel)
+            except EOFError:
+                self._handle_supervisor_death()
+                break
+            match message:
+                case None:
+                    break
+                case ["started", pid]:
+                    self._command_pid = pid
+                case ["result", fields, state]:
+                    self._handle_result(Result(*fields), NextState(state))
+        return self._result
 
-    async def ended(self) -> Ended:
-        """Wait until it has ended completely."""
-        while (how := self.how()) is None:
+    async def wait(self) -> Result:
+        """Wait until the command has stopped completely."""
+        while True:
+            result = self.poll()
+            if result is not None:
+                return result
             try:
-                await current().wait_readable(self._guardian)
-            except OSError:  # the system has no room left for watching a descriptor
-                await sleep(_LOOK)
-        return how
+                await current().wait_readable(self._channel)
+            except OSError:  # For example, fs.epoll.max_user_watches is exhausted.
+                await sleep(_POLL_INTERVAL)
 
-    async def end(self) -> Ended:
-        """End it, and wait until it has ended completely or cannot be ended. This cannot be cancelled."""
-        self._say("end")
-        self._end_by = min(self._end_by, boottime() + self._task.stop_within)
-        ended = Ended(by_itself=False, status=None, failure="its guardian hangs")
+    async def stop(self) -> Result:
+        """Terminate the command, and wait until it has stopped or proves unkillable.
 
-        async def wait() -> None:
-            nonlocal ended
-            for seconds in (self._task.stop_within + _LATE, _TELLING):
-                with move_on_after(seconds):
-                    ended = await self.ended()
-                    return
-                if descendants(self._pid):
-                    return
+        The wait is bounded, and shielded from cancellation.
+        """
+        if self._result is not None:
+            return self._result
+        self._send("stop")
+        self._stop_deadline = min(self._stop_deadline, boottime() + self._job.stop_within)
+        await shielded(INFINITY, self._wait_for_stop)
+        if self._result is None:
+            return Result(exited=False, returncode=None, stop_error="the supervisor is not responding")
+        return self._result
 
-        await shielded(INFINITY, wait)
-        return ended
+    def restart(self, variables: Mapping[str, str], deadline: float) -> bool:
+        """Run the command again under the same supervisor, with `variables` added to the job's environment.
 
-    def end_without_guardian(self) -> None:
-        """End what is left of the command if its guardian is lost. This process must adopt orphans."""
-        leave_signals_to_others()
-        if self.how() is None:
-            os.kill(self._pid, signal.SIGKILL)
-        end_all(Descendants(), self._task, min(self._end_by, boottime() + self._task.stop_within))
+        Returns:
+            False if the supervisor is no longer available. The command has not been started in that case.
+        """
+        if not self._check_idle():
+            return False
+        self._idle = False
+        self._result = None
+        self._command_pid = None
+        self._stop_deadline = math.inf
+        self._send("start", deadline, dict(variables))
+        return True
 
-    def _say(self, word: str) -> None:
-        if self._how is None:
-            # If the guardian does not take it, the time runs out.
-            with contextlib.suppress(OSError):
-                self._guardian.send(word.encode())
+    def close(self) -> None:
+        """Shut down the supervisor if it is idle."""
+        if self._check_idle():
+            # SIGKILL also works on a stopped process, so the wait cannot block.
+            send_signal(self._supervisor_pid, signal.SIGKILL)
+            self._reap_supervisor()
+
+    def stop_without_supervisor(self) -> None:
+        """Terminate the rest of the command after its supervisor has died or hung.
+
+        This process must be a subreaper, and must have no other children.
+        """
+        survive_forwarded_signals()
+        if self.poll() is None:
+            os.kill(self._supervisor_pid, signal.SIGKILL)
+        deadline = min(self._stop_deadline, boottime() + self._job.stop_within)
+        stop_and_clean_up(ProcessTree(), self._job, deadline)
+
+    def _send(self, *message: object) -> None:
+        if self._result is None:
+            send_message(self._channel, *message)
+
+    async def _wait_for_stop(self) -> None:
+        with move_on_after(self._job.stop_within + _STOP_MARGIN):
+            await self.wait()
+            return
+        if has_own_proc() and not descendants_of(self._supervisor_pid):
+            with move_on_after(_HANDOVER_TIMEOUT):
+                await self.wait()
+
+    def _handle_result(self, result: Result, state: NextState) -> None:
+        self._result = result
+        if state is NextState.IDLE:
+            self._idle = True
+        elif state is NextState.REAPING:
+            self._channel.close()
+            _lingering_pids.add(self._supervisor_pid)
+        else:
+            self._reap_supervisor()
+
+    def _handle_supervisor_death(self) -> None:
+        self._result = Result(exited=False, returncode=None, stop_error="the supervisor was killed")
+        self._reap_supervisor()
+        # A reusable supervisor starts commands without a parent death signal.
+        if self._command_pid is not None:
+            send_signal(-self._command_pid, signal.SIGKILL)
+
+    def _check_idle(self) -> bool:
+        """Return whether the supervisor is waiting for another run. Reap it if it died while waiting."""
+        if self._idle:
+            try:
+                receive_message(self._channel)
+            except EOFError:
+                self._reap_supervisor()
+        return self._idle
+
+    def _reap_supervisor(self) -> None:
+        self._idle = False
+        self._channel.close()
+        with contextlib.suppress(ChildProcessError):  # This process ignores SIGCHLD.
+            os.waitpid(self._supervisor_pid, 0)
 
 
-def _start_guardian(task: Task, until: float) -> tuple[int, socket.socket]:
-    """Returns its process id, and a socket that leads to it."""
-    ours, program = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    ours.setblocking(False)
-    program.setblocking(False)
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+def _fork_supervisor(job: Job, deadline: float) -> tuple[int, socket.socket]:
+    """Return the pid of a new supervisor, and the channel to it."""
+    parent_end, child_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    parent_end.setblocking(False)
+    child_end.setblocking(False)
     try:
-        with program, warnings.catch_warnings():
-            # Python warns of locks that other threads hold. The guardian takes none.
+        with child_end, signals_blocked(), warnings.catch_warnings():
+            # Python 3.12 warns that other threads may hold locks. The supervisor does not acquire any.
             warnings.simplefilter("ignore", DeprecationWarning)
-            if pid := os.fork():
-                return pid, ours
-            be_guardian(task, until, program)
+            pid = os.fork()
+            if pid == 0:
+                run_supervisor(job, deadline, child_end)
     except OSError:
-        ours.close()
+        parent_end.close()
         raise
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+    return pid, parent_end
+
+
+def _reap_lingering_supervisors() -> None:
+    for pid in list(_lingering_pids):
+        with contextlib.suppress(ChildProcessError):  # This process ignores SIGCHLD.
+            reaped_pid, _ = os.waitpid(pid, os.WNOHANG)
+            if reaped_pid == 0:
+                continue
+        _lingering_pids.discard(pid)

@@ -1,207 +1,360 @@
-"""The guardian of one run of a command: a process that starts the command, and ends it in time.
+"""The supervisor process, which starts a command and terminates it by a deadline.
 
-Strategy: it waits for three things only: a word from the program that wants the command, the end of a child,
-and the time until which the command may run. While the command may go on, the program keeps sending a later
-time. If the program hangs or dies, no later time comes: the guardian ends the command, and reports that.
+The supervisor waits for three things only: a message from its parent, the exit of a child, and the deadline.
+The parent keeps extending the deadline for as long as the command may run. If the parent hangs or dies, the
+supervisor terminates the command on its own.
 
-The words are "until TIME", "signal NUMBER" and "end". The last answer is an `Ended`.
+Each message is a JSON array on a `SOCK_SEQPACKET` socket. The parent sends:
+
+    ["deadline", TIME]              Move the deadline, a `boottime` value.
+    ["signal", NUMBER]              Forward a signal to the command.
+    ["stop"]                        Terminate the command.
+    ["start", TIME, VARIABLES]      Run the command again, with these environment variables updated.
+
+The supervisor sends:
+
+    ["started", PID]                The command is running. Only reusable supervisors send this.
+    ["result", FIELDS, STATE]       The `Result` of a run, and the `NextState` of the supervisor.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import gc
 import json
+import math
 import os
 import signal
 import socket
 import traceback
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import Any, Final, NamedTuple, NoReturn
 
 from .._util.kernel import boottime
-from .descendants import Descendants
+from .inherited import reset_signal_handlers, unblock_signals
+from .tree import Process, ProcessTree
 
+# Exit statuses for a command that cannot be started, as in env(1).
 NOT_EXECUTABLE: Final = 126
 NOT_FOUND: Final = 127
-"""The status of a command that cannot be started, as with env(1)."""
 
-WORD_SIZE: Final = 1024
-"""The most bytes of a word or an answer."""
+MAX_MESSAGE_SIZE: Final = 65536
 
-_WORD_WITHIN: Final = 1.0
-"""How many seconds the program may take to say a word, until it counts as hanging."""
+_PARENT_TIMEOUT: Final = 1.0
+"""The parent is considered hung if it does not react to an expired deadline within this many seconds."""
 
-_TO_THE_GROUP: Final = (signal.SIGINT, signal.SIGQUIT)
-"""Signals that a terminal sends to a whole process group. The guardian does the same."""
+_DETACH_TIMEOUT: Final = 0.25
+"""Seconds that a daemon has to call setsid(2) after the command that forked it has exited."""
 
-FOR_THE_COMMAND: Final = {signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM, *_TO_THE_GROUP}
-"""A service manager may send these to every process of a service. The guardian ends last all the same."""
+_TERMINAL_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
+"""Signals that are forwarded to the whole process group, as a terminal would send them."""
+
+FORWARDED_SIGNALS: Final = {signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM, *_TERMINAL_SIGNALS}
+"""Signals meant for the command. The supervisor must survive them, because a service manager may send them to
+every process of a service."""
 
 
-def _nothing(*_: object) -> None:
-    """Do nothing."""
+def _do_nothing(*_: object) -> None:
+    pass
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
-    """What the guardian is for."""
+class Job:
+    """A command, and the options for supervising it."""
 
     command: Sequence[str]
     environment: Mapping[str, str]
     stop_within: float
-    """Seconds from SIGTERM until nothing is left, the clean-up included."""
+    """Seconds from SIGTERM until all processes must have exited, including the cleanup command."""
     cleanup: str | None = None
-    """For /bin/sh, after the end of the command."""
-    say: Callable[[str], None] = _nothing
-    """Writes a line to the log. Must not wait."""
-    ended_without_program: Callable[[], None] = _nothing
-    """Called in the guardian when the command has ended and the program cannot tell anyone."""
+    """A shell command to run after the command has stopped."""
+    log: Callable[[str], None] = _do_nothing
+    """Logs a line. Must not block."""
+    on_parent_lost: Callable[[], None] = _do_nothing
+    """Called in the supervisor after the command has stopped, if the parent is dead or hung."""
     stdin: int | None = None
+    """As for `subprocess.Popen`."""
     stdout: int | None = None
     """As for `subprocess.Popen`."""
+    keep_daemons: bool = False
+    """If the command exits on its own, leave processes in other sessions running."""
+    reusable: bool = False
+    """Keep the supervisor for another run, unless this run leaves processes behind."""
 
 
-@dataclass(frozen=True, slots=True)
-class Ended:
-    """How a run has ended. Nothing of it is left, if `failure` is empty."""
+class Result(NamedTuple):
+    """The result of one run of a command."""
 
-    by_itself: bool
-    status: int | None
-    """The command's exit status, or -N for signal N; None if the guardian has not seen it."""
-    left_behind: int = 0
-    """How many other processes were left when it had ended by itself. They were ended too."""
-    not_started: str = ""
-    """Why the command could not be started. If `by_itself` is set, the command itself is the reason."""
-    failure: str = ""
-    """Why something that the clean-up should have ended may still run."""
+    exited: bool
+    """Whether the command exited on its own, as opposed to being terminated by the supervisor."""
+    returncode: int | None
+    """The exit status, or -N if signal N killed the command. None if unknown."""
+    leftovers: int = 0
+    """The number of processes that outlived the command and were terminated."""
+    start_error: str = ""
+    """Why the command could not be started. `exited` is true if exec failed, and false if fork did."""
+    stop_error: str = ""
+    """Why parts of the command may still be running. Empty if it has stopped completely."""
 
 
-def be_guardian(task: Task, until: float, program: socket.socket) -> NoReturn:
-    """Run the command once in this forked process, tell `program` how it has ended, and exit."""
-    status = 1
+class NextState(enum.StrEnum):
+    """What the supervisor does after it has sent a result."""
+
+    EXITING = "exiting"
+    IDLE = "idle"
+    """It waits for a "start" message."""
+    REAPING = "reaping"
+    """It stays until the command's daemons exit. Its parent is pid 1, and would not reap them."""
+
+
+def send_message(channel: socket.socket, *message: object) -> None:
+    """Send a message without blocking, ignoring errors.
+
+    Losing a message is safe: the deadline still expires, and a dead peer is detected when reading.
+    """
+    with contextlib.suppress(OSError):
+        channel.send(json.dumps(message).encode(), socket.MSG_NOSIGNAL)
+
+
+def receive_message(channel: socket.socket) -> list[Any] | None:
+    """Return the next message, or None if there is none yet.
+
+    Raises:
+        EOFError: The peer has closed the channel.
+    """
     try:
-        gc.disable()  # what it would finalize belongs to the parent
+        data = channel.recv(MAX_MESSAGE_SIZE)
+    except BlockingIOError:
+        return None
+    except ConnectionError:
+        raise EOFError from None
+    if not data:
+        raise EOFError
+    message: list[Any] = json.loads(data)
+    return message
+
+
+def run_supervisor(job: Job, deadline: float, channel: socket.socket) -> NoReturn:
+    """The entry point of the forked supervisor process. All signals must be blocked."""
+    exit_status = 1
+    try:
+        gc.disable()  # Finalizers would release resources that belong to the parent.
         signal.set_wakeup_fd(-1)
-        leave_signals_to_others()
-        signal.pthread_sigmask(signal.SIG_SETMASK, ())
+        reset_signal_handlers()
+        signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+        survive_forwarded_signals()
         os.setsid()
-        with contextlib.suppress(OSError):  # /proc may be read-only
+        unblock_signals()
+        with contextlib.suppress(OSError):  # /proc may be missing or read-only.
             Path("/proc/self/comm").write_text("votequorum-guard", encoding="utf-8")
-        _close_all_but(program.fileno(), task.stdin, task.stdout)
-        answer = asdict(_Guardian(task, until, program).run())
-        with contextlib.suppress(OSError):
-            program.send(json.dumps(answer).encode())
-        status = 0
+        _close_parent_fds(keep=(channel.fileno(), job.stdin, job.stdout))
+        _Supervisor(job, deadline, channel).serve()
+        exit_status = 0
     except BaseException:
         traceback.print_exc()
     finally:
-        os._exit(status)
+        os._exit(exit_status)
 
 
-def leave_signals_to_others() -> None:
-    """Go on after a signal that is meant for the command."""
-    for number in (signal.SIGABRT, *FOR_THE_COMMAND):
-        signal.signal(number, _nothing)
+def survive_forwarded_signals() -> None:
+    """Install no-op handlers for `FORWARDED_SIGNALS`, and for the SIGABRT of systemd's watchdog."""
+    for signum in (signal.SIGABRT, *FORWARDED_SIGNALS):
+        signal.signal(signum, _do_nothing)
 
 
-def _close_all_but(*kept: int | None) -> None:
-    """Close what belongs to the parent: its connections would seem to live as long as this process."""
-    for path in [*Path("/proc/self/fd").iterdir()]:
-        descriptor = int(path.name)
-        with contextlib.suppress(OSError):  # the directory's own has been closed
-            if descriptor not in kept and not os.get_inheritable(descriptor):
-                os.close(descriptor)
-
-
-class _Guardian:
-    def __init__(self, task: Task, until: float, program: socket.socket) -> None:
-        self._task = task
-        self._until = until
-        self._program = program
-        self._processes = Descendants()
-        self._told_to_end = False
-        self._program_died = False
-
-    def run(self) -> Ended:
-        task, processes = self._task, self._processes
-        try:
-            command = processes.start(task.command, task.environment, task.stdin, task.stdout)
-        except OSError as error:
-            status = NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
-            return Ended(error.filename is not None, status, not_started=error.strerror or "")
-        while not (by_itself := processes.status(command) is not None):
-            self._listen(command)
-            if self._told_to_end or self._program_died or boottime() >= self._until:
-                break
-            processes.wait(self._until, self._program.fileno())
-        left_behind = len(processes.left()) if by_itself else 0
-        if self._program_died:
-            task.say("ends: the process that watched over it has died")
-        failure = end_all(processes, task, min(boottime(), self._until) + task.stop_within)
-        if not (by_itself or self._told_to_end):
-            # If the program lives, it has noticed too that the time has run out.
-            processes.wait(boottime() + _WORD_WITHIN, self._program.fileno())
-        self._listen(command)
-        if not (by_itself or self._told_to_end or self._program_died):
-            task.say("has ended: the process that watches over it hangs")
-        if self._program_died or not (by_itself or self._told_to_end):
-            task.ended_without_program()
-        return Ended(by_itself, processes.status(command), left_behind, failure=failure)
-
-    def _listen(self, command: int) -> None:
-        """Take all words from the program."""
-        while not self._program_died:
-            try:
-                word, _, value = self._program.recv(WORD_SIZE).decode().partition(" ")
-            except BlockingIOError:
-                break
-            except ConnectionError:
-                word = ""
-            match word:
-                case "until":
-                    self._until = float(value)
-                case "signal":
-                    self._forward(command, signal.Signals(int(value)))
-                case "end":
-                    self._told_to_end = True
-                case _:
-                    self._program_died = True
-
-    def _forward(self, command: int, number: signal.Signals) -> None:
-        # Until its status is taken, no other process gets its number.
-        if self._processes.status(command) is None:
-            kill = os.killpg if number in _TO_THE_GROUP else os.kill
-            with contextlib.suppress(OSError):
-                kill(command, number)
-
-
-def end_all(processes: Descendants, task: Task, end: float) -> str:
-    """End all children until `end`, and clean up. Returns why something may still run."""
-    if task.cleanup is None:
-        processes.end(end)
-        return ""
-    processes.end(end - task.stop_within / 2)
-    # Better late than never.
-    end = max(end, boottime() + task.stop_within / 2)
+def _close_parent_fds(keep: Sequence[int | None]) -> None:
+    """Close the parent's private file descriptors, so that its connections and locks do not outlive it."""
     try:
-        cleanup = processes.start(["/bin/sh", "-c", task.cleanup], task.environment)
+        open_fds = [int(path.name) for path in Path("/proc/self/fd").iterdir()]
+    except OSError:
+        _close_fds_without_proc(keep)
+        return
+    for fd in open_fds:
+        with contextlib.suppress(OSError):  # The list includes the directory's own, now closed, descriptor.
+            if fd not in keep and not os.get_inheritable(fd):
+                os.close(fd)
+
+
+def _close_fds_without_proc(keep: Sequence[int | None]) -> None:
+    """Close all file descriptors except `keep` and the standard streams."""
+    first = 3
+    for fd in sorted(fd for fd in keep if fd is not None):
+        if fd >= first:
+            os.closerange(first, fd)
+            first = fd + 1
+    os.closerange(first, os.sysconf("SC_OPEN_MAX"))
+
+
+class _Supervisor:
+    def __init__(self, job: Job, deadline: float, channel: socket.socket) -> None:
+        self._job = job
+        self._deadline = deadline
+        self._channel = channel
+        self._environment = dict(job.environment)
+        self._tree = ProcessTree()
+        self._stop_requested = False
+        self._parent_died = False
+
+    def serve(self) -> None:
+        """Run the command and report the result, repeatedly if the job is reusable."""
+        while True:
+            result = self._run_command()
+            state = self._next_state()
+            send_message(self._channel, "result", result, state)
+            if state is NextState.REAPING:
+                while self._tree.has_children():
+                    self._tree.wait(math.inf)
+            if state is not NextState.IDLE or not self._wait_for_start():
+                return
+
+    def _next_state(self) -> NextState:
+        # Exiting hands the remaining children over to init, so that a later timeout does not kill them.
+        if self._tree.has_children():
+            if self._job.keep_daemons and os.getppid() == 1 and not self._parent_died:
+                return NextState.REAPING
+            return NextState.EXITING
+        if self._job.reusable:
+            return NextState.IDLE
+        return NextState.EXITING
+
+    def _wait_for_start(self) -> bool:
+        """Wait for a "start" message. Return False if the parent closes the channel instead."""
+        while True:
+            self._tree.wait(math.inf, self._channel.fileno())
+            try:
+                message = receive_message(self._channel)
+            except EOFError:
+                return False
+            # Other messages refer to the previous run.
+            if message is not None and message[0] == "start":
+                _, self._deadline, variables = message
+                self._environment = {**self._job.environment, **variables}
+                self._stop_requested = False
+                return True
+
+    def _run_command(self) -> Result:
+        job = self._job
+        try:
+            process = self._tree.start(
+                job.command, self._environment, job.stdin, job.stdout, use_vfork=job.reusable
+            )
+        except OSError as error:
+            return _start_failure(error)
+        if job.reusable:
+            send_message(self._channel, "started", process.pid)
+
+        exited = self._wait_for_exit(process)
+        if exited and job.keep_daemons:
+            if not self._tree.wait_for_empty_session(process.pid, boottime() + _DETACH_TIMEOUT):
+                self._tree.terminate_session(process.pid, boottime() + job.stop_within)
+            return Result(exited=True, returncode=process.returncode)
+
+        leftovers = 0
+        if exited:
+            leftovers = len(self._tree.descendants())
+        if self._parent_died:
+            job.log("stops: its parent process has died")
+        stop_deadline = min(boottime(), self._deadline) + job.stop_within
+        stop_error = stop_and_clean_up(self._tree, job, stop_deadline)
+        self._check_parent(process, exited)
+        return Result(exited, self._tree.returncode(process), leftovers, stop_error=stop_error)
+
+    def _wait_for_exit(self, process: Process) -> bool:
+        """Return True when the command exits, or False when it must be terminated."""
+        while self._tree.returncode(process) is None:
+            self._handle_messages(process)
+            if self._stop_requested or self._parent_died or boottime() >= self._deadline:
+                return False
+            self._tree.wait(self._deadline, self._channel.fileno())
+        return True
+
+    def _check_parent(self, process: Process, exited: bool) -> None:
+        """Call `on_parent_lost` if the parent is dead or hung."""
+        if not exited and not self._stop_requested:
+            # A healthy parent notices the expired deadline too, and sends "stop".
+            self._tree.wait(boottime() + _PARENT_TIMEOUT, self._channel.fileno())
+        self._handle_messages(process)
+        if self._parent_died:
+            self._job.on_parent_lost()
+        elif not exited and not self._stop_requested:
+            self._job.log("stopped: its parent process is not responding")
+            self._job.on_parent_lost()
+
+    def _handle_messages(self, process: Process) -> None:
+        while not self._parent_died:
+            try:
+                message = receive_message(self._channel)
+            except EOFError:
+                self._parent_died = True
+                return
+            match message:
+                case None:
+                    return
+                case ["deadline", deadline]:
+                    self._deadline = deadline
+                case ["signal", signum]:
+                    self._forward(process, signum)
+                case ["stop"]:
+                    self._stop_requested = True
+
+    def _forward(self, process: Process, signum: int) -> None:
+        # Once the command has been reaped, its pid may be reused.
+        if self._tree.returncode(process) is not None:
+            return
+        with contextlib.suppress(OSError):
+            if signum in _TERMINAL_SIGNALS:
+                os.killpg(process.pid, signum)
+            else:
+                os.kill(process.pid, signum)
+
+
+def _start_failure(error: OSError) -> Result:
+    returncode = NOT_EXECUTABLE
+    if isinstance(error, FileNotFoundError):
+        returncode = NOT_FOUND
+    exec_failed = error.filename is not None
+    return Result(exited=exec_failed, returncode=returncode, start_error=error.strerror or "")
+
+
+def stop_and_clean_up(tree: ProcessTree, job: Job, deadline: float) -> str:
+    """Terminate all descendants and run the job's cleanup command, both by `deadline`.
+
+    Returns:
+        An error message if the cleanup command failed, otherwise an empty string.
+    """
+    if job.cleanup is None:
+        tree.terminate_all(deadline)
+        return ""
+
+    cleanup_time = job.stop_within / 2
+    tree.terminate_all(deadline - cleanup_time)
+    # The cleanup command gets its full share of the time, even if termination overran.
+    deadline = max(deadline, boottime() + cleanup_time)
+    try:
+        cleanup = tree.start(["/bin/sh", "-c", job.cleanup], job.environment)
     except OSError as error:
-        return f"the clean-up cannot be started: {error.strerror}"
-    while processes.status(cleanup) is None and boottime() < end:
-        processes.wait(end)
-    status = processes.status(cleanup)
-    processes.end(end)
-    if status is None:
-        return "the clean-up took too long and was killed"
-    return f"the clean-up failed: {how_it_ended(status)}" if status else ""
+        return f"cannot start the cleanup command: {error.strerror}"
+    while tree.returncode(cleanup) is None and boottime() < deadline:
+        tree.wait(deadline)
+    returncode = tree.returncode(cleanup)
+    tree.terminate_all(deadline)
+
+    if returncode is None:
+        return "the cleanup command timed out and was killed"
+    if returncode != 0:
+        return f"the cleanup command failed: {describe_returncode(returncode)}"
+    return ""
 
 
-def how_it_ended(status: int) -> str:
-    """Such as "exit status 1" or "killed by SIGTERM"."""
-    if status >= 0:
-        return f"exit status {status}"
-    names = {number.value: number.name for number in signal.Signals}
-    return f"killed by {names.get(-status, f'signal {-status}')}"
+def describe_returncode(returncode: int) -> str:
+    """Return a description such as "exit status 1" or "killed by SIGTERM"."""
+    if returncode >= 0:
+        return f"exit status {returncode}"
+    try:
+        return f"killed by {signal.Signals(-returncode).name}"
+    except ValueError:
+        return f"killed by signal {-returncode}"

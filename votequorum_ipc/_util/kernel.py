@@ -1,6 +1,6 @@
-"""Linux's clocks, timers and process attributes, as far as Python lacks them; through the C library.
+"""Linux clocks, timers and process attributes that the standard library does not expose.
 
-Sources: clock_gettime(2), timer_create(2), timer_settime(2), prctl(2), linux/prctl.h, asm-generic/siginfo.h.
+See clock_gettime(2), timer_create(2), timer_settime(2), prctl(2), linux/prctl.h and asm-generic/siginfo.h.
 """
 
 from __future__ import annotations
@@ -16,12 +16,14 @@ from typing import Final
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def _library_of_timers(libc: ctypes.CDLL) -> ctypes.CDLL:
-    """The C library; before glibc 2.34 its timers were in another one."""
-    return libc if hasattr(libc, "timer_create") else ctypes.CDLL("librt.so.1", use_errno=True)
+def _find_timer_library(libc: ctypes.CDLL) -> ctypes.CDLL:
+    """Return the library that provides POSIX timers. Before glibc 2.34, they were in librt."""
+    if hasattr(libc, "timer_create"):
+        return libc
+    return ctypes.CDLL("librt.so.1", use_errno=True)
 
 
-_timers = _library_of_timers(_libc)
+_timers = _find_timer_library(_libc)
 
 _SIGEV_SIGNAL: Final = 0
 _TIMER_ABSTIME: Final = 1
@@ -29,40 +31,48 @@ _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
 _SIGEVENT: Final = struct.Struct("Pii48x")
-"""`struct sigevent`: a value, the signal, how to notify, and padding."""
+"""`struct sigevent`: sigev_value, sigev_signo, sigev_notify and padding."""
 
 _ITIMERSPEC: Final = struct.Struct("4l")
-"""`struct itimerspec`: interval and time, each in seconds and nanoseconds."""
+"""`struct itimerspec`: it_interval and it_value, each in seconds and nanoseconds."""
 
 
 def boottime() -> float:
-    """Seconds since the machine was started. This clock also counts while the machine is suspended."""
+    """Return the seconds since boot, including time spent in suspend (`CLOCK_BOOTTIME`)."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 def suspended() -> float:
-    """For how many seconds the machine has been suspended since it was started.
+    """Return the total seconds that the machine has spent in suspend since boot.
 
-    When this has grown, the other nodes may have gone on without this one. corosync does not know that yet.
+    If this value has increased, the other nodes may have formed a new membership without this node, and the
+    local corosync has not noticed yet.
     """
     return boottime() - time.monotonic()
 
 
 class KillTimer:
-    """Lets the kernel kill this process at a time, whatever the process does then, also if it is stopped.
-    Or sends another signal. A forked child does not have the timer.
+    """A kernel timer that sends a signal to this process, even if the process is blocked or stopped.
+
+    Forked children do not inherit the timer.
+
+    Args:
+        signum: The signal to send.
+
+    Raises:
+        OSError: The user's timer limit is reached, or a seccomp filter denies timer_create(2).
     """
 
-    def __init__(self, number: int = signal.SIGKILL) -> None:
-        """Raises `OSError` if the kernel has no timer left for this user."""
-        event = _SIGEVENT.pack(0, number, _SIGEV_SIGNAL)
+    def __init__(self, signum: int = signal.SIGKILL) -> None:
+        event = _SIGEVENT.pack(0, signum, _SIGEV_SIGNAL)
         self._timer = ctypes.c_void_p()
         _check(_timers.timer_create(time.CLOCK_BOOTTIME, event, ctypes.byref(self._timer)))
 
-    def set(self, when: float) -> None:
-        """Kill at `when`, on the clock of `boottime`. This replaces an earlier time; infinity means never."""
-        # A time of 0 stops the timer. One that has passed makes it go off at once.
-        nanoseconds = 0 if math.isinf(when) else max(int(when * 1e9), 1)
+    def set(self, deadline: float) -> None:
+        """Arm the timer for `deadline`, a `boottime` value, or disarm it if `deadline` is infinite."""
+        nanoseconds = 0  # Zero disarms the timer, whereas any other time in the past fires it immediately.
+        if math.isfinite(deadline):
+            nanoseconds = max(int(deadline * 1e9), 1)
         spec = _ITIMERSPEC.pack(0, 0, *divmod(nanoseconds, 10**9))
         _check(_timers.timer_settime(self._timer, _TIMER_ABSTIME, spec, None))
 
@@ -70,21 +80,30 @@ class KillTimer:
         _timers.timer_delete(self._timer)
 
 
-def adopt_orphans() -> None:
-    """Become the parent of every descendant whose own parent ends (a "subreaper")."""
+def become_subreaper() -> None:
+    """Have orphaned descendants reparented to this process instead of init.
+
+    Raises:
+        OSError: A seccomp filter or an emulator denies prctl(2).
+    """
     _prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
 def die_with_parent() -> None:
-    """Get SIGKILL when the parent ends."""
+    """Have the kernel send SIGKILL to this process when its parent exits.
+
+    Raises:
+        OSError: A seccomp filter or an emulator denies prctl(2).
+    """
     _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def _prctl(option: int, argument: int) -> None:
-    _check(_libc.prctl(option, *map(ctypes.c_ulong, (argument, 0, 0, 0))))
+    unused = ctypes.c_ulong(0)
+    _check(_libc.prctl(option, ctypes.c_ulong(argument), unused, unused, unused))
 
 
 def _check(result: int) -> None:
-    if result:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+    if result != 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))

@@ -1,4 +1,4 @@
-"""`votequorum-ipc holder NAME`: names the node that runs the command of a lock."""
+"""`votequorum-ipc holder NAME`: print the node that holds a lock."""
 
 from __future__ import annotations
 
@@ -12,13 +12,12 @@ from .._util.kernel import boottime
 from ..errors import InvalidParam, NotExist
 from ..running.group import LockGroup
 from ..running.rules import HEARTBEAT, Contender, Terms
-from .common import done, options, printable, run_without_loop, timeout_option
+from .common import options, print_result, printable, run_without_loop, timeout_option
 
-ELSEWHERE: Final = 2
-"""The exit code if another node holds the lock."""
+EXIT_OTHER_NODE: Final = 2
 
-_HEARD_WITHIN: Final = 3 * HEARTBEAT
-"""Within that many seconds a holder is heard."""
+_LISTEN_TIME: Final = 3 * HEARTBEAT
+"""Seconds to wait for the holder's next message."""
 
 
 @click.command("holder")
@@ -27,38 +26,41 @@ _HEARD_WITHIN: Final = 3 * HEARTBEAT
 @options
 @click.pass_context
 def command(context: click.Context, name: str, timeout: float, as_json: bool, address: str | None) -> None:
-    """Name the node where `run --lock NAME` runs its command.
+    """Print the node on which `run --lock NAME` is running its command.
 
-    Exit codes: 0 this node, 2 another one, 1 nobody can tell: no node says so, or this one has no quorum.
+    Exit status: 0 this node, 2 another node, 1 unknown (there is no holder, or this node has no quorum).
     """
     try:
         group = LockGroup(name, address)
     except InvalidParam as error:
         raise click.UsageError(printable(str(error))) from None
-    main = _lock_holder(group)
-    node_id, node_name, local = run_without_loop(main, as_json=as_json, timeout=timeout)
-    shape = {"lock": name, "node_id": node_id, "name": node_name, "local": local}
-    done(printable(node_name) or str(node_id), shape, as_json=as_json)
-    context.exit(0 if local else ELSEWHERE)
+    node_id = run_without_loop(_find_holder(group), as_json=as_json, timeout=timeout)
+    node_name = group.names.get(node_id, "")
+    is_local = node_id == group.local_node_id
+    fields = {"lock": name, "node_id": node_id, "name": node_name, "local": is_local}
+    print_result(printable(node_name) or str(node_id), fields, as_json=as_json)
+    if not is_local:
+        context.exit(EXIT_OTHER_NODE)
 
 
-async def _lock_holder(group: LockGroup) -> tuple[int, str, bool]:
-    """Return the id and name of the node that says it holds the lock, and whether it is this one.
+async def _find_holder(group: LockGroup) -> int:
+    """Join the group as a passive member, and return the id of the node that reports holding the lock.
 
-    Raises `NotExist` if this node has no quorum, or if no node says so.
+    Raises:
+        NotExist: This node has no quorum, or no node reports holding the lock.
     """
     listener = Contender("", Terms(0, 0), boottime())
-    listener.ended(boottime(), for_good=True)  # it never claims
-    end = math.inf
+    listener.on_work_stopped(boottime(), final=True)  # Never claim the lock.
+    deadline = math.inf
     async with contextlib.aclosing(group):
         await group.connect()
         while listener.holder is None:
             if listener.quorate is False:
-                raise NotExist("this node has no quorum, so it cannot tell")
+                raise NotExist("the lock holder is unknown, because this node has no quorum")
             if listener.quorate:
-                end = min(end, boottime() + _HEARD_WITHIN)
-            if boottime() >= end:
-                raise NotExist("no node says that it holds the lock")
+                deadline = min(deadline, boottime() + _LISTEN_TIME)
+            if boottime() >= deadline:
+                raise NotExist("no node reports holding the lock")
             await group.wait(HEARTBEAT)
-            group.tell(listener)
-        return listener.holder, *group.node(listener.holder)
+            group.dispatch(listener)
+        return listener.holder

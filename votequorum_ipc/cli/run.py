@@ -1,8 +1,9 @@
-"""`votequorum-ipc run`: runs a command only while this node has quorum."""
+"""`votequorum-ipc run`: run a command only while this node has quorum."""
 
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import signal
 import sys
@@ -12,43 +13,38 @@ from typing import Final
 import click
 import trio
 
-from .._process.inherited import environment_for_commands
-from .._process.supervisor import FOR_THE_COMMAND, Task
+from .._process.inherited import inherited_environment
+from .._process.supervisor import FORWARDED_SIGNALS, Job
 from .._util.exception_groups import collapse_exception_group
 from ..errors import CsError, InvalidParam
 from ..ipc.backend import move_on_after
 from ..ipc.blocking_backend import run_blocking
 from ..qdevice.systemd import Notifier
-from ..running.command import CommandEnded, GuardedCommand
+from ..running.command import CommandExited, SupervisedCommand
 from ..running.coroutine import STOP_WITHIN, make_permit
 from ..running.permit import Permit
-from ..running.runner import LAST_WORD, StillRuns, run_permitted
-from .common import address_option, complain, printable, seconds_option
+from ..running.runner import RELEASE_TIMEOUT, Action, StopFailed, run_permitted
+from .common import address_option, print_error, printable, seconds_option
 from .common.output import LossyOutput
 
-OWN_FAILURE: Final = 125
-"""The exit code when it is not the command's, as with env(1)."""
-
-_END: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-"""These end `run` itself while the command does not run, and so does the end of its terminal."""
+EXIT_RUN_FAILED: Final = 125
+"""The exit code for a failure of `run` itself, as in env(1)."""
 
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
 @click.option("--lock", metavar="NAME", help="Run COMMAND on one node of the cluster at a time.")
-@seconds_option(
-    "--stop-within", STOP_WITHIN, "How long COMMAND may take to end after SIGTERM; then it gets SIGKILL."
-)
+@seconds_option("--stop-within", STOP_WITHIN, "Seconds from SIGTERM to SIGKILL when stopping COMMAND.")
 @click.option(
     "--cleanup",
     metavar="COMMAND",
-    help="Ends what SIGKILL does not, such as a container. /bin/sh runs it when the other COMMAND has ended, "
-    "which then gets SIGKILL after half the time.",
+    help="A shell command to run each time the main command has stopped, for example to remove a container. "
+    "The main command then gets SIGKILL after half of --stop-within.",
 )
 @click.option(
     "--fenced",
     is_flag=True,
-    help="With --lock, accept a cluster in which two partitions may be quorate at once: lost nodes are "
-    "switched off.",
+    help="With --lock, accept a cluster in which two partitions can both be quorate, because lost nodes are "
+    "fenced.",
 )
 @address_option
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
@@ -62,30 +58,34 @@ def command(
 ) -> None:
     """Run COMMAND only while this node has quorum, or with --lock on one node at a time.
 
-    When quorum is lost, COMMAND is ended with all its children, and started again when quorum is back. While
-    nobody can tell, as when corosync restarts, it goes on for as long as an ordinary failover takes.
+    When quorum is lost, COMMAND and all its children are terminated. It is restarted when quorum returns.
+    While quorum is unknown, for example during a restart of corosync, COMMAND keeps running for at most the
+    duration of a normal failover.
 
-    COMMAND is also ended when run itself is killed or hangs. If COMMAND ends by itself, so does run.
+    COMMAND is also terminated if run itself is killed or hangs. If COMMAND exits on its own, run exits too.
 
-    Exit codes: COMMAND's own; 64 wrong usage, 125 run failed, 126 COMMAND cannot be executed, 127 not found.
+    Exit status: that of COMMAND; 64 usage error, 125 run failed, 126 COMMAND cannot be executed, 127 COMMAND
+    was not found.
     """
     if fenced and lock is None:
-        raise click.UsageError("--fenced is for --lock NAME")
+        raise click.UsageError("--fenced requires --lock")
     if not command[0]:
-        raise click.UsageError("COMMAND is an empty word")
+        raise click.UsageError("COMMAND must not be empty")
     try:
         permit = make_permit(lock, stop_within, fenced, address)
     except InvalidParam as error:
         raise click.UsageError(printable(str(error))) from None
     try:
-        status = _Runner(permit, command, stop_within, cleanup).run()
+        exit_code = _Runner(permit, command, stop_within, cleanup).run()
     except OSError as error:
-        complain(error.strerror or str(error))
-        status = OWN_FAILURE
-    sys.exit(status)
+        print_error(error.strerror or str(error))
+        exit_code = EXIT_RUN_FAILED
+    sys.exit(exit_code)
 
 
 class _Runner:
+    """Connects `run_permitted` to signals, the log and systemd."""
+
     def __init__(
         self, permit: Permit, command: tuple[str, ...], stop_within: float, cleanup: str | None
     ) -> None:
@@ -93,69 +93,85 @@ class _Runner:
         self._name = command[0]
         self._output = LossyOutput()
         self._notifier = Notifier()
-        self._signal: int | None = None
-        """The signal that has ended `run` while no command was running."""
-        self._command = GuardedCommand(
-            Task(
-                command,
-                environment_for_commands(),
-                stop_within,
-                cleanup,
-                say=lambda text: self._output.complain(f"{self._name} {text}"),
-                ended_without_program=self._tell_for_run,
-            )
+        self._exit_signal: int | None = None
+        """The signal that terminated `run`, if the command was not running at the time."""
+        job = Job(
+            command,
+            inherited_environment(),
+            stop_within,
+            cleanup,
+            log=self._log,
+            on_parent_lost=self._release_in_supervisor,
         )
+        self._command = SupervisedCommand(job)
 
     def run(self) -> int:
-        """Run to the end. Returns the exit code."""
+        """Run until the command exits or a signal arrives, and return the exit code."""
         try:
-            with collapse_exception_group(levels=float("inf")):
-                return trio.run(self._main)
-        except CommandEnded as ended:
-            self._output.complain(f"{self._name} {ended}")
-            return ended.status
-        except (CsError, StillRuns) as error:
-            self._output.complain(str(error))
-            return OWN_FAILURE
+            with collapse_exception_group(levels=math.inf):
+                trio.run(self._main)
+        except CommandExited as exited:
+            self._log(str(exited))
+            return exited.exit_code
+        except (CsError, StopFailed) as error:
+            self._output.error(str(error))
+            return EXIT_RUN_FAILED
         finally:
             self._command.close()
 
-    async def _main(self) -> int:
-        inherited = {
-            number
-            for number in {signal.SIGWINCH, *FOR_THE_COMMAND}
-            if signal.getsignal(number) is not signal.SIG_IGN
-        }
-        with trio.open_signal_receiver(*inherited) as signals:
+        if self._exit_signal is not None:
+            return 128 + self._exit_signal
+        return self._command.exit_code or 0
+
+    async def _main(self) -> None:
+        # Signals that the parent ignores stay ignored, as under nohup.
+        handled_signals = []
+        for signum in (signal.SIGWINCH, *FORWARDED_SIGNALS):
+            if signal.getsignal(signum) is not signal.SIG_IGN:
+                handled_signals.append(signum)
+
+        with trio.open_signal_receiver(*handled_signals) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._notifier.keep_watchdog)
-                nursery.start_soon(self._take_signals, signals, nursery.cancel_scope)
-                await run_permitted(
-                    self._permit, self._command.run, self._command.may_run_until, self._report
-                )
-        return (self._command.status or 0) if self._signal is None else 128 + self._signal
+                nursery.start_soon(self._handle_signals, signals, nursery.cancel_scope)
+                await run_permitted(self._permit, self._command.run, self._command.set_deadline, self._report)
 
-    async def _take_signals(self, signals: AsyncIterator[int], run: trio.CancelScope) -> None:
-        """Forward signals to the command. SIGTERM ends `run`, as do others while there is no command."""
-        async for number in signals:
-            if self._command.running and number != signal.SIGTERM:
-                self._command.forward(signal.Signals(number))
-            elif number in _END or (number == signal.SIGHUP and os.isatty(0)):
-                self._signal = None if self._command.running else number
+    async def _handle_signals(self, signals: AsyncIterator[int], main_scope: trio.CancelScope) -> None:
+        """Shut down on SIGTERM. Forward other signals to the command, or act on them if it is not running."""
+        async for signum in signals:
+            if self._command.running and signum != signal.SIGTERM:
+                self._command.send_signal(signal.Signals(signum))
+            elif _is_exit_signal(signum):
+                if self._command.running:
+                    self._exit_signal = None
+                else:
+                    self._exit_signal = signum
                 self._notifier.notify(STOPPING="1")
-                run.cancel()
+                main_scope.cancel()
 
-    def _report(self, decision: str, reason: str) -> None:
-        what = "waits" if decision == "waits" else f"{self._name} {decision}"
-        text = printable(f"{what}: {reason}")
-        self._output.complain(text)
-        self._notifier.notify(READY="1", STATUS=text)
+    def _log(self, message: str) -> None:
+        self._output.error(f"{self._name} {message}")
 
-    def _tell_for_run(self) -> None:
-        """Tell other nodes that the command has ended. This runs in the guardian, after `run` was killed."""
+    def _report(self, action: Action, reason: str) -> None:
+        if action is Action.WAIT:
+            line = printable(f"{action}: {reason}")
+        else:
+            line = printable(f"{self._name} {action}: {reason}")
+        self._output.error(line)
+        self._notifier.notify(READY="1", STATUS=line)
 
-        async def tell() -> None:
-            with contextlib.suppress(CsError), move_on_after(LAST_WORD):
-                await self._permit.ended_in_guardian()
+    def _release_in_supervisor(self) -> None:
+        """Tell the other nodes that the command has stopped, on behalf of a dead or hung `run`."""
 
-        run_blocking(tell())
+        async def release() -> None:
+            with contextlib.suppress(CsError), move_on_after(RELEASE_TIMEOUT):
+                await self._permit.release_in_supervisor()
+
+        run_blocking(release())
+
+
+def _is_exit_signal(signum: int) -> bool:
+    if signum == signal.SIGHUP:
+        # Without a terminal, SIGHUP is conventionally a request to reload.
+        return os.isatty(0)
+    return signum in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)

@@ -1,12 +1,9 @@
-"""A decision made by commands: a vote while enough of them succeed.
-
-Strategy: the commands run in parallel, each in a session that ends as a whole (`commands.session`). They have
-half of the remaining time. The other half is for killing late ones.
-"""
+"""A vote callback that runs commands, and votes if enough of them succeed."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import contextlib
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -14,41 +11,59 @@ from .._process.session import Outcome, SessionCommand
 from ..ipc.tasks import run_together
 from .device import View
 
-_SHARE: Final = 0.5
-"""The part of the remaining time that a command may use; the rest is for killing it."""
+_TIME_FRACTION: Final = 0.5
+"""The fraction of `View.time_left` that a command may use. The rest is reserved for killing it."""
 
 
 class Command:
-    """One command of a decision. Raises `ValueError` for an empty or malformed text."""
+    """One command for `Commands`.
+
+    Args:
+        text: The command line. It is split with `shlex.split`, unless `shell` is true.
+        timeout: Seconds after which the command is killed and counts as failed.
+        shell: Run the command line with /bin/sh.
+
+    Raises:
+        ValueError: The command line is empty or has unbalanced quotes.
+    """
 
     def __init__(self, text: str, *, timeout: float, shell: bool = False) -> None:
-        """`text` is split into words as a shell does, or passed to /bin/sh if `shell`; `timeout` is in
-        seconds."""
         self.text = text
         self._timeout = timeout
         self._session = SessionCommand(text, shell=shell)
 
     async def run(self, view: View) -> Outcome:
-        """Run the command once, for at most its timeout and half of the remaining time.
+        """Run the command once. The timeout is limited to half of `view.time_left`.
 
-        When this returns, or is cancelled, the command has ended, unless it cannot be killed.
+        On timeout or cancellation, every process that the command started is terminated. If the command exits
+        on its own, daemons that it started in new sessions keep running.
         """
-        return await self._session.run(min(self._timeout, _SHARE * view.time_left), _environment(view))
+        timeout = min(self._timeout, _TIME_FRACTION * view.time_left)
+        return await self._session.run(timeout, _environment(view))
 
 
 class Commands:
-    """A decision for `run_qdevice`: True when `require` of the commands succeed, all of them if None.
+    """A vote callback for `run_qdevice` that runs commands concurrently.
 
-    The commands run at the same time. Raises `ValueError` for a number that they cannot reach.
+    Args:
+        commands: The commands to run for each decision.
+        require: How many of them must succeed for the device to vote. The default is all.
+
+    Raises:
+        ValueError: `require` is not between 1 and the number of commands.
     """
 
     def __init__(self, commands: Sequence[Command], require: int | None = None) -> None:
+        if require is None:
+            require = len(commands)
+        if not 1 <= require <= len(commands):
+            raise ValueError(
+                f"require must be between 1 and the number of commands ({len(commands)}), got {require}"
+            )
         self._commands = commands
-        self._require = len(commands) if require is None else require
-        if not 1 <= self._require <= len(commands):
-            raise ValueError(f"{self._require} of {len(commands)} commands cannot be required")
+        self._require = require
         self.outcomes: tuple[Outcome, ...] = ()
-        """The outcomes of the last decision's commands."""
+        """The outcomes of the most recent decision, in order of completion."""
 
     async def __call__(self, view: View) -> bool:
         outcomes: list[Outcome] = []
@@ -63,17 +78,33 @@ class Commands:
 
     @property
     def reason(self) -> str:
-        """The reason for the last decision."""
+        """How many commands succeeded in the most recent decision, and why the others failed."""
         return self.summary()
 
     def summary(self) -> str:
-        """The same as `reason`."""
-        failed = [outcome for outcome in self.outcomes if not outcome.succeeded]
-        count = f"{len(self.outcomes) - len(failed)} of {len(self.outcomes)} commands succeeded"
-        return "; ".join([count, *(f"{outcome.command}: {outcome.detail}" for outcome in failed)])
+        """Return `reason`."""
+        failures = []
+        for outcome in self.outcomes:
+            if not outcome.succeeded:
+                failures.append(f"{outcome.command}: {outcome.detail}")
+        total = len(self.outcomes)
+        return "; ".join([f"{total - len(failures)} of {total} commands succeeded", *failures])
 
 
-def _environment(view: View) -> Mapping[str, str]:
+@contextlib.contextmanager
+def reusing_supervisors(commands: Sequence[Command]) -> Iterator[None]:
+    """Apply `SessionCommand.reusing_supervisor` to each command.
+
+    This is not the default, because a library cannot assume that its process keeps the same user, working
+    directory and environment.
+    """
+    with contextlib.ExitStack() as stack:
+        for command in commands:
+            stack.enter_context(command._session.reusing_supervisor())
+        yield
+
+
+def _environment(view: View) -> dict[str, str]:
     return {
         "QDEVICE_NODE_ID": str(view.node_id),
         "QDEVICE_RING_ID": str(view.ring_id),

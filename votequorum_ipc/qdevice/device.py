@@ -1,8 +1,8 @@
-"""One registered quorum device, for programs with their own loop; `run_qdevice` is built on it.
+"""`QuorumDevice`, one registered quorum device. `run_qdevice` is built on it.
 
-Strategy: nothing runs by itself. Events are read when the program calls, and each answer is tied to the ring
-and the deadline of its question. `cast` does not send an answer that is late or about another ring, and
-corosync refuses one whose ring id is outdated when it arrives. Sources: corosync's votequorum_qdevice_*(3).
+There is no background task: events are read whenever the program calls a method. Each vote is tied to the
+ring and deadline of its `View`. `cast` does not send a vote that is late or belongs to another ring, and
+corosync rejects a vote whose ring id became outdated in transit. See votequorum_qdevice_poll(3).
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Self
+from typing import Any, Self
 
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
@@ -20,69 +20,68 @@ from ..ipc.handshake import nothing_listens
 from ..retry import Backoff, retry
 from ..types import DispatchFlags, InfoFlags, NodeInfo, NodelistNotification, RingId
 from ..votequorum import Votequorum
-from .schedule import Question, Schedule, Timeouts
-from .settings import NOT_NAMED, Settings
+from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
+from .settings import MODEL_NOT_SET, Settings
 from .withdrawal import withdraw
-
-_HERE: Final = "on this node: use that name, or unregister it first, with votequorum-ipc qdevice unregister"
-# A node forgets the name only when the last device of its own partition is unregistered, and repeats it to
-# all others at each membership change (`message_handler_req_exec_votequorum_qdevice_reg`).
-_NOT_HERE: Final = (
-    "on another node, or it was there when that one crashed or was cut off, and the nodes remember it: use "
-    "that name, or unregister it there; if no node has it any more, start and stop a device of that name "
-    "once while all nodes are members"
-)
-"""Where a device with another name is registered, and what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The subject of a decision: the membership, and the votes as this node counts them now.
+    """The input to a decision: the current membership, and the votes as this node counts them.
 
-    After a membership change, before the device has answered, corosync still counts the vote that the device
-    cast for the membership before.
+    After a membership change, corosync keeps counting the device's previous vote until the device polls.
     """
 
     ring_id: RingId
     members: tuple[int, ...]
-    """The node ids of this partition."""
+    """The node ids in this partition."""
     node_id: int
-    """The node that the device is on."""
+    """The id of the local node."""
     quorate: bool
     expected_votes: int
     total_votes: int
-    """The votes present, including the device's while it casts them."""
+    """The votes present, including those of the device if it is voting."""
     deadline: float
-    """The deadline of the answer on the loop's clock, for `trio.move_on_at` or `asyncio.timeout_at`."""
+    """When the vote must be cast, on the event loop's clock. Use it with `trio.move_on_at` or
+    `asyncio.timeout_at`."""
     vote_life: float = Timeouts().vote_life
-    """For how many seconds a vote may still count after its reason has become untrue."""
+    """Seconds for which a vote can still count after the condition behind it has become false. See
+    `Timeouts.vote_life` for the limits of this bound."""
 
     @property
     def time_left(self) -> float:
-        """The seconds left to answer; negative when it is too late."""
+        """Seconds until `deadline`. Negative once it has passed."""
         return self.deadline - current_time()
 
 
 class QuorumDevice:
-    """This node's quorum device: an async context manager that registers it, and withdraws it at the end.
+    """An async context manager that registers this node's quorum device, and unregisters it on exit.
 
-    `name` has 1 to 254 bytes, and is the same on all nodes that have the device: corosync knows one name in a
-    cluster. It does not notice two processes with the same name on one node: the later vote would replace the
-    earlier one.
+    Exiting normally takes at most two seconds, even if corosync is not responding. If the task is cancelled
+    while the registration is pending, exiting first waits up to 20 seconds for it to complete. `left_behind`
+    lists any state that could not be removed.
 
-    With `master_wins`, the partition whose device votes is quorate, however many votes it lacks; the devices
-    of all nodes should set it alike. With `leave_registered`, leaving the block keeps the device and its
-    vote, so that a successor with the same name can take over within the timeout. Without it, leaving the
-    block takes the vote back, within two seconds; `left_behind` lists what corosync did not give back.
+    If the daemon exits, every method raises `Library`. Enter the device again to register it again.
 
-    `address` and `server_uids`, the users whose server is trusted, are as in `votequorum_ipc.ipc.connect`.
+    Args:
+        name: The device's name, 1 to 254 bytes. It must be the same on all nodes, because corosync supports
+            one name per cluster. corosync does not detect two processes that use the name on one node: their
+            votes overwrite each other.
+        address: As for `votequorum_ipc.ipc.connect`.
+        master_wins: Make a node quorate whenever its device votes, regardless of the number of votes. Use the
+            same setting on all nodes.
+        leave_registered: Keep the registration and the vote on exit, so that a new process with the same
+            device name can take over within the timeout.
+        server_uids: The users that the server may run as. See `votequorum_ipc.ipc.connect`.
 
-    Entering raises `Library` when corosync is not running, `Security` when another user's program answers in
-    its place, `Access` when this user may not connect, or when the configuration has no room for a device
-    (the message names the setting), `Exist` when a device with another name is registered on this node or
-    elsewhere in the cluster, `InvalidParam` for an invalid name, `TryAgain` when the daemon stays unable to
-    answer. Every method raises `Library` when the daemon is gone; the device can then be entered again, and
-    registers again.
+    Raises:
+        Library: On entry, if corosync is not running.
+        Security: On entry, if the server runs as an untrusted user.
+        Access: On entry, if this user may not connect, or the configuration does not allow a device. The
+            message names the setting.
+        Exist: On entry, if a device with another name is registered anywhere in the cluster.
+        InvalidParam: On entry, if the name is invalid.
+        TryAgain: On entry, if the daemon remains busy.
     """
 
     def __init__(
@@ -100,32 +99,34 @@ class QuorumDevice:
         self._master_wins = master_wins
         self._leave_registered = leave_registered
         self._left_behind: tuple[str, ...] = ()
-        self._refused: NodeInfo | None = None
-        """This node's info when corosync refused the device last; None if it has accepted an answer since."""
+        self._registering = False
+        """Whether a `qdevice_register` request may be pending in corosync."""
+        self._info_at_rejection: NodeInfo | None = None
+        """This node's info when corosync last rejected the device. A successful poll clears it."""
         self._resources = contextlib.AsyncExitStack()
         self._schedule = Schedule()
         self._votequorum: Votequorum
         self._settings: Settings
-        self._question: Question
+        self._round: Round
 
     @property
     def name(self) -> str:
-        """The device's current registered name."""
+        """The name under which the device is currently registered."""
         return self._name
 
     @property
     def ring_id(self) -> RingId:
-        """The last known ring."""
+        """The most recent ring id that corosync has reported."""
         assert self._schedule.ring_id is not None
         return self._schedule.ring_id
 
     @property
     def left_behind(self) -> tuple[str, ...]:
-        """What corosync still holds for the device after its end: a sentence for each thing, with the reason.
+        """A message for each piece of state that could not be removed from corosync on exit.
 
-        Empty if all was taken back, if the daemon is gone, with `leave_registered`, and while the device is
-        registered. Each sentence is also logged, as a warning. If entering again fails, the sentences stay
-        until the device's registration is known to be gone.
+        The tuple is empty while the device is registered, after a clean exit, if the daemon has exited, and
+        with `leave_registered`. Each message is also logged as a warning. If entering the device again fails,
+        the messages are kept until the old registration is known to be gone.
         """
         return self._left_behind
 
@@ -138,109 +139,123 @@ class QuorumDevice:
     async def __aexit__(self, *exc_info: object) -> None:
         await self._resources.aclose()
 
-    # --- deciding and voting ---
-
     async def next_view(self, interval: float = 2.0) -> View:
-        """Wait until a decision is due, and return the view that it is about.
+        """Wait until a decision is due, and return its view.
 
-        The first decision is due at once, and so is one after each membership change. Otherwise a decision is
-        due `interval` seconds after the last one began, but at least three times in quorum.device.timeout.
+        A decision is due immediately after registration and after each membership change.
+
+        Args:
+            interval: Otherwise, the seconds between the start of two decisions. It is limited to a third of
+                quorum.device.timeout.
         """
         with move_on_after(self._schedule.due(interval) - current_time()):
             await self.changed()
         while True:
             await self._votequorum.dispatch(DispatchFlags.ALL)
-            self._question = self._schedule.ask(current_time())
-            info = await retry(self._votequorum.getinfo, deadline=self._question.deadline)
+            self._round = self._schedule.start_round(current_time())
+            info = await retry(self._votequorum.getinfo, deadline=self._round.deadline)
             await self._votequorum.dispatch(DispatchFlags.ALL)
-            if self._schedule.is_current(self._question):
+            if self._schedule.is_current(self._round):
                 break
         return View(
-            ring_id=self._question.ring_id,
+            ring_id=self._round.ring_id,
             members=self._schedule.members,
             node_id=info.node_id,
             quorate=InfoFlags.QUORATE in info.flags,
             expected_votes=info.node_expected_votes,
             total_votes=info.total_votes,
-            deadline=self._question.deadline,
+            deadline=self._round.deadline,
             vote_life=self._schedule.timeouts.vote_life,
         )
 
     async def changed(self) -> None:
-        """Wait until the membership differs from that of the last view, or of the last `cast`."""
+        """Wait until the membership has changed since the last call to `next_view` or `cast`."""
         await self._votequorum.dispatch(DispatchFlags.ALL)
-        while self._schedule.is_current(self._question):
+        while self._schedule.is_current(self._round):
             await self._votequorum.dispatch(DispatchFlags.ONE)
 
     async def cast(self, vote: bool, view: View | None = None) -> None:
-        """Tell corosync that the device is alive, and whether it votes (votequorum_qdevice_poll(3)).
+        """Report that the device is alive, and whether it votes (votequorum_qdevice_poll(3)).
 
-        The answer is about `view`. Without `view` it is about the membership at the end of the last call of
-        `next_view` or `cast` (or of entering), so the answers of a simple loop are never about a membership
-        that began while it decided. False withdraws the vote at once, and shows that the device is alive.
-        Without any call, the vote is lost at the daemon's timeout.
+        Unless this is called again, the vote expires after quorum.device.timeout.
 
-        Raises `MessageError` when the membership has changed since: decide again. `Timeout` after
-        `View.deadline`; nothing is sent then, since the answer may no longer be true. `TryAgain` if the
-        daemon does not accept it before that. `NotExist` if the device was unregistered, `InvalidParam` if it
-        was renamed (a rename on one node is a rename on all) or replaced, `Access` if the configuration has
-        no room for a device: it was changed, or cmap was too slow to say so before.
+        Args:
+            vote: True to vote. False withdraws the vote immediately, and is never too late.
+            view: The view that the decision was based on. The default is the membership at the end of the
+                last call to `next_view` or `cast`, or of entering the device. A simple loop therefore never
+                votes for a membership that formed during its decision.
+
+        Raises:
+            MessageError: The membership has changed. Decide again.
+            Timeout: The vote may be outdated, and was not sent. Either the deadline has passed, or `view` was
+                given and the vote was delayed by more than a second, for example by a blocked event loop.
+            TryAgain: The daemon remained busy until then.
+            NotExist: The device was unregistered.
+            InvalidParam: The device was replaced, or renamed on any node.
+            Access: The configuration does not allow a device. It was reloaded, or could not be read earlier.
         """
         if not isinstance(vote, bool):
-            raise TypeError(f"a vote is True or False, not {vote!r}")
-        question = Question(view.ring_id, view.deadline) if view else self._question
+            raise TypeError(f"vote must be a bool, got {vote!r}")
+        if view is None:
+            voting_round = self._round
+        else:
+            voting_round = Round(view.ring_id, min(view.deadline, current_time() + MAX_VOTE_AGE))
         try:
-            await self._poll(vote, question)
+            await self._poll(vote, voting_round)
         finally:
-            # Whatever the result, the caller now knows the current membership.
-            self._question = self._schedule.question(current_time())
+            # After an error too, the caller's next decision applies to the current membership.
+            self._round = self._schedule.current_round(current_time())
         self._schedule.timeouts = await self._settings.refresh()
-        # A cmap that was slow when the device registered says only now that no model is named.
-        await self._check_votes(question.deadline)
+        # If cmap did not respond during registration, a missing model is detected only now.
+        await self._check_has_votes(voting_round.deadline)
 
     async def rename(self, name: str) -> None:
-        """Rename the device, everywhere in the cluster (votequorum_qdevice_update(3)).
+        """Rename the device on all nodes (votequorum_qdevice_update(3)).
 
-        On other nodes where this device runs, its next `cast` raises `InvalidParam`: restart the device there
-        with the new name. Raises `InvalidParam` for an invalid name, `NotExist` if the device was
-        unregistered, `Timeout` if the cluster does not confirm the name in time.
+        On the other nodes, the next `cast` raises `InvalidParam`. Restart their devices with the new name.
+
+        Raises:
+            InvalidParam: The name is invalid.
+            NotExist: The device was unregistered.
+            Timeout: The cluster did not confirm the new name within quorum.device.timeout.
         """
-        limit = self._schedule.timeouts.timeout
-        async with self._polling:
-            await retry(self._votequorum.qdevice_update, self._name, name, timeout=limit)
+        timeout = self._schedule.timeouts.timeout
+        async with self._name_lock:
+            await retry(self._votequorum.qdevice_update, self._name, name, timeout=timeout)
             backoff = Backoff()
-            with move_on_after(limit):
+            with move_on_after(timeout):
                 while (await retry(self._votequorum.getinfo)).qdevice_name != name:
                     await sleep(backoff.pause())
                 self._name = name
                 return
-            raise Timeout(f"the cluster has not confirmed that the device is called {name!r}")
+            raise Timeout(f"the cluster did not confirm the new device name {name!r} within {timeout:g} s")
 
     async def set_master_wins(self, allow: bool) -> None:
-        """Whether the partition whose device votes wins (votequorum_qdevice_master_wins(3)).
+        """Enable or disable `master_wins` (votequorum_qdevice_master_wins(3)).
 
-        Raises `NotExist` and `InvalidParam` as `cast` does, `TryAgain` when the daemon stays unable to
-        answer.
+        Raises:
+            NotExist: The device was unregistered.
+            InvalidParam: The device was replaced or renamed.
+            TryAgain: The daemon remained busy for quorum.device.timeout.
         """
-        limit = self._schedule.timeouts.timeout
-        async with self._polling:
-            await retry(self._votequorum.qdevice_master_wins, self._name, allow, timeout=limit)
+        timeout = self._schedule.timeouts.timeout
+        async with self._name_lock:
+            await retry(self._votequorum.qdevice_master_wins, self._name, allow, timeout=timeout)
             self._master_wins = allow
 
-    # --- beginning and end ---
+    # --- Registration ---
 
     async def _open(self, stack: contextlib.AsyncExitStack) -> None:
-        self._refused = None
-        # A rename takes effect between two polls, never during one.
-        self._polling = current().lock()
+        self._registering = False
+        self._info_at_rejection = None
+        # Keeps a rename from overlapping with calls that use the name.
+        self._name_lock = current().lock()
         self._schedule = Schedule()
         deadline = current_time() + self._schedule.timeouts.timeout
 
-        def joined(event: NodelistNotification) -> None:
-            self._schedule.joined(event.ring_id, event.members, current_time())
-
+        connect = partial(self._connect, nodelist_notify=self._on_nodelist)
         try:
-            votequorum = await retry(partial(self._connect, nodelist_notify=joined), deadline=deadline)
+            votequorum = await retry(connect, deadline=deadline)
         except Library as error:
             if nothing_listens(error):
                 self._left_behind = ()
@@ -249,95 +264,129 @@ class QuorumDevice:
         self._settings = Settings(self._address, self._server_uids)
         stack.push_async_callback(self._settings.aclose)
         self._schedule.timeouts = await self._settings.refresh()
-        stack.push_async_callback(self._withdraw)
+
+        stack.push_async_callback(shielded, INFINITY, self._withdraw)
         await self._register(deadline)
         self._left_behind = ()
         if self._master_wins:
             await self.set_master_wins(True)
+
         await retry(votequorum.trackstart, deadline=deadline)
-        # The current state comes before the answer to trackstart, or right after it.
+        # The initial nodelist notification arrives just before or just after the response to trackstart.
         while self._schedule.ring_id is None:
             await votequorum.dispatch(DispatchFlags.ONE)
-        self._question = self._schedule.question(current_time())
+        self._round = self._schedule.current_round(current_time())
 
     async def _connect(self, **callbacks: Any) -> Votequorum:
         return await Votequorum.initialize(address=self._address, server_uids=self._server_uids, **callbacks)
 
+    def _on_nodelist(self, event: NodelistNotification) -> None:
+        self._schedule.on_ring(event.ring_id, event.members, current_time())
+
     async def _register(self, deadline: float) -> None:
         try:
-            await self._check_votes(deadline)
-            await retry(self._votequorum.qdevice_register, self._name, deadline=deadline)
+            await self._check_has_votes(deadline)
+            await retry(self._request_registration, deadline=deadline)
         except (Access, Exist) as error:
-            raise await self._explained(error) from None
+            raise await self._handle_rejection(error) from None
 
-    async def _check_votes(self, deadline: float) -> None:
-        """Raise `Access` if votequorum gives a device no votes. It lets such a useless device register."""
+    async def _request_registration(self) -> None:
+        # The flag deliberately stays set on cancellation.
+        self._registering = True
+        try:
+            await self._votequorum.qdevice_register(self._name)
+        except CsError:
+            self._registering = False
+            raise
+        self._registering = False
+
+    async def _check_has_votes(self, deadline: float) -> None:
+        """Raise `Access` if the device has no votes. votequorum would accept such a useless device."""
         if self._settings.model_missing:
             info = await retry(self._votequorum.getinfo, deadline=deadline)
             if not info.qdevice_votes:
-                raise Access(NOT_NAMED)
-
-    async def _explained(self, error: CsError) -> CsError:
-        """What corosync's refusal means for this device, and what to do about it."""
-        info = self._refused = await self._votequorum.getinfo()
-        name, known = self._name, info.qdevice_name
-        if isinstance(error, Access):
-            why = await self._settings.why_refused(info.flags)
-            text = f"corosync's configuration has no room for a quorum device: {why}" if why else str(error)
-        elif isinstance(error, NotExist):
-            text = f"the quorum device {name!r} has been unregistered: start it again to get its vote"
-        elif isinstance(error, Exist):
-            where = _HERE if InfoFlags.QDEVICE_REGISTERED in info.flags else _NOT_HERE
-            text = f"a device with another name than {name!r} is registered: {known!r}, {where}"
-        else:
-            text = (
-                f"the quorum device {name!r} has been renamed or replaced: it is now called {known!r}; "
-                "start it with that name, or unregister that one first"
-            )
-        return type(error)(text)
+                raise Access(MODEL_NOT_SET)
 
     async def _withdraw(self) -> None:
         if self._leave_registered:
             return
-        master_wins, refused = self._master_wins, self._refused
-        if refused is not None:
-            # An earlier registration outlives a reload that excludes devices, and can still be withdrawn.
-            if not (InfoFlags.QDEVICE_REGISTERED in refused.flags and refused.qdevice_name == self._name):
+        master_wins = self._master_wins
+        info = self._info_at_rejection
+        if info is not None:
+            # An earlier registration survives a reload that disallows devices, and can still be removed.
+            if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name != self._name:
                 self._left_behind = ()
                 return
-            master_wins = InfoFlags.QDEVICE_MASTER_WINS in refused.flags
+            master_wins = InfoFlags.QDEVICE_MASTER_WINS in info.flags
+        self._left_behind = await withdraw(
+            self._votequorum,
+            self._name,
+            master_wins=master_wins,
+            registering=self._registering,
+            connect=self._connect,
+        )
 
-        async def take_back() -> None:
-            self._left_behind = await withdraw(
-                self._votequorum, self._name, master_wins=master_wins, connect=self._connect
-            )
+    # --- Polling ---
 
-        await shielded(INFINITY, take_back)
-
-    async def _poll(self, vote: bool, question: Question) -> None:
-        async def poll() -> None:
-            await self._votequorum.dispatch(DispatchFlags.ALL)
-            sent = current_time()
-            if not self._schedule.is_current(question):
-                rings = f"from ring {question.ring_id} to {self.ring_id}"
-                raise MessageError(f"the membership has changed, {rings}: decide again")
-            # It is never too late to withdraw a vote.
-            if vote and sent > question.deadline:
-                raise Timeout(f"the answer is {sent - question.deadline:.3f} s late: decide again")
+    async def _poll(self, vote: bool, voting_round: Round) -> None:
+        async with self._name_lock:
             try:
-                await self._votequorum.qdevice_poll(self._name, vote, question.ring_id)
-            except MessageError as error:
-                if error.is_answer:
-                    # The daemon is in a ring that is not known here. Ask, so as not to miss it for good.
-                    with contextlib.suppress(Exist):
-                        await self._votequorum.trackstart()
-                    await self._votequorum.dispatch(DispatchFlags.ALL)
-                raise
-            self._schedule.polled(sent)
-            self._refused = None
-
-        async with self._polling:
-            try:
-                await retry(poll, deadline=question.deadline)
+                await retry(self._poll_once, vote, voting_round, deadline=voting_round.deadline)
             except (Access, InvalidParam, NotExist) as error:
-                raise await self._explained(error) from None
+                raise await self._handle_rejection(error) from None
+
+    async def _poll_once(self, vote: bool, voting_round: Round) -> None:
+        await self._votequorum.dispatch(DispatchFlags.ALL)
+        # No other task may run between these checks and the request, because it could block the event loop.
+        now = current_time()
+        if not self._schedule.is_current(voting_round):
+            raise MessageError(
+                f"the membership has changed from ring {voting_round.ring_id} to {self.ring_id}; decide again"
+            )
+        if vote and now > voting_round.deadline:
+            raise Timeout(f"the vote is {now - voting_round.deadline:.3f} s late; decide again")
+        try:
+            await self._votequorum.qdevice_poll(self._name, vote, voting_round.ring_id)
+        except MessageError as error:
+            if error.is_answer:
+                await self._fetch_current_ring()
+            raise
+        self._schedule.on_poll(now)
+        self._info_at_rejection = None
+
+    async def _fetch_current_ring(self) -> None:
+        """Request a new nodelist notification after corosync rejected our ring id, in case one was lost."""
+        with contextlib.suppress(Exist):
+            await self._votequorum.trackstart()
+        await self._votequorum.dispatch(DispatchFlags.ALL)
+
+    async def _handle_rejection(self, error: CsError) -> CsError:
+        """Record that corosync rejected the device. Return the same type of error with a helpful message."""
+        info = await self._votequorum.getinfo()
+        self._info_at_rejection = info
+        if isinstance(error, Access):
+            setting = await self._settings.explain_rejection(info.flags)
+            if not setting:
+                return error
+            return Access(f"corosync's configuration does not allow a quorum device: {setting}")
+        if isinstance(error, NotExist):
+            return NotExist(f"quorum device {self._name!r} was unregistered; restart it to restore its vote")
+        if isinstance(error, Exist):
+            return Exist(_explain_name_conflict(self._name, info))
+        return InvalidParam(
+            f"quorum device {self._name!r} was renamed to or replaced by {info.qdevice_name!r}; "
+            "restart it with that name, or unregister that device first"
+        )
+
+
+def _explain_name_conflict(name: str, info: NodeInfo) -> str:
+    conflict = f"cannot register quorum device {name!r}: {info.qdevice_name!r} is registered"
+    if InfoFlags.QDEVICE_REGISTERED in info.flags:
+        return f"{conflict} on this node; use that name, or run votequorum-ipc qdevice unregister first"
+    # A node forgets the name only when the last device in its own partition is unregistered, and it sends
+    # the name to all others at each membership change (message_handler_req_exec_votequorum_qdevice_reg).
+    return (
+        f"{conflict} on another node, or was when that node crashed or was partitioned; use that name, or "
+        "unregister it there. If no node has it any more, start and stop a device with that name while all "
+        "nodes are members"
+    )

@@ -1,9 +1,11 @@
-"""A lease: the right to vote, which belongs to one partition at a time and outlasts every vote.
+"""A vote callback that grants the device's vote to one partition at a time.
 
-Strategy: a store outside of the cluster has a numbered record that names the holder. The holder writes the
-next number at each decision, so that the others see that it lives. Whoever sees no new number for a while
-takes the lease, and votes only when no vote for the previous holder can count any more. Only durations on one
-node are compared, never the clocks of two. A process that ends, however it ends, gives nothing away.
+A store outside the cluster holds a numbered record that names the lease holder. The holder writes the next
+number at each decision, as a heartbeat. A node that sees no new number for a while takes over the lease, and
+then waits until all votes for the previous holder have expired before it votes.
+
+The protocol compares only durations measured on one node, so clocks need not be synchronized. A lease is
+never released, no matter how its holder exits.
 """
 
 from __future__ import annotations
@@ -24,28 +26,41 @@ from ..errors import Timeout
 from ..ipc.backend import current_time, sleep
 from ..retry import Backoff
 from .device import View
-from .schedule import ANSWER_LIFE
+from .schedule import MAX_VOTE_AGE
 
 T = TypeVar("T")
 
 FORMAT: Final = 1
-"""The version of a record's format."""
+"""The version of the record format."""
 
-_FIRST_LOOK: Final = 0.001
-_LAST_LOOK: Final = 0.1
-"""Seconds between two looks whether the file system has answered."""
+# The backoff, in seconds, for polling the thread that accesses the file system.
+_INITIAL_POLL_DELAY: Final = 0.001
+_MAX_POLL_DELAY: Final = 0.1
+
+_FILE_NAME: Final = re.compile(r"lease\.(?P<number>\d{1,18})(?P<temporary>\.\w+)?")
 
 
 class LeaseStore(Protocol):
-    """Keeps the newest record. All nodes reach the same one, and it never forgets a record that it stored."""
+    """Storage for the newest record of a `Lease`.
+
+    All nodes must use the same store, and it must never lose a record that it has accepted.
+    """
 
     async def read(self) -> tuple[int, bytes] | None:
-        """The newest record and its number; None if there is none. Raises `OSError` if that is unknown."""
+        """Return the number and content of the newest record, or None if the store is empty.
+
+        Raises:
+            OSError: The store could not be read.
+        """
 
     async def write(self, number: int, record: bytes) -> bool:
-        """Store a record as the newest one, unless there is one with this number or a higher one.
+        """Atomically store a record, unless one with the same or a higher number exists.
 
-        Returns whether it was stored. Raises `OSError` if that is unknown.
+        Returns:
+            Whether the record was stored.
+
+        Raises:
+            OSError: It is unknown whether the record was stored.
         """
 
 
@@ -53,100 +68,119 @@ class LeaseStore(Protocol):
 class _Record:
     number: int
     holder: int
-    """A node id."""
+    """The holder's node id."""
     since: int
-    """The number with which this holder took the lease; 1 for the first holder."""
+    """The number of the record with which the holder acquired the lease. It is 1 for the first holder."""
     age: float
-    """For how many seconds, at least, no other node has held the lease."""
+    """A lower bound on the seconds since the holder acquired the lease."""
 
     @classmethod
-    def parse(cls, number: int, text: bytes) -> _Record:
-        values: Any = json.loads(text)
+    def decode(cls, number: int, data: bytes) -> _Record:
+        values: Any = json.loads(data)
         if values["format"] != FORMAT:
-            raise OSError(f"the lease has format {values['format']}, and this release reads {FORMAT}")
+            raise OSError(f"unsupported lease format {values['format']!r}; this release supports {FORMAT}")
         return cls(number, int(values["holder"]), int(values["since"]), float(values["age"]))
 
-    def text(self) -> bytes:
+    def encode(self) -> bytes:
         values = {"format": FORMAT, "holder": self.holder, "since": self.since, "age": round(self.age, 3)}
         return json.dumps(values).encode()
 
 
 class Lease:
-    """The decision of a device: `run_qdevice("shared-disk", Lease("/shared/quorum"))`.
+    """An exclusive vote callback: `run_qdevice("shared-disk", Lease("/shared/quorum"))`.
 
-    Nodes that are in one partition with the holder vote, and no others. If the holder is gone, another node
-    takes the lease after `silence` seconds, and its partition votes when the old votes have expired:
-    `View.vote_life` seconds later, 42 with corosync's default timeouts.
+    Only nodes in the same partition as the lease holder vote. If the holder stops renewing the lease, another
+    node takes it over after `silence` seconds. That node's partition starts voting once the old votes have
+    expired, `View.vote_life` seconds later (42 with corosync's default timeouts).
 
-    `store` is a directory that all nodes see, or a `LeaseStore`.
+    The guarantee covers completed membership changes only. While a change is in progress, `getinfo` still
+    reports the previous vote and quorum, and a flapping link can prolong that indefinitely. Base decisions on
+    `watch_quorum`, which reports `UNKNOWN` during that time, and stop when it does so for too long.
+
+    Args:
+        store: A directory that all nodes share, or a `LeaseStore`.
+        silence: Seconds without a renewal after which another node takes over the lease.
     """
 
     def __init__(self, store: LeaseStore | str | os.PathLike[str], *, silence: float = 10.0) -> None:
-        self._store = LeaseDirectory(store) if isinstance(store, str | os.PathLike) else store
+        if isinstance(store, str | os.PathLike):
+            store = LeaseDirectory(store)
+        self._store = store
         self._silence = silence
-        self._last: _Record | None = None
-        """The newest record that this node has seen."""
-        self._since = 0.0
-        """When this node first saw that record."""
+        self._latest: _Record | None = None
+        self._latest_seen_at = 0.0
+        """When this node first read `_latest`."""
         self.reason = ""
-        """Why the last answer was what it was; `votequorum-ipc qdevice status` shows it."""
+        """The explanation for the most recent decision, as shown by `votequorum-ipc qdevice status`."""
 
     async def __call__(self, view: View) -> bool:
-        """Whether this partition may vote. Raises `OSError` if the store cannot be used, `Timeout` if it
-        takes longer than an answer may."""
-        self.reason = ""
-        began = current_time()
-        record = await self._read()
-        following = self._following(record, view.node_id, began)
-        if following is not None:
-            began = current_time()
-            await self._store.write(following.number, following.text())
-            record = await self._read()  # perhaps another node was quicker
-        if current_time() - began > ANSWER_LIFE:
-            raise Timeout(f"the lease's store took longer than {ANSWER_LIFE:g} s")
-        return self._allows(record, view)
+        """Renew or acquire the lease if possible, and return whether this partition may vote.
 
-    def _following(self, record: _Record | None, node: int, now: float) -> _Record | None:
-        """The record with which this node renews or takes the lease; None if it does neither."""
+        Raises:
+            OSError: The store is unavailable, or its record is invalid.
+            Timeout: The store took more than one second, so its response may be outdated.
+        """
+        self.reason = ""
+        started = current_time()
+        record = await self._read()
+        next_record = self._next_record(record, view.node_id, started)
+        if next_record is not None:
+            started = current_time()
+            await self._store.write(next_record.number, next_record.encode())
+            record = await self._read()  # Another node may have won the race.
+        if current_time() - started > MAX_VOTE_AGE:
+            raise Timeout(f"the lease store took longer than {MAX_VOTE_AGE:g} s to respond")
+        return self._may_vote(record, view)
+
+    def _next_record(self, record: _Record | None, node_id: int, now: float) -> _Record | None:
+        """Return the record that renews or acquires the lease, or None if another node still holds it."""
         if record is None:
-            return _Record(1, node, 1, 0.0)
-        if record.holder == node:
-            return _Record(record.number + 1, node, record.since, record.age + now - self._since)
-        if now - self._since > self._silence:
-            return _Record(record.number + 1, node, record.number + 1, 0.0)
+            return _Record(number=1, holder=node_id, since=1, age=0.0)
+        number = record.number + 1
+        elapsed = now - self._latest_seen_at
+        if record.holder == node_id:
+            return _Record(number, holder=node_id, since=record.since, age=record.age + elapsed)
+        if elapsed > self._silence:
+            return _Record(number, holder=node_id, since=number, age=0.0)
         return None
 
-    def _allows(self, record: _Record | None, view: View) -> bool:
+    def _may_vote(self, record: _Record | None, view: View) -> bool:
         if record is None:
-            self.reason = "another node is taking the lease"
+            self.reason = "another node is acquiring the lease"
             return False
         if record.holder not in view.members:
             self.reason = f"node {record.holder} holds the lease, and is not in this partition"
             return False
-        wait = 0.0 if record.since == 1 else view.vote_life - record.age
         self.reason = f"node {record.holder} holds the lease"
-        if wait > 0:
-            self.reason += f", and votes for the holder before it may count for {wait:.0f} s more"
-        return wait <= 0
+        had_previous_holder = record.since != 1
+        remaining = view.vote_life - record.age
+        if had_previous_holder and remaining > 0:
+            self.reason += f", but votes for the previous holder may count for another {remaining:.0f} s"
+            return False
+        return True
 
     async def _read(self) -> _Record | None:
-        found = await self._store.read()
-        if found is None:
+        stored = await self._store.read()
+        if stored is None:
             return None
+        number, data = stored
         try:
-            record = _Record.parse(*found)
+            record = _Record.decode(number, data)
         except (ValueError, KeyError, TypeError) as error:
-            raise OSError(f"the lease's record {found[0]} cannot be read: {error!r}") from None
-        if record != self._last:
-            self._last, self._since = record, current_time()
+            raise OSError(f"lease record {number} is invalid: {error!r}") from None
+        if record != self._latest:
+            self._latest = record
+            self._latest_seen_at = current_time()
         return record
 
 
 class LeaseDirectory:
-    """Keeps a lease's records in a directory, as files `lease.1`, `lease.2` and so on.
+    """A `LeaseStore` that keeps records in a shared directory, as files `lease.1`, `lease.2` and so on.
 
-    A node must see at once what another one has written. NFS needs the mount options `noac,lookupcache=none`.
-    The file system must not depend on the quorum of this cluster, as GFS2 and OCFS2 do.
+    Writes must be visible to other nodes immediately. For NFS, use the mount options `noac,lookupcache=none`.
+    The file system must not depend on the quorum of this cluster, which rules out GFS2 and OCFS2.
+
+    Each operation runs in a worker thread, so that a hung file system does not block the event loop.
     """
 
     def __init__(self, directory: str | os.PathLike[str]) -> None:
@@ -154,15 +188,19 @@ class LeaseDirectory:
         self._thread = threading.Thread()
 
     async def read(self) -> tuple[int, bytes] | None:
-        """See `LeaseStore`."""
-        return await self._in_thread(self._read)
+        """See `LeaseStore.read`."""
+        return await self._run_in_thread(self._read)
 
     async def write(self, number: int, record: bytes) -> bool:
-        """See `LeaseStore`."""
-        return await self._in_thread(partial(self._write, number, record))
+        """See `LeaseStore.write`."""
+        return await self._run_in_thread(partial(self._write, number, record))
 
-    async def _in_thread(self, function: Callable[[], T]) -> T:
-        """Call a function in a thread, after the last one has ended, even if that one was cancelled."""
+    async def _run_in_thread(self, function: Callable[[], T]) -> T:
+        """Call a function in a new thread.
+
+        Cancellation abandons the thread, and the next call waits for it. A hung file system therefore ties up
+        only one thread.
+        """
         result: concurrent.futures.Future[T] = concurrent.futures.Future()
 
         def run() -> None:
@@ -171,56 +209,63 @@ class LeaseDirectory:
             except Exception as error:
                 result.set_exception(error)
 
-        await self._until_idle()
+        await self._wait_for_thread()
         self._thread = threading.Thread(target=run, daemon=True)
         self._thread.start()
-        await self._until_idle()
+        await self._wait_for_thread()
         return result.result()
 
-    async def _until_idle(self) -> None:
-        pauses = Backoff(_FIRST_LOOK, _LAST_LOOK)
+    async def _wait_for_thread(self) -> None:
+        backoff = Backoff(_INITIAL_POLL_DELAY, _MAX_POLL_DELAY)
         while self._thread.is_alive():
-            await sleep(pauses.pause())
+            await sleep(backoff.pause())
 
     def _read(self) -> tuple[int, bytes] | None:
         while True:
-            newest = max(self._numbers(), default=None)
+            newest = self._newest_number()
             if newest is None:
                 return None
             try:
-                return newest, self._file(newest).read_bytes()
-            except FileNotFoundError:  # two newer ones have been written since
+                return newest, self._path(newest).read_bytes()
+            except FileNotFoundError:  # Two newer records have been written since the listing.
                 continue
 
     def _write(self, number: int, record: bytes) -> bool:
-        # Written under a name of its own, and then linked, which only one node can do.
-        new = self._directory / f"lease.{number}.{secrets.token_hex(8)}"
+        # link(2) is atomic and fails if the target exists, so only one node can create each number.
+        temporary = self._directory / f"lease.{number}.{secrets.token_hex(8)}"
         try:
-            with new.open("xb") as file:
+            with temporary.open("xb") as file:
                 file.write(record)
                 file.flush()
                 os.fsync(file.fileno())
-            self._file(number).hardlink_to(new)
+            self._path(number).hardlink_to(temporary)
         except FileExistsError:
             return False
         finally:
-            new.unlink(missing_ok=True)
-        if max(self._numbers(), default=number) > number:  # this number had been removed as outdated
-            self._file(number).unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
+
+        newest = self._newest_number()
+        if newest is not None and newest > number:
+            # The link succeeded only because an outdated record with this number had been removed.
+            self._path(number).unlink(missing_ok=True)
             return False
         self._remove_before(number - 1)
         return True
 
     def _remove_before(self, number: int) -> None:
-        """Remove outdated records, and what processes left that were killed while they wrote."""
+        """Remove outdated records, including the temporary files of writers that were killed."""
         for path in self._directory.iterdir():
-            found = re.fullmatch(r"lease\.(\d{1,18})(\.\w+)?", path.name)
-            if found and int(found[1]) < number:
+            match = _FILE_NAME.fullmatch(path.name)
+            if match and int(match["number"]) < number:
                 path.unlink(missing_ok=True)
 
-    def _numbers(self) -> list[int]:
-        found = [re.fullmatch(r"lease\.(\d{1,18})", path.name) for path in self._directory.iterdir()]
-        return [int(match[1]) for match in found if match]
+    def _newest_number(self) -> int | None:
+        numbers = []
+        for path in self._directory.iterdir():
+            match = _FILE_NAME.fullmatch(path.name)
+            if match and not match["temporary"]:
+                numbers.append(int(match["number"]))
+        return max(numbers, default=None)
 
-    def _file(self, number: int) -> Path:
+    def _path(self, number: int) -> Path:
         return self._directory / f"lease.{number}"

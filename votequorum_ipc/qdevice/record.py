@@ -1,9 +1,11 @@
-"""The last action of a running device, in a file that `votequorum-ipc qdevice status` reads.
+"""The state file in which a running device records its last ballot for `votequorum-ipc qdevice status`.
 
-Strategy: corosync knows whether a device votes, but not why, and it does not notice two processes with the
-same name. So each device has two files in a directory for records: one that is locked while the process
-lives, and one with the last ballot, replaced as a whole each time. The reader trusts neither the file's text
-nor its size. It only queries the lock: taking it could keep a device from starting.
+corosync knows whether a device votes, but not why, and it does not detect two processes that use the same
+device name. Each device therefore has two files in a state directory: a lock file that is locked while the
+process runs, and a JSON file that is replaced atomically after each ballot.
+
+The reader treats the JSON file as untrusted input. It only tests the lock, because acquiring it could prevent
+a device from starting.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ import struct
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,72 +28,94 @@ from ..addresses import Address
 from ..errors import Busy
 from ..types import RingId
 
-_MOST_BYTES: Final = 65536
-_MOST_REASON: Final = 4096
-_NAME_PART: Final = 64
+_MAX_FILE_SIZE: Final = 65536
+_MAX_REASON_LENGTH: Final = 4096
+_MAX_FILENAME_PREFIX: Final = 64
+
+# From asm-generic/fcntl.h. The fcntl module lacks these if Python was built against glibc before 2.20.
+_F_OFD_GETLK: Final = 36
+_F_OFD_SETLK: Final = 37
 
 _FLOCK: Final = struct.Struct("@hhqqi")
-"""`struct flock` of fcntl(2): type, whence, start, length, pid."""
+"""`struct flock` from fcntl(2): l_type, l_whence, l_start, l_len and l_pid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ballot:
-    """The result of one round."""
+    """The result of one round of voting."""
 
     vote: bool | None
-    """The vote; None if none was cast."""
+    """The vote that was cast, or None if the device did not poll."""
     reason: str
-    """The reason in words."""
+    """A human-readable explanation."""
     ring_id: RingId | None = None
-    """The ring that the vote was for; None if the daemon could not be asked."""
+    """The ring that the vote applies to, or None if corosync was unreachable."""
     time: float = field(default_factory=time.time)
-    """When, in seconds since the epoch."""
+    """The time of the ballot, in seconds since the epoch."""
     pid: int = field(default_factory=os.getpid)
-    """The process that runs the device."""
+    """The id of the process that runs the device."""
 
     @property
     def effect(self) -> str:
-        """What the device does, after its name: "votes", for example."""
-        return {True: "votes", False: "does not vote", None: "has cast no vote"}[self.vote]
+        """A phrase such as "votes", to follow the device's name in a log line."""
+        if self.vote is None:
+            return "has cast no vote"
+        if self.vote:
+            return "votes"
+        return "does not vote"
 
 
 def runtime_directory() -> Path | None:
-    """The directory of records: $RUNTIME_DIRECTORY if the service manager made one, else /run/votequorum-ipc
-    for root and $XDG_RUNTIME_DIR/votequorum-ipc for others. None if the user has no such directory."""
-    given = os.environ.get("RUNTIME_DIRECTORY", "").split(":")[0]
-    if given:
-        return Path(given)
+    """Return the default state directory, or None if this user has none.
+
+    This is $RUNTIME_DIRECTORY if the service manager has set it. Otherwise it is /run/votequorum-ipc for
+    root, and $XDG_RUNTIME_DIR/votequorum-ipc for other users.
+    """
+    service_directory = os.environ.get("RUNTIME_DIRECTORY", "").split(":")[0]
+    if service_directory:
+        return Path(service_directory)
     if os.geteuid() == 0:
         return Path("/run/votequorum-ipc")
-    own = os.environ.get("XDG_RUNTIME_DIR")
-    return Path(own) / "votequorum-ipc" if own else None
+    user_directory = os.environ.get("XDG_RUNTIME_DIR")
+    if user_directory:
+        return Path(user_directory) / "votequorum-ipc"
+    return None
 
 
 @contextlib.contextmanager
 def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[Callable[[Ballot], None]]:
-    """Records a device's last ballot during the block. A failure of the file system is ignored then: a vote
-    does not depend on it.
+    """Lock a device's state file, and yield a function that writes a ballot to it.
 
-    Raises `Busy` when another process runs a device of this name with the same daemon, `OSError` when the
-    directory cannot be used.
+    That function ignores write errors, because voting must not depend on the file system.
+
+    Raises:
+        Busy: Another process is running a device with this name and address.
+        OSError: The directory cannot be used.
     """
     directory.mkdir(mode=0o755, parents=True, exist_ok=True)
-    path = _path(directory, name, address)
+    path = _state_path(directory, name, address)
+    temporary_path = path.with_suffix(".new")
 
     def record(ballot: Ballot) -> None:
-        values = {"name": name, **asdict(ballot), "reason": ballot.reason[:_MOST_REASON]}
-        new = path.with_suffix(".new")
+        values = {
+            "name": name,
+            "vote": ballot.vote,
+            "reason": ballot.reason[:_MAX_REASON_LENGTH],
+            "ring_id": ballot.ring_id,
+            "time": ballot.time,
+            "pid": ballot.pid,
+        }
         with contextlib.suppress(OSError):
-            new.write_text(json.dumps(values))
-            new.replace(path)
+            temporary_path.write_bytes(json.dumps(values).encode())
+            temporary_path.replace(path)
 
-    with path.with_suffix(".lock").open("a") as lock:
+    with path.with_suffix(".lock").open("ab") as lock_file:
         try:
-            fcntl.fcntl(lock, fcntl.F_OFD_SETLK, _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
+            fcntl.fcntl(lock_file, _F_OFD_SETLK, _whole_file_lock(fcntl.F_WRLCK))
         except BlockingIOError:
             raise Busy(
-                f"another process runs the quorum device {name!r} here: end it first; "
-                "votequorum-ipc qdevice status shows its process id"
+                f"quorum device {name!r} is already running on this node; stop that process first "
+                "(votequorum-ipc qdevice status shows its pid)"
             ) from None
         try:
             yield record
@@ -102,45 +126,62 @@ def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[C
 
 @contextlib.contextmanager
 def recording(name: str, address: Address) -> Iterator[Callable[[Ballot], None] | None]:
-    """Records a device's ballots where `qdevice status` looks for them, if there is such a place.
+    """Like `open_recorder` for the default state directory, but yield None instead of failing.
 
-    None if there is not, or if somebody records a device of this name already, as `qdevice run` does itself.
+    `qdevice run` opens the recorder itself, so finding it locked is not an error.
     """
     directory = runtime_directory()
+    if directory is None or isinstance(address, socket.socket):
+        yield None
+        return
+    if address is not None:
+        address = os.fspath(address)
     with contextlib.ExitStack() as stack:
-        record = None
-        with contextlib.suppress(OSError, Busy):
-            if directory is not None and not isinstance(address, socket.socket):
-                where = None if address is None else os.fspath(address)
-                record = stack.enter_context(open_recorder(directory, name, where))
+        try:
+            record = stack.enter_context(open_recorder(directory, name, address))
+        except (OSError, Busy):
+            record = None
         yield record
 
 
 def read_record(directory: Path, name: str, address: str | None) -> Ballot | None:
-    """The last ballot of the process that runs a device; None if no process does, or it has not voted yet."""
-    path = _path(directory, name, address)
+    """Return a device's last ballot, or None if the device is not running or has no valid record."""
+    path = _state_path(directory, name, address)
     try:
-        with path.with_suffix(".lock").open("rb") as lock:
-            asked = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)
-            kind, *_ = _FLOCK.unpack(fcntl.fcntl(lock, fcntl.F_OFD_GETLK, asked))
-        if kind == fcntl.F_UNLCK:
+        if not _is_locked(path.with_suffix(".lock")):
             return None
         with path.open("rb") as file:
-            return _record(json.loads(file.read(_MOST_BYTES)))
+            return _parse_ballot(json.loads(file.read(_MAX_FILE_SIZE)))
     except (OSError, ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return None
 
 
-def _path(directory: Path, name: str, address: str | None) -> Path:
-    # The first part is for people who look into the directory, the second distinguishes devices.
-    digest = hashlib.sha256(f"{address or ''}\0{name}".encode("utf-8", "surrogateescape")).hexdigest()[:16]
-    return directory / f"{urllib.parse.quote(name, safe='', errors='replace')[:_NAME_PART]}-{digest}.json"
+def _state_path(directory: Path, name: str, address: str | None) -> Path:
+    # The prefix is for readability. The digest makes the file name unique.
+    prefix = urllib.parse.quote(name, safe="", errors="replace")[:_MAX_FILENAME_PREFIX]
+    identity = f"{address or ''}\0{name}".encode("utf-8", "surrogateescape")
+    digest = hashlib.sha256(identity).hexdigest()[:16]
+    return directory / f"{prefix}-{digest}.json"
 
 
-def _record(values: Mapping[str, Any]) -> Ballot:
-    pid, vote, reason, ring = (values[key] for key in ("pid", "vote", "reason", "ring_id"))
-    kinds = ((pid, int), (reason, str), (vote, bool | None))
-    if not all(isinstance(value, kind) for value, kind in kinds):
-        raise TypeError("a record with wrong types")
-    ring_id = None if ring is None else RingId(*map(int, ring))
+def _whole_file_lock(lock_type: int) -> bytes:
+    return _FLOCK.pack(lock_type, os.SEEK_SET, 0, 0, 0)
+
+
+def _is_locked(path: Path) -> bool:
+    with path.open("rb") as lock_file:
+        conflict = fcntl.fcntl(lock_file, _F_OFD_GETLK, _whole_file_lock(fcntl.F_RDLCK))
+    lock_type: int = _FLOCK.unpack(conflict)[0]
+    return lock_type != fcntl.F_UNLCK
+
+
+def _parse_ballot(values: Mapping[str, Any]) -> Ballot:
+    pid = values["pid"]
+    vote = values["vote"]
+    reason = values["reason"]
+    if not (isinstance(pid, int) and isinstance(vote, bool | None) and isinstance(reason, str)):
+        raise TypeError("a field of the record has the wrong type")
+    ring_id = None
+    if values["ring_id"] is not None:
+        ring_id = RingId(*map(int, values["ring_id"]))
     return Ballot(vote, reason, ring_id, float(values["time"]), pid)

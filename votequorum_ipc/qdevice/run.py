@@ -1,16 +1,16 @@
-"""The loop of a quorum device: ask for the program's decision, cast it, and start over when anything changes.
+"""`run_qdevice`, the polling loop of a quorum device.
 
-Strategy: one round is a view, a decision, and a ballot. A membership change ends the decision, so no answer
-outlives its question. The device votes only for what the program knows:
+Each round gets a view, calls the vote callback, and casts its result. The device votes only on fresh
+information:
 
-    the decision says False, or raises      a ballot of False: corosync withdraws the vote at once
-    it is late                              no ballot: corosync withdraws the vote at its timeout
-    the membership changed meanwhile        no ballot: it is asked again, about the new ring
-    the daemon is gone                      connect and register again, until that works
-    a reload has excluded devices           the same
+    the callback returns False or raises    poll with False, which withdraws the vote immediately
+    the callback times out                  do not poll, so the vote expires at corosync's timeout
+    the membership changes                  cancel the callback, and call it again for the new ring
+    the daemon exits                        reconnect and register again, with backoff
+    a reload disallows devices              the same
 
-A late answer is not cast as False because a device that does not answer is better counted as dead: then a
-membership change does not wait for it.
+A timeout is not reported as False, because an unresponsive device is better considered dead: corosync then
+does not wait for it during membership changes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
-from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -32,27 +31,28 @@ from ..ipc.tasks import run_beside
 from ..node.services import REFUSALS, Patience
 from .device import QuorumDevice, View
 from .record import Ballot, recording
-from .schedule import ANSWER_LIFE
+from .schedule import MAX_VOTE_AGE
 
 if TYPE_CHECKING:
     import trio
 
 Vote = Callable[[View], Awaitable[bool] | bool]
-"""A decision: a function that gets a `View` and returns whether to vote.
+"""A vote callback: a function that takes a `View` and returns whether the device votes.
 
-An async function is cancelled when it is late. A plain function must return at once. If the function has an
-attribute `reason`, that becomes the reason of the `Ballot`.
+An async function is cancelled at the view's deadline. A regular function must not block. If the callback has
+a `reason` attribute, it is used as the reason of the `Ballot`.
 """
-
-_log = logging.getLogger(__name__)
 
 OnBallot = Callable[[Ballot], None]
 
-DECISION_FAILED: Final = "the decision failed"
-SAID_YES: Final = "the decision said yes"
-SAID_NO: Final = "the decision said no"
+# Values of `Ballot.reason`.
+DECISION_FAILED: Final = "the vote callback failed"
+SAID_YES: Final = "the vote callback returned True"
+SAID_NO: Final = "the vote callback returned False"
 LATE: Final = "the decision took too long"
 CHANGED: Final = "the membership changed during the decision"
+
+_log = logging.getLogger(__name__)
 
 
 async def run_qdevice(
@@ -67,27 +67,39 @@ async def run_qdevice(
     report: OnBallot | None = None,
     task_status: trio.TaskStatus[QuorumDevice] | None = None,
 ) -> NoReturn:
-    """Act as this node's quorum device until cancelled: ask `vote` and cast its answer.
+    """Run this node's quorum device until cancelled, casting whatever `vote` returns.
 
     ```python
     asyncio.run(run_qdevice("shared-disk", vote))  # or trio.run(run_qdevice, "shared-disk", vote)
     ```
 
-    `vote` is asked at once when the membership changes, else when `interval` seconds have passed since the
-    last decision began, and at least three times in quorum.device.timeout. It answers True or False within
-    `View.time_left`; anything else counts as raising. A membership change cancels it and asks it again.
+    `vote` is called periodically, and immediately after each membership change, which also cancels a call in
+    progress. It must return a bool within `View.time_left`. An exception or any other value withdraws the
+    vote. A True result that cannot be sent within one second, for example because another task blocks the
+    event loop, is discarded.
 
-    When cancelled, it withdraws the vote and unregisters the device, unless `leave_registered`. When the
-    daemon ends, or a reload of corosync.conf excludes devices, it waits, and registers the device again.
+    On cancellation, the device is unregistered and its vote withdrawn. If the daemon exits, or a reload of
+    corosync.conf disallows devices, this function waits and registers the device again.
 
-    `report` is called with each `Ballot`; `votequorum-ipc qdevice status` shows the last one. Under trio,
-    `await nursery.start(run_qdevice, name, vote)` returns the `QuorumDevice` once registered.
+    Args:
+        name: As for `QuorumDevice`.
+        vote: The vote callback.
+        interval: Seconds between the start of two calls, limited to a third of quorum.device.timeout.
+        address: As for `QuorumDevice`.
+        master_wins: As for `QuorumDevice`.
+        leave_registered: Keep the registration and the vote on cancellation.
+        server_uids: As for `QuorumDevice`.
+        report: Called with each `Ballot`. `votequorum-ipc qdevice status` also shows the most recent one.
+        task_status: Under trio, `await nursery.start(run_qdevice, name, vote)` returns the `QuorumDevice`
+            once it is registered.
 
-    `name`, `address`, `server_uids`, `master_wins` and what is raised are as with `QuorumDevice`: at the
-    start what entering it raises, later what its `cast` raises.
+    Raises:
+        ValueError: `interval` is not a positive, finite number.
+        CsError: The first registration failed (see `QuorumDevice`), or another program unregistered or
+            renamed the device (see `QuorumDevice.cast`).
     """
     if not (math.isfinite(interval) and interval > 0):
-        raise ValueError(f"an interval is a positive number of seconds, not {interval!r}")
+        raise ValueError(f"interval must be a positive number of seconds, got {interval!r}")
     survive_upgrades()
     device = QuorumDevice(
         name,
@@ -97,102 +109,99 @@ async def run_qdevice(
         server_uids=server_uids,
     )
     with recording(name, address) as record:
-        await _Rounds(device, vote, interval, (record, report)).run(task_status)
+        listeners = [listener for listener in (record, report) if listener is not None]
+        await _VotingLoop(device, vote, interval, listeners).run(task_status)
 
 
-class _Rounds:
-    """Round after round with a registered device."""
-
+class _VotingLoop:
     def __init__(
-        self, device: QuorumDevice, vote: Vote, interval: float, reports: Sequence[OnBallot | None]
+        self, device: QuorumDevice, vote: Vote, interval: float, listeners: Sequence[OnBallot]
     ) -> None:
         self._device = device
         self._vote = vote
         self._interval = interval
-        self._reports = reports
-        self._told: tuple[bool | None, str] | None = None
-        self._has_voted = False
-        """Whether corosync has accepted an answer of this device, True or False."""
+        self._listeners = listeners
+        self._last_logged: tuple[bool | None, str] | None = None
+        self._has_polled = False
+        """Whether corosync has ever accepted a poll from this device."""
 
     async def run(self, task_status: trio.TaskStatus[QuorumDevice] | None) -> NoReturn:
-        patience, started = Patience(), False
+        backoff = Patience()
+        has_registered = False
         while True:
             try:
                 async with self._device as device:
-                    if task_status is not None and not started:
+                    if task_status is not None and not has_registered:
                         task_status.started(device)
-                    started = True
-                    patience.reset()
+                    has_registered = True
+                    backoff.reset()
                     while True:
-                        await self._decide_and_cast()
-            except (*REFUSALS, Library, QueueFull, TryAgain) as error:
-                # A reload of corosync.conf may exclude devices, and another one may allow them again.
-                refused = isinstance(error, Access)
-                if not (self._has_voted if refused else started):
+                        view = await device.next_view(self._interval)
+                        self._report(await self._run_round(view))
+            except Access as error:
+                # If the device has worked before, a reload disallowed it, and another may allow it again.
+                if not self._has_polled:
                     raise
-                self._tell(Ballot(None, str(error) if refused else f"corosync cannot be reached: {error}"))
-                patience.failed(error)
-                await patience.wait()
+                self._report(Ballot(None, str(error)))
+                backoff.failed(error)
+            except (*REFUSALS, Library, QueueFull, TryAgain) as error:
+                if not has_registered:
+                    raise
+                self._report(Ballot(None, f"corosync cannot be reached: {error}"))
+                backoff.failed(error)
+            await backoff.wait()
 
-    async def _decide_and_cast(self) -> None:
-        view = await self._device.next_view(self._interval)
-        ballot = await self._decide(view)
-        # An old answer may have become untrue, such as after SIGSTOP.
-        prompt = replace(view, deadline=min(view.deadline, current_time() + ANSWER_LIFE))
-        self._tell(await self._cast(prompt, ballot))
+    async def _run_round(self, view: View) -> Ballot:
+        """Call the vote callback and cast its result, unless it times out or the membership changes."""
+        cancel_reason = LATE
+        connection_error: CsError | None = None
 
-    def _tell(self, ballot: Ballot) -> None:
-        """Report a ballot, and log it if it differs from the last one."""
-        now = (ballot.vote, ballot.reason)
-        if now != self._told:
-            level = logging.WARNING if ballot.reason.startswith(DECISION_FAILED) else logging.INFO
-            _log.log(
-                level,
-                "quorum device %s %s: %s",
-                *map(printable, (self._device.name, ballot.effect, ballot.reason)),
-            )
-            self._told = now
-        for report in filter(None, self._reports):
-            report(ballot)
+        async def decide() -> tuple[Ballot, float]:
+            ballot = await self._call_vote(view)
+            # Read the clock before any other task can run and block the event loop.
+            return ballot, current_time()
 
-    async def _decide(self, view: View) -> Ballot:
-        """The decision's answer, unless the membership changes or the time is up first."""
-        reason = LATE
-        lost: CsError | None = None
-
-        async def watch(cancel: Callable[[], object]) -> None:
-            nonlocal reason, lost
+        async def watch_membership(cancel_decision: Callable[[], object]) -> None:
+            nonlocal cancel_reason, connection_error
             with move_on_after(view.time_left):
                 try:
                     await self._device.changed()
                 except CsError as error:
-                    lost = error
-                reason = CHANGED
-            cancel()
+                    connection_error = error
+                cancel_reason = CHANGED
+            cancel_decision()
 
-        answer = await run_beside(partial(self._ask, view), watch)
-        if lost is not None:
-            raise lost
-        return answer or Ballot(None, reason, view.ring_id)
+        decision = await run_beside(decide, watch_membership)
+        if connection_error is not None:
+            raise connection_error
+        if decision is None:
+            return Ballot(None, cancel_reason, view.ring_id)
+        ballot, decided_at = decision
+        deadline = min(view.deadline, decided_at + MAX_VOTE_AGE)
+        return await self._cast(ballot, replace(view, deadline=deadline))
 
-    async def _ask(self, view: View) -> Ballot:
+    async def _call_vote(self, view: View) -> Ballot:
         try:
-            answer = self._vote(view)
-            if isawaitable(answer):
-                answer = await answer
-            if not isinstance(answer, bool):
-                raise TypeError(f"a decision returns True or False, not {answer!r}")
+            vote = self._vote(view)
+            if isawaitable(vote):
+                vote = await vote
+            if not isinstance(vote, bool):
+                raise TypeError(f"the vote callback must return a bool, got {vote!r}")
         except Exception as error:
             reason = f"{DECISION_FAILED}: {type(error).__name__}: {error}"
-            if (False, reason) != self._told and not isinstance(error, OSError | CsError):
-                _log.warning("quorum device %s: the decision failed", self._device.name, exc_info=error)
+            # I/O errors are expected, but other exceptions are probably bugs and deserve a traceback.
+            is_repeat = self._last_logged == (False, reason)
+            if not is_repeat and not isinstance(error, OSError | CsError):
+                name = printable(self._device.name)
+                _log.warning("quorum device %s: %s", name, DECISION_FAILED, exc_info=error)
             return Ballot(False, reason, view.ring_id)
-        reason = getattr(self._vote, "reason", "") or (SAID_YES if answer else SAID_NO)
-        return Ballot(answer, reason, view.ring_id)
 
-    async def _cast(self, view: View, ballot: Ballot) -> Ballot:
-        if ballot.vote is None:
-            return ballot
+        default_reason = SAID_YES if vote else SAID_NO
+        return Ballot(vote, getattr(self._vote, "reason", "") or default_reason, view.ring_id)
+
+    async def _cast(self, ballot: Ballot, view: View) -> Ballot:
+        """Cast a ballot. Return it, or a ballot without a vote if it was not accepted."""
+        assert ballot.vote is not None
         try:
             await self._device.cast(ballot.vote, view)
         except MessageError as error:
@@ -203,5 +212,17 @@ class _Rounds:
             return replace(ballot, vote=None, reason=LATE)
         except TryAgain as error:
             return replace(ballot, vote=None, reason=str(error))
-        self._has_voted = True
+        self._has_polled = True
         return ballot
+
+    def _report(self, ballot: Ballot) -> None:
+        """Pass a ballot to the listeners, and log it if it differs from the previous one."""
+        if self._last_logged != (ballot.vote, ballot.reason):
+            self._last_logged = (ballot.vote, ballot.reason)
+            level = logging.INFO
+            if ballot.reason.startswith(DECISION_FAILED):
+                level = logging.WARNING
+            name = printable(self._device.name)
+            _log.log(level, "quorum device %s %s: %s", name, ballot.effect, printable(ballot.reason))
+        for listener in self._listeners:
+            listener(ballot)

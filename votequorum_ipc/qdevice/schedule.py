@@ -1,10 +1,11 @@
-"""When a device must decide, for which ring, and until when an answer counts: no I/O, no clock.
+"""The timing of a quorum device's decisions, with no I/O and no clock.
 
-Strategy: corosync gives a device `timeout` from each poll to the next, and `sync_timeout` from a membership
-change to the first poll with the new ring id. A device that is silent for longer loses its vote until it
-polls again, so a decision must end some time before that. corosync does not wait for a device that it does
-not count as alive: its decision may take as long as one between two polls. The caller gives all times, in
-seconds of one monotonic clock.
+corosync allows `timeout` between two polls, and `sync_timeout` between a membership change and the first poll
+with the new ring id. A device that misses either limit loses its vote until it polls again, so a decision
+must finish somewhat earlier. corosync does not wait for a device that it considers dead, so such a device has
+a full `timeout` for its decision.
+
+The caller passes in all times, in seconds on one monotonic clock.
 """
 
 from __future__ import annotations
@@ -15,91 +16,93 @@ from typing import Final
 
 from ..types import RingId
 
-RESERVE: Final = 0.1
-"""The part of a timeout that is kept for the poll itself, after the decision."""
+POLL_RESERVE: Final = 0.1
+"""The fraction of a timeout that is reserved for the poll that follows a decision."""
 
-POLLS_PER_TIMEOUT: Final = 3
-"""Decisions begin at least this often within a timeout, whatever the interval."""
+MIN_POLLS_PER_TIMEOUT: Final = 3
 
-ANSWER_LIFE: Final = 1.0
-"""Seconds after which an answer is too old to be cast."""
+MAX_VOTE_AGE: Final = 1.0
+"""A vote must be cast within this many seconds of the decision."""
 
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """How long corosync lets a device be silent, in seconds; by default VOTEQUORUM_QDEVICE_DEFAULT_*."""
+    """corosync's timeouts for a quorum device, in seconds. The defaults are those of votequorum.h."""
 
     timeout: float = 10.0
-    """Between two polls (quorum.device.timeout)."""
+    """The maximum time between two polls (quorum.device.timeout)."""
     sync_timeout: float = 30.0
-    """After a membership change (quorum.device.sync_timeout)."""
+    """The maximum time from a membership change to the next poll (quorum.device.sync_timeout)."""
 
     @property
     def vote_life(self) -> float:
-        """For how many seconds a vote may still count after its reason has become untrue.
+        """Seconds for which a vote can still count after the condition behind it has become false.
 
-        Finding the reason and casting the answer may each take `ANSWER_LIFE`. corosync keeps the vote for
-        `timeout`, and if the membership changes at the end of that, for `sync_timeout` more.
+        This allows one second each for checking the condition and for casting the vote. corosync then keeps
+        the vote for `timeout`, plus `sync_timeout` if the membership changes at the last moment.
+
+        Every further membership change restarts `sync_timeout`, so `getinfo` can report the vote for longer.
+        corosync discards the vote before it completes the change, and until then `watch_quorum` reports
+        `UNKNOWN`.
         """
-        return 2 * ANSWER_LIFE + self.timeout + self.sync_timeout
+        return 2 * MAX_VOTE_AGE + self.timeout + self.sync_timeout
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
-    """What an answer is about: a ring, and the answer's deadline."""
+class Round:
+    """The ring that a decision applies to, and the deadline for casting the vote."""
 
     ring_id: RingId
     deadline: float
 
 
 class Schedule:
-    """The state of one registration: the current ring, the last poll, and the deadlines that follow from
-    them."""
+    """Tracks the ring and corosync's device timer for one registration, and derives deadlines from them."""
 
     def __init__(self, timeouts: Timeouts | None = None) -> None:
         self.timeouts = timeouts or Timeouts()
         self.ring_id: RingId | None = None
         self.members: tuple[int, ...] = ()
-        self._expires = -math.inf
-        self._began = -math.inf
+        self._expires_at = -math.inf
+        self._round_started_at = -math.inf
 
-    def joined(self, ring_id: RingId, members: tuple[int, ...], now: float) -> None:
-        """The daemon has reported its ring, which may be the known one."""
+    def on_ring(self, ring_id: RingId, members: tuple[int, ...], now: float) -> None:
+        """Handle a nodelist notification, which may repeat the current ring."""
         if ring_id == self.ring_id:
             return
         self.ring_id = ring_id
         self.members = members
-        self._began = -math.inf
+        self._round_started_at = -math.inf
         if self.is_alive(now):
-            self._expires = now + self.timeouts.sync_timeout
+            self._expires_at = now + self.timeouts.sync_timeout
+
+    def on_poll(self, sent: float) -> None:
+        """Record an accepted poll. corosync restarted its timer no earlier than `sent`."""
+        self._expires_at = sent + self.timeouts.timeout
 
     def is_alive(self, now: float) -> bool:
-        """Whether the daemon still counts this device as alive."""
-        return now < self._expires
+        """Return whether corosync still considers the device alive."""
+        return now < self._expires_at
 
     def due(self, interval: float) -> float:
-        """When to decide again: at once in a new ring, else an interval after the last decision began."""
-        return self._began + min(interval, self.timeouts.timeout / POLLS_PER_TIMEOUT)
+        """Return when the next decision is due. In a new ring, that time is in the past."""
+        return self._round_started_at + min(interval, self.timeouts.timeout / MIN_POLLS_PER_TIMEOUT)
 
-    def ask(self, now: float) -> Question:
-        """A decision about the current ring begins."""
-        self._began = now
-        return self.question(now)
+    def start_round(self, now: float) -> Round:
+        """Record the start of a decision, and return its ring and deadline."""
+        self._round_started_at = now
+        return self.current_round(now)
 
-    def question(self, now: float) -> Question:
-        """The question for an answer given from now on."""
-        assert self.ring_id is not None, "the daemon has not said which ring it is in"
-        shorter = min(self.timeouts.timeout, self.timeouts.sync_timeout)
-        deadline = self._expires - RESERVE * shorter
+    def current_round(self, now: float) -> Round:
+        """Return the ring and deadline for a decision that starts at `now`."""
+        assert self.ring_id is not None, "no nodelist notification has been received"
+        shorter_timeout = min(self.timeouts.timeout, self.timeouts.sync_timeout)
+        deadline = self._expires_at - POLL_RESERVE * shorter_timeout
         if deadline <= now:
-            # The daemon counts this device as dead, or soon will: a complete new decision costs nothing.
-            deadline = now + (1 - RESERVE) * self.timeouts.timeout
-        return Question(self.ring_id, deadline)
+            # The vote has expired or is about to, so nothing is lost by allowing a full timeout.
+            deadline = now + (1 - POLL_RESERVE) * self.timeouts.timeout
+        return Round(self.ring_id, deadline)
 
-    def is_current(self, question: Question) -> bool:
-        """Whether a question is about the current ring."""
-        return question.ring_id == self.ring_id
-
-    def polled(self, sent: float) -> None:
-        """The daemon accepted a poll. It counts from a moment after `sent`."""
-        self._expires = sent + self.timeouts.timeout
+    def is_current(self, voting_round: Round) -> bool:
+        """Return whether a round belongs to the current ring."""
+        return voting_round.ring_id == self.ring_id

@@ -1,9 +1,10 @@
-"""corosync.conf's settings for quorum devices, read through cmap.
+"""Read the quorum device settings of corosync.conf through cmap.
 
-Strategy: cmap does not answer while the nodes synchronise, and they may be waiting for the very poll that
-this device is about to send. So cmap has only a moment to answer. Settings that could not be read stay as
-they were, at first their defaults, and are read again after the next poll. Source: votequorum(5), and
-`votequorum_readconfig` of corosync 3.1.7 for what it refuses.
+cmap does not respond while the nodes synchronize, and they may be waiting for this device's next poll. Reads
+therefore have a short timeout. If a read fails, the previous values (initially the defaults) stay in effect
+until the retry after the next poll.
+
+See votequorum(5), and `votequorum_readconfig` in corosync 3.1.7 for the configurations that exclude a device.
 """
 
 from __future__ import annotations
@@ -23,65 +24,76 @@ from .schedule import Timeouts
 
 T = TypeVar("T")
 
-_READ_SECONDS: Final = 0.25
-"""Seconds that cmap may take; it takes less than a millisecond when it answers at all."""
+_READ_TIMEOUT: Final = 0.25
+"""Seconds to wait for cmap. It normally responds in less than a millisecond."""
 
-_PREFIX: Final = "quorum."
-
-NOT_NAMED: Final = (
-    f"{MODEL} is not set, so a quorum device has no votes on this node: add to the quorum section of "
-    "corosync.conf, on all nodes, the lines 'device {', 'model: votequorum-ipc', 'votes: 1' and '}', and "
-    "reload or restart; a simulated cluster has one with `votequorum-ipc serve --device 1`"
+MODEL_NOT_SET: Final = (
+    f"{MODEL} is not set, so a quorum device has no votes on this node; add a device section with "
+    "'model: votequorum-ipc' and 'votes: 1' to the quorum section of corosync.conf on all nodes, then reload "
+    "(for a simulated cluster, use votequorum-ipc serve --device 1)"
 )
 
 
 class Settings:
-    """corosync's settings for a quorum device, as far as cmap has told them."""
+    """The most recently read quorum device settings.
+
+    Args:
+        address: The address of votequorum. If cmap cannot be derived from it, the defaults apply.
+        server_uids: The users that the server may run as.
+    """
 
     def __init__(self, address: Address, server_uids: Collection[int] | None) -> None:
-        """`address` leads to the daemon's votequorum, and if it can to its cmap."""
         self.timeouts = Timeouts()
         self.model_missing = False
-        """Whether cmap has reported that no model is set."""
+        """Whether quorum.device.model is known to be unset."""
         self._services = Services(address, server_uids)
 
     async def refresh(self) -> Timeouts:
-        """Read them if cmap answers now, and return the timeouts."""
-        keys = await self._ask(lambda cmap: cmap.get_all(TIMEOUT_KEYS))
+        """Reread the settings if cmap is responding, and return the timeouts."""
+        keys = await self._query(lambda cmap: cmap.get_all(TIMEOUT_KEYS))
         if keys is not None:
-            times, usual = FailoverTimes.of(keys), Timeouts()
-            self.timeouts = Timeouts(times.device or usual.timeout, times.decision or usual.sync_timeout)
+            times = FailoverTimes.of(keys)
+            defaults = Timeouts()
+            self.timeouts = Timeouts(
+                timeout=times.device or defaults.timeout,
+                sync_timeout=times.decision or defaults.sync_timeout,
+            )
             self.model_missing = not keys.get(MODEL)
         return self.timeouts
 
-    async def why_refused(self, flags: InfoFlags) -> str:
-        """Which setting makes votequorum refuse a device; empty if that is unknown.
+    async def explain_rejection(self, flags: InfoFlags) -> str:
+        """Describe the setting that makes votequorum reject a device, or return "" if it is unknown.
 
-        `flags` are those of this node's getinfo.
+        Args:
+            flags: This node's flags from `getinfo`.
         """
-        keys = await self._ask(lambda cmap: cmap.items(_PREFIX))
+        keys = await self._query(lambda cmap: cmap.items("quorum."))
         if keys is None:
             return ""
         if MODEL not in keys:
-            return NOT_NAMED
-        # corosync reads most of these options only when it starts, so that their keys may say something else.
+            return MODEL_NOT_SET
+        # Check the flags rather than the keys: corosync reads most of these options only at startup.
         for feature in FEATURES:
             if feature.excludes_device and feature.flag in flags:
-                return f"quorum.{feature.key} is in force, and excludes a quorum device"
-        expected, votes = keys.get("quorum.expected_votes"), keys.get("quorum.device.votes")
-        if votes is None:
-            if expected is None:
-                return "quorum.device.votes is not set, as it must be unless each node has one vote"
-            return "quorum.expected_votes is set, and quorum.device.votes is not"
-        if isinstance(expected, int) and isinstance(votes, int) and 0 < expected < votes + 2:
-            return "quorum.expected_votes must exceed quorum.device.votes by 2 at least"
+                return f"quorum.{feature.key} is enabled, and is incompatible with a quorum device"
+
+        expected_votes = keys.get("quorum.expected_votes")
+        device_votes = keys.get("quorum.device.votes")
+        if device_votes is None:
+            if expected_votes is None:
+                return "quorum.device.votes must be set unless every node has one vote"
+            return "quorum.device.votes must be set if quorum.expected_votes is set"
+        if not isinstance(expected_votes, int) or not isinstance(device_votes, int):
+            return ""
+        if 0 < expected_votes < device_votes + 2:
+            return "quorum.expected_votes must exceed quorum.device.votes by at least 2"
         return ""
 
     async def aclose(self) -> None:
         await self._services.aclose()
 
-    async def _ask(self, question: Callable[[Cmap], Awaitable[T]]) -> T | None:
-        """cmap's answer; None if there is none now."""
-        with move_on_after(_READ_SECONDS), contextlib.suppress(CsError):
-            return await self._services.configuration.ask(question)
+    async def _query(self, call: Callable[[Cmap], Awaitable[T]]) -> T | None:
+        """Return the result of a cmap call, or None if it fails or times out."""
+        with move_on_after(_READ_TIMEOUT), contextlib.suppress(CsError):
+            return await self._services.configuration.ask(call)
         return None

@@ -1,14 +1,15 @@
-"""The end of a device: withdraw everything that corosync holds for it, and report what remains.
+"""Remove a quorum device's state from corosync on shutdown, and report what could not be removed.
 
-Strategy: two things outlive a device: the setting that its partition wins, and its vote. Each is withdrawn in
-its own step with its own time limit, so a step that is refused or not answered does not affect the next. A
-step that fails does not raise, because another exception may be propagating. It is logged as a warning, and
-appears in `QuorumDevice.left_behind`. Sources: votequorum_qdevice_unregister(3),
-votequorum_qdevice_master_wins(3), and exec/votequorum.c for what refuses them.
+Two things outlive a device's connection: its registration with the vote, and the master_wins setting. Each is
+removed in a separate step with its own timeout, so that one failure does not prevent the next step. Failures
+are logged instead of raised, because another exception may be propagating.
+
+See votequorum_qdevice_unregister(3), votequorum_qdevice_master_wins(3) and corosync's exec/votequorum.c.
 """
 
 from __future__ import annotations
 
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -20,54 +21,80 @@ from ..ipc.handshake import nothing_listens
 from ..retry import retry
 from ..votequorum import Votequorum
 
-STEP_SECONDS: Final = 1.0
-"""Seconds that one step may take, even if the device is cancelled meanwhile."""
+STEP_TIMEOUT: Final = 1.0
+"""The timeout for each step, in seconds."""
 
-_MASTER_WINS_STAYS: Final = (
-    "this node stays set to let the partition with a device's vote win, whichever device comes next"
-)
-_VOTE_STAYS: Final = "corosync counts its vote until quorum.device.timeout has passed"
+REGISTRATION_TIMEOUT: Final = 20.0
+"""Seconds to wait for a pending registration. After a node failure, it completes only in the next ring."""
+
+_MASTER_WINS_REMAINS: Final = "master_wins remains enabled on this node, and applies to the next device"
+_VOTE_REMAINS: Final = "corosync counts its vote until quorum.device.timeout expires"
+_REGISTRATION_REMAINS: Final = "its registration is still pending, and may complete later"
 
 _log = logging.getLogger(__name__)
 
+Connect = Callable[[], Awaitable[Votequorum]]
+
 
 async def withdraw(
-    votequorum: Votequorum, name: str, *, master_wins: bool, connect: Callable[[], Awaitable[Votequorum]]
+    votequorum: Votequorum, name: str, *, master_wins: bool, registering: bool, connect: Connect
 ) -> tuple[str, ...]:
-    """Withdraw everything that corosync holds for a device; return a sentence for each thing that remains.
+    """Unregister a device. The caller must shield this from cancellation.
 
-    `connect` makes a new handle if this one is lost. Each step takes at most `STEP_SECONDS`. Call this
-    shielded from cancellation.
+    Args:
+        votequorum: The device's handle.
+        name: The device's name.
+        master_wins: Whether master_wins must be disabled too.
+        registering: Whether a `qdevice_register` call was cancelled before its response arrived.
+        connect: Opens a new handle, in case `votequorum` has lost its connection.
+
+    Returns:
+        A message for each piece of state that remains in corosync.
     """
-    failures = {}
-    if master_wins:  # before the vote: without a device votequorum refuses to change the setting
-        failures[_MASTER_WINS_STAYS] = await _take_back(
-            lambda handle: handle.qdevice_master_wins(name, False), votequorum, connect
-        )
-    failures[_VOTE_STAYS] = await _take_back(
-        lambda handle: handle.qdevice_unregister(name), votequorum, connect
-    )
-    left = tuple(f"{what}: {why}" for what, why in failures.items() if why)
-    for sentence in left:
-        _log.warning("quorum device %s has ended, but %s", printable(name), printable(sentence))
-    return left
+    problems = []
+    if registering and not await _wait_for_registration(votequorum, name):
+        problems.append(f"{_REGISTRATION_REMAINS}: no response within {REGISTRATION_TIMEOUT:g} s")
+    # This must come first: votequorum rejects the call once the device is unregistered.
+    if master_wins:
+        error = await _run_step(lambda handle: handle.qdevice_master_wins(name, False), votequorum, connect)
+        if error:
+            problems.append(f"{_MASTER_WINS_REMAINS}: {error}")
+    error = await _run_step(lambda handle: handle.qdevice_unregister(name), votequorum, connect)
+    if error:
+        problems.append(f"{_VOTE_REMAINS}: {error}")
+
+    for problem in problems:
+        _log.warning("quorum device %s has stopped, but %s", printable(name), printable(problem))
+    return tuple(problems)
 
 
-async def _take_back(
-    step: Callable[[Votequorum], Awaitable[None]],
-    votequorum: Votequorum,
-    connect: Callable[[], Awaitable[Votequorum]],
+async def _wait_for_registration(votequorum: Votequorum, name: str) -> bool:
+    """Wait until a cancelled registration has completed or failed. Return False on timeout.
+
+    Unregistering any earlier would fail with `NotExist`, and the device would be registered afterwards.
+    """
+    with move_on_after(REGISTRATION_TIMEOUT):
+        # Repeating the request is harmless, and corosync responds with TryAgain while the first is pending.
+        with contextlib.suppress(CsError):
+            await retry(votequorum.qdevice_register, name)
+        return True
+    return False
+
+
+async def _run_step(
+    step: Callable[[Votequorum], Awaitable[None]], votequorum: Votequorum, connect: Connect
 ) -> str:
-    """Carry out a step. Returns why that failed; an empty text if nothing is left of it."""
-    with move_on_after(STEP_SECONDS):
+    """Run one step. Return an error message if its state remains in corosync, otherwise an empty string."""
+    with move_on_after(STEP_TIMEOUT):
         try:
             try:
                 await retry(step, votequorum)
-            except (Library, QueueFull):  # the connection is lost, but the daemon may still be alive
-                async with await retry(connect) as another:
-                    await retry(step, another)
+            except (Library, QueueFull):  # The connection is lost, but the daemon may still be running.
+                async with await retry(connect) as new_handle:
+                    await retry(step, new_handle)
         except CsError as error:
-            # The device was unregistered, or the daemon is a new one or gone.
-            return "" if isinstance(error, NotExist) or nothing_listens(error) else str(error)
+            # Nothing remains if the device is already unregistered, or the daemon has restarted or exited.
+            if not isinstance(error, NotExist) and not nothing_listens(error):
+                return str(error)
         return ""
-    return f"no answer for {STEP_SECONDS:g} s"
+    return f"no response within {STEP_TIMEOUT:g} s"

@@ -1,5 +1,7 @@
-"""Runs a command or a coroutine function only where there is quorum, or on one node at a time.
+"""Run a command or an async function only while the node is quorate, or on one node at a time.
 
-`runner` has the loop: it asks a permit whether the work may run, starts it, and ends it in time. `permit` is
-for this node's quorum, and `lock` for one node of the cluster, as `rules` decides without any I/O.
+`runner` contains the main loop, which starts and stops the work as a `Permit` dictates. There are two kinds
+of permit: `permit.QuorumPermit` tracks this node's quorum, and `lock.LockPermit` holds a cluster-wide lock.
+`rules` implements the locking protocol without I/O. There are also two kinds of work: `command` and
+`coroutine`.
 """

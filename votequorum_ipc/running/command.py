@@ -1,100 +1,134 @@
-"""A command as work for `run_permitted`: each run of it is in the care of a guardian."""
+"""Adapt a supervised command to `run_permitted`."""
 
 from __future__ import annotations
 
+import errno
 import signal
 from typing import Final, NoReturn
 
 import trio
 
-from .._process.descendants import check_proc
-from .._process.supervised import GuardedRun
-from .._process.supervisor import Ended, Task
-from .._util.kernel import adopt_orphans
+from .._process.procfs import has_own_proc
+from .._process.supervised import SupervisedProcess
+from .._process.supervisor import Job, Result
+from .._util.kernel import become_subreaper
 from ..retry import Backoff
-from .runner import Overtaken, StillRuns
+from .runner import Interrupted, StopFailed
 
-_FIRST_PAUSE: Final = 1.0
-_LONGEST_PAUSE: Final = 60.0
-"""Seconds until the next attempt, while this machine cannot start a process."""
-
-
-class CommandEnded(Exception):
-    """The command has ended by itself, and nothing of it is left. The message is for people."""
-
-    def __init__(self, how: Ended, status: int) -> None:
-        text = f"has ended with exit status {status}"
-        if how.not_started:
-            text = f"cannot be started: {how.not_started}"
-        if how.left_behind:
-            text += f"; {how.left_behind} more of its processes were ended too: run it in the foreground"
-        super().__init__(text)
-        self.status = status
+# The backoff, in seconds, while the system cannot create a process.
+_INITIAL_RETRY_DELAY: Final = 1.0
+_MAX_RETRY_DELAY: Final = 60.0
 
 
-class GuardedCommand:
-    """A command that runs at most once at a time, and ends in time even if this process dies or hangs."""
+class CommandExited(Exception):
+    """The command has exited on its own, and none of its processes remain.
 
-    def __init__(self, task: Task) -> None:
-        """Raises `OSError` if /proc would not show what has to be ended."""
-        check_proc()
-        adopt_orphans()  # those of a guardian that is killed
-        self.status: int | None = None
-        """The exit code of the last run; None if there was none or it has not ended."""
-        self._task = task
-        self._until = 0.0
-        self._run: GuardedRun | None = None
-        self._backoff = Backoff(_FIRST_PAUSE, _LONGEST_PAUSE)
+    The message is meant to follow the name of the command in the log.
+    """
+
+    def __init__(self, result: Result, exit_code: int) -> None:
+        if result.start_error:
+            message = f"cannot be started: {result.start_error}"
+        else:
+            message = f"exited with status {exit_code}"
+        if result.leftovers:
+            message += f"; terminated {result.leftovers} of its child processes: run it in the foreground"
+        super().__init__(message)
+        self.exit_code = exit_code
+
+
+class SupervisedCommand:
+    """A restartable command that is stopped by its deadline, even if this process dies or hangs.
+
+    Raises:
+        OSError: Child processes cannot be tracked in this environment, so they could outlive quorum.
+    """
+
+    def __init__(self, job: Job) -> None:
+        if not has_own_proc():
+            raise OSError(
+                errno.ENOSYS,
+                "cannot track child processes, because /proc is missing or belongs to another pid namespace; "
+                "mount /proc for this namespace",
+            )
+        # If the supervisor is killed, its descendants are reparented to this process.
+        try:
+            become_subreaper()
+        except OSError as error:
+            raise OSError(
+                error.errno,
+                f"cannot track child processes: prctl(PR_SET_CHILD_SUBREAPER) failed: {error.strerror}; "
+                "allow prctl in the seccomp profile",
+            ) from None
+        self.exit_code: int | None = None
+        """The exit code of the last run, as a shell reports it. None until that run has finished."""
+        self._job = job
+        self._deadline = 0.0
+        self._process: SupervisedProcess | None = None
+        self._backoff = Backoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
 
     @property
     def running(self) -> bool:
-        """Whether the command was started and something of it may be left."""
-        return self._run is not None
+        """Whether any process of the command may be running."""
+        return self._process is not None
 
-    def may_run_until(self, when: float) -> None:
-        self._until = when
-        if self._run is not None:
-            self._run.may_run_until(when)
+    def set_deadline(self, deadline: float) -> None:
+        self._deadline = deadline
+        if self._process is not None:
+            self._process.set_deadline(deadline)
 
-    def forward(self, number: signal.Signals) -> None:
-        """Send a signal to the command, if it runs."""
-        if self._run is not None:
-            self._run.forward(number)
+    def send_signal(self, signum: signal.Signals) -> None:
+        """Send a signal to the command, if it is running."""
+        if self._process is not None:
+            self._process.send_signal(signum)
 
     async def run(self) -> NoReturn:
-        """Run the command once. When this is cancelled, the command has ended completely.
+        """Run the command once. Cancellation completes only after the command has stopped.
 
-        Raises `CommandEnded` when it has ended by itself, `StillRuns` when something may be left of it, and
-        `Overtaken` when its time has run out or this machine could not start it.
+        Raises:
+            CommandExited: The command exited on its own.
+            StopFailed: Parts of the command may still be running.
+            Interrupted: The deadline passed, or the system could not create a process.
         """
-        self.status = None
-        run = self._run = GuardedRun(self._task, self._until)
+        self.exit_code = None
+        process = SupervisedProcess(self._job, self._deadline)
+        self._process = process
         try:
-            how = await run.ended()
+            result = await process.wait()
         except trio.Cancelled:
-            self._take(await run.end())
+            self._handle_result(await process.stop())
             raise
-        self._take(how)
-        if how.not_started:
-            pause = self._backoff.pause()
-            self._task.say(f"cannot be started: {how.not_started}; the next attempt is in {pause:.0f} s")
-            await trio.sleep(pause)
-            raise Overtaken
-        self._backoff = Backoff(_FIRST_PAUSE, _LONGEST_PAUSE)
-        raise Overtaken("no renewal in time")
+        self._handle_result(result)
 
-    def _take(self, how: Ended) -> None:
-        """Take note of the end of a run. Raises `CommandEnded` and `StillRuns`."""
-        if how.status is not None or not how.failure:  # otherwise its guardian is lost: see `close`
-            self._run = None
-        if how.failure:
-            raise StillRuns(how.failure) from None
-        status = how.status or 0
-        self.status = status if status >= 0 else 128 - status  # as in a shell
-        if how.by_itself:
-            raise CommandEnded(how, self.status) from None
+        if result.start_error:
+            delay = self._backoff.pause()
+            self._job.log(f"cannot be started: {result.start_error}; retrying in {delay:.0f} s")
+            await trio.sleep(delay)
+            raise Interrupted
+        self._backoff = Backoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
+        raise Interrupted("its permission was not renewed in time")
 
     def close(self) -> None:
-        """End what is left of the command and of its guardian."""
-        if self._run is not None:
-            self._run.end_without_guardian()
+        """Terminate any remaining processes of the command, and its supervisor."""
+        if self._process is not None:
+            self._process.stop_without_supervisor()
+
+    def _handle_result(self, result: Result) -> None:
+        """Record the result of a run, and raise `StopFailed` or `CommandExited` if it calls for that."""
+        supervisor_lost = bool(result.stop_error) and result.returncode is None
+        if not supervisor_lost:  # Otherwise `close` must finish the job.
+            self._process = None
+        if result.stop_error:
+            raise StopFailed(result.stop_error) from None
+        self.exit_code = _shell_exit_code(result.returncode)
+        if result.exited:
+            raise CommandExited(result, self.exit_code) from None
+
+
+def _shell_exit_code(returncode: int | None) -> int:
+    if returncode is None:
+        return 0
+    if returncode < 0:
+        signum = -returncode
+        return 128 + signum
+    return returncode

@@ -1,7 +1,7 @@
-"""`run_while_quorate`: a coroutine function that runs only where there is quorum, under trio and asyncio.
+"""Run an async function only while the node is quorate, under trio or asyncio.
 
-Strategy: cancelling is all that an event loop can do, and a function may ignore it, or block the loop. So the
-kernel kills the process when the work outlasts its time. Nothing in the process can delay that.
+An event loop can only cancel a function, which may ignore the cancellation or block the loop. A kernel timer
+therefore kills the process if the work overruns its deadline. Nothing in the process can delay that.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import functools
 import logging
 import os
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from numbers import Real
 from typing import Final, TypeVar
 
@@ -21,15 +21,18 @@ from .._util.printing import printable
 from ..errors import InvalidParam
 from .lock import LockPermit
 from .permit import Permit, QuorumPermit
-from .runner import run_permitted
+from .runner import Action, run_permitted
 
 T = TypeVar("T")
 
 STOP_WITHIN: Final = 10.0
-"""How many seconds work has to end, by default."""
+"""The default time, in seconds, that work may take to stop."""
 
-_SHOW: Final = signal.SIGRTMAX
-"""With this signal, the process shows on stderr what it does, before it is killed."""
+_TRACEBACK_SIGNAL: Final = signal.SIGRTMAX
+_TRACEBACK_LEAD_TIME: Final = 0.1
+"""The traceback is printed this many seconds before the process is killed."""
+
+_STDERR_FD: Final = 2
 
 _log = logging.getLogger(__package__)
 
@@ -43,63 +46,105 @@ async def run_while_quorate(
     watchdog: bool = True,
     address: str | os.PathLike[str] | None = None,
 ) -> T:
-    """Run `await work(*args)` while this node has quorum; with `lock`, on one node of the cluster at a time.
+    """Run `await work(*args)` while this node is quorate, or with `lock` on one node at a time.
 
     ```python
     await run_while_quorate(serve_requests, lock="requests")
     ```
 
-    `work` is started when there is quorum, and cancelled when quorum is lost. When it has ended, it waits for
-    quorum and is started again: there are never two. While nobody can tell, as when corosync restarts, it
-    goes on for as long as an ordinary failover takes, and no longer. When `work` ends by itself, this returns
-    its result, or raises what it raised. Each decision is logged with its reason, by the logger
-    "votequorum_ipc.running": as a warning if `work` waits or has to end.
+    `work` is started when the node is quorate, and cancelled when quorum is lost. It is restarted when quorum
+    returns, but never before the previous call has finished. While quorum is unknown, for example during a
+    restart of corosync, `work` continues for at most the duration of a normal failover.
 
-    - A cancelled `work` has `stop_within` seconds to end. If it takes longer, the kernel kills this process
-      (SIGKILL), because the other nodes go on by then. A traceback on stderr shows what it did.
-    - Code that blocks the event loop for more than about 17 s, an ordinary failover and `stop_within`, is
-      ended in the same way, also while there is quorum. Run such code in a thread.
-    - Processes that `work` has started are not killed: `votequorum-ipc run` ends those too.
-    - With `watchdog=False` nothing is killed.
+    Each action and its reason is logged to the "votequorum_ipc.running" logger. Waiting and stopping are
+    logged as warnings.
 
-    `lock` is a name; whoever runs the same on other nodes takes part. `fenced` accepts a cluster in which two
-    partitions may be quorate at once, because something else switches lost nodes off.
+    Unless `watchdog` is false, the kernel kills this process with SIGKILL, after printing a traceback to
+    stderr, in two cases:
 
-    `address` is where corosync's services are, as for `watch_quorum`. Raises `Access` if this user may not
-    ask corosync, and `InvalidParam` for an invalid argument.
+    - `work` takes more than `stop_within` seconds to finish after it is cancelled. The other nodes may have
+      taken over by then.
+    - The event loop is blocked for longer than a normal failover plus `stop_within` (about 17 s by default),
+      even while the node is quorate. Run blocking code in a thread.
+
+    Child processes of `work` are not killed. Use `votequorum-ipc run` if you need that.
+
+    Args:
+        work: An async function.
+        *args: Positional arguments for `work`.
+        lock: The name of a cluster-wide lock. Among all callers that use this name, one runs at a time.
+        stop_within: Seconds that `work` may take to finish after it is cancelled.
+        fenced: With `lock`, accept a cluster in which two partitions can both be quorate, because lost nodes
+            are fenced by other means.
+        watchdog: Whether to kill the process if `work` does not stop in time.
+        address: The address of corosync's services, as for `watch_quorum`.
+
+    Returns:
+        The result of `work`, once it finishes without having been cancelled. Its exceptions propagate.
+
+    Raises:
+        Access: corosync does not accept connections from this user.
+        InvalidParam: An argument is invalid, or the cluster's configuration is unsafe for a lock.
+        OSError: The watchdog timer could not be created.
     """
     if not callable(work):
-        raise TypeError("give the function itself: run_while_quorate(work), not work()")
+        raise TypeError(f"work must be an async function, got {work!r}; pass work, not work()")
     if not isinstance(stop_within, Real) or not stop_within > 0:
-        raise InvalidParam(f"stop_within is a positive number of seconds: not {stop_within!r}")
+        raise InvalidParam(f"stop_within must be a positive number of seconds, got {stop_within!r}")
     permit = make_permit(lock, stop_within, fenced, address)
-    with contextlib.ExitStack() as stack:
-        timers = []
-        if watchdog:
-            # It stays registered: another run in this process may still need it.
-            faulthandler.register(_SHOW, file=2)
-            for number, before in ((_SHOW, 0.1), (signal.SIGKILL, 0.0)):
-                timers.append((stack.enter_context(contextlib.closing(KillTimer(number))), before))
-
-        def may_run_until(when: float) -> None:
-            for timer, before in timers:
-                timer.set(when + stop_within - before)
-
-        return await run_permitted(permit, functools.partial(work, *args), may_run_until, _report)
-
-
-def _report(decision: str, reason: str) -> None:
-    """Log a decision. Python prints warnings also where no logging is set up: nobody waits without a word."""
-    level = logging.WARNING if decision in ("waits", "ends") else logging.INFO
-    _log.log(level, "%s: %s", decision, printable(reason))
+    call = functools.partial(work, *args)
+    if not watchdog:
+        return await run_permitted(permit, call, lambda deadline: None, _report)
+    with _open_watchdog(stop_within) as set_deadline:
+        return await run_permitted(permit, call, set_deadline, _report)
 
 
 def make_permit(
     lock: str | None, stop_within: float, fenced: bool, address: str | os.PathLike[str] | None
 ) -> Permit:
-    """For this node, or with a lock for one node at a time. Raises `InvalidParam` for a wrong argument."""
+    """Return a `LockPermit` if `lock` is given, otherwise a `QuorumPermit`.
+
+    Raises:
+        InvalidParam: An argument is invalid.
+    """
     if lock is None:
         return QuorumPermit(address)
     if not isinstance(lock, str):
-        raise InvalidParam(f"lock is a name, a str, not {lock!r}")
+        raise InvalidParam(f"lock must be a str, got {lock!r}")
     return LockPermit(lock, stop_within=stop_within, fenced=fenced, address=address)
+
+
+@contextlib.contextmanager
+def _open_watchdog(stop_within: float) -> Iterator[Callable[[float], None]]:
+    """Yield a function that sets a deadline. The process is killed `stop_within` seconds after it."""
+    # The handler is never unregistered, because a concurrent call may still need it.
+    faulthandler.register(_TRACEBACK_SIGNAL, file=_STDERR_FD)
+    with (
+        contextlib.closing(_create_timer(_TRACEBACK_SIGNAL)) as traceback_timer,
+        contextlib.closing(_create_timer(signal.SIGKILL)) as kill_timer,
+    ):
+
+        def set_deadline(deadline: float) -> None:
+            traceback_timer.set(deadline + stop_within - _TRACEBACK_LEAD_TIME)
+            kill_timer.set(deadline + stop_within)
+
+        yield set_deadline
+
+
+def _create_timer(signum: int) -> KillTimer:
+    try:
+        return KillTimer(signum)
+    except OSError as error:
+        raise OSError(
+            error.errno,
+            f"cannot create the watchdog timer: timer_create failed: {error.strerror}; "
+            "check the seccomp profile and RLIMIT_SIGPENDING, or pass watchdog=False",
+        ) from None
+
+
+def _report(action: Action, reason: str) -> None:
+    # Python prints warnings even if logging is not configured, so a program never waits silently.
+    level = logging.INFO
+    if action in (Action.WAIT, Action.STOP):
+        level = logging.WARNING
+    _log.log(level, "%s: %s", action, printable(reason))

@@ -1,6 +1,6 @@
-"""The group of a lock: its members' messages, and what corosync tells about rings and quorum.
+"""The I/O side of a lock: its CPG group, and corosync's ring and quorum events.
 
-Messages are JSON, in a group of the lock's name. What cannot be read is no message of a member.
+Members exchange JSON messages in a group named after the lock. Malformed messages are ignored.
 """
 
 from __future__ import annotations
@@ -30,44 +30,48 @@ from ..types import (
     RingId,
 )
 from ..votequorum import Votequorum
-from .rules import HEARTBEAT, Contender, Message, Says, Terms
+from .rules import HEARTBEAT, Contender, Message, MessageKind, Terms
 
-_GROUP: Final = "votequorum-ipc:{}"
-_LONGEST_NAME: Final = 128 - len(_GROUP.format(""))
-"""Bytes of a lock's name: a group's name has 128."""
+_GROUP_PREFIX: Final = "votequorum-ipc:"
 
-_CLOSING: Final = 1.5
-"""How many seconds the end of the connections may take if corosync does not answer."""
+_MAX_NAME_LENGTH: Final = 128 - len(_GROUP_PREFIX)
+"""The maximum length of a lock name, in bytes. CPG limits group names to 128 bytes."""
 
-_RELOADS: Final = "config.reload_in_progress"
+_CLOSE_TIMEOUT: Final = 1.5
+"""Seconds to wait for an unresponsive corosync when closing the connections."""
+
+_RELOAD_KEY: Final = "config.reload_in_progress"
 
 
 class LockGroup:
-    """One member's connections to the group of a lock. `connect` makes them, and `aclose` ends them."""
+    """One member's connections to corosync. `connect` may be called again after `aclose`.
+
+    Raises:
+        InvalidParam: The lock name or the address is invalid.
+    """
 
     def __init__(self, name: str, address: Address) -> None:
-        """Raises `InvalidParam` for an invalid name or address of a daemon."""
-        size = len(os.fsencode(name))
-        if not 0 < size <= _LONGEST_NAME or "\0" in name:
-            raise InvalidParam(f"a lock's name has 1 to {_LONGEST_NAME} bytes, and no NUL: {name!r}")
+        length = len(os.fsencode(name))
+        if not 0 < length <= _MAX_NAME_LENGTH or "\0" in name:
+            raise InvalidParam(f"lock name must be 1 to {_MAX_NAME_LENGTH} bytes without NUL, got {name!r}")
+        # Validate the address early. `sibling` rejects a socket object, which reaches only one service.
         for service in ("cpg", "quorum", "cmap"):
-            # A socket leads to one service, and `sibling` refuses it.
             locate(service, cast("str | None", sibling(address, service)))
-        self._name = _GROUP.format(name)
+        self._group_name = _GROUP_PREFIX + name
         self._address = address
         self._connections = contextlib.AsyncExitStack()
+        self._joined = False
         self.cmap: Cmap
         self.votequorum: Votequorum | None = None
-        """Without a quorum provider there is none."""
+        """None if corosync has no quorum provider."""
         self.names: dict[int, str] = {}
-        """The names of nodes; empty for a node that has none."""
-        self._node_id = 0
-        self._in_group = False
-        self.unsettled = True
-        """Whether the configuration may have changed. Whoever has read it sets this to False."""
+        """Node names by node id. A node without a name maps to an empty string."""
+        self.local_node_id = 0
+        self.config_changed = True
+        """Whether the configuration may have changed. The caller clears this flag after reading it."""
 
     async def connect(self) -> Self:
-        """Join the group."""
+        """Connect to corosync and join the group."""
         address = self._address
         async with contextlib.AsyncExitStack() as stack:
             enter = stack.enter_async_context
@@ -76,58 +80,76 @@ class LockGroup:
             self.votequorum = None
             if self._quorum.quorum_type is QuorumType.SET:
                 self.votequorum = await enter(Votequorum.initialize(address=sibling(address, "votequorum")))
+
             self.cmap = await enter(Cmap.initialize(address=sibling(address, "cmap")))
-            await self.cmap.track_add(_RELOADS, ALL_TRACK_TYPES)
+            await self.cmap.track_add(_RELOAD_KEY, ALL_TRACK_TYPES)
             nodes = listed_nodes(await self.cmap.items(PREFIX))
-            self.names.update((node_id, name) for node_id, (name, _) in nodes.items())
+            for node_id, (name, _) in nodes.items():
+                self.names[node_id] = name
+
             cpg = Cpg.initialize(deliver_initial_totem_conf=True, address=sibling(address, "cpg"))
             self._cpg = await enter(cpg)
-            self._node_id = await self._cpg.local_get()
-            self._in_group, self.unsettled = False, True
-            await self._cpg.join(self._name)
+            self.local_node_id = await self._cpg.local_get()
+            self._joined = False
+            self.config_changed = True
+            await self._cpg.join(self._group_name)
             self._connections = stack.pop_all()
         return self
 
     async def aclose(self) -> None:
-        """End the connections, also to a corosync that does not answer."""
-        await shielded(_CLOSING, self._connections.aclose)
+        """Close the connections, even if corosync is not responding."""
+        await shielded(_CLOSE_TIMEOUT, self._connections.aclose)
 
-    def node(self, node_id: int) -> tuple[str, bool]:
-        """A node's name, empty if the node list has none, and whether it is this one."""
-        return self.names.get(node_id, ""), node_id == self._node_id
-
-    async def say(self, message: Message) -> None:
-        """Send it, or drop it if corosync does not take it soon."""
+    async def send(self, message: Message) -> None:
+        """Multicast a message, or drop it if corosync does not accept it within one heartbeat."""
         with move_on_after(HEARTBEAT):
             await self._cpg.mcast(encode(message))
 
-    async def wait(self, seconds: float) -> None:
-        """Wait until there is something to `tell`, for at most that long."""
-        await wait_for_any([handle.connection for handle in (self._quorum, self._cpg, self.cmap)], seconds)
+    async def wait(self, timeout: float) -> None:
+        """Wait up to `timeout` seconds for an event to `dispatch`."""
+        await wait_for_any([self._quorum.connection, self._cpg.connection, self.cmap.connection], timeout)
 
-    def tell(self, contender: Contender) -> None:
-        """Pass on what has happened. Raises `CsError` when the connection is lost."""
-        while (key := self.cmap.next_event_nowait()) is not None:
-            self.unsettled = self.unsettled or not key.new
-        while (decision := self._quorum.next_event_nowait()) is not None:
-            if isinstance(decision, QuorumV1Notification):
-                self.unsettled = True
-                contender.decided(decision.ring_id, decision.quorate, boottime())
-            elif self.votequorum is None and isinstance(decision, QuorumNodelistNotification):
-                contender.decided(decision.ring_id, True, boottime())
+    def dispatch(self, contender: Contender) -> None:
+        """Pass all pending events to `contender`.
+
+        Raises:
+            CsError: A connection was lost.
+        """
+        while (key_change := self.cmap.next_event_nowait()) is not None:
+            if not key_change.new:  # The reload has finished.
+                self.config_changed = True
+        self._dispatch_quorum_events(contender)
+        self._dispatch_cpg_events(contender)
+
+    def _dispatch_quorum_events(self, contender: Contender) -> None:
+        while (notification := self._quorum.next_event_nowait()) is not None:
+            if isinstance(notification, QuorumV1Notification):
+                self.config_changed = True
+                contender.on_quorum(notification.ring_id, notification.quorate, boottime())
+            elif self.votequorum is None and isinstance(notification, QuorumNodelistNotification):
+                # Without a quorum provider, corosync considers every ring quorate.
+                contender.on_quorum(notification.ring_id, True, boottime())
+
+    def _dispatch_cpg_events(self, contender: Contender) -> None:
         while (event := self._cpg.next_event_nowait()) is not None:
             if isinstance(event, CpgConfchg):
-                self._in_group = True  # corosync tells only members who joined, and so first of this one
+                # Only members receive this event, so the first one reports our own join.
+                self._joined = True
             elif isinstance(event, CpgTotemConfchg):
-                # What others said before this member has joined, it has not heard.
-                if self._in_group:
-                    contender.joined(event.ring_id, boottime())
-            elif (message := decode(event.message)) is not None:
-                contender.heard(message, event.sender.nodeid, boottime())
+                # The quiet period must not start before the join, as earlier messages are not delivered.
+                if self._joined:
+                    contender.on_ring(event.ring_id, boottime())
+            else:
+                message = decode(event.message)
+                if message is not None:
+                    contender.on_message(message, event.sender.nodeid, boottime())
 
 
 def encode(message: Message) -> bytes:
-    """A message for the group. Later releases may add keys, but change none: nodes are updated one by one."""
+    """Serialize a message.
+
+    Nodes are upgraded one at a time, so later releases may add keys but must not change existing ones.
+    """
     terms = message.terms
     fields = {
         "says": message.kind.value,
@@ -140,20 +162,17 @@ def encode(message: Message) -> bytes:
 
 
 def decode(raw: bytes) -> Message | None:
-    """Return the message, or None if no member of this group would send that."""
+    """Parse a message. Return None if it is malformed."""
     try:
         fields = json.loads(raw)
-        ring = fields["ring"]
         terms = [float(seconds) for seconds in fields["terms"][:3]]
         sent = float(fields["sent"])
-        if not all(0 <= seconds < math.inf for seconds in (*terms, sent)):
-            return None
-        return Message(
-            Says(fields["says"]),
-            str(fields["id"]),
-            None if ring is None else RingId(int(ring[0]), int(ring[1])),
-            sent,
-            Terms(*terms),
-        )
+        for seconds in (*terms, sent):
+            if not 0 <= seconds < math.inf:
+                return None
+        ring = None
+        if fields["ring"] is not None:
+            ring = RingId(int(fields["ring"][0]), int(fields["ring"][1]))
+        return Message(MessageKind(fields["says"]), str(fields["id"]), ring, sent, Terms(*terms))
     except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
         return None

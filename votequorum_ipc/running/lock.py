@@ -1,8 +1,8 @@
-"""A lock that one node of the quorate partition holds: the permit of `run --lock` and `lock=`.
+"""The permit behind `run --lock` and `run_while_quorate(lock=...)`.
 
-Strategy: `rules.Contender` decides. Here it hears what has happened, and its messages are sent. Nothing runs
-between calls: the lock lives from being asked for its standing. When corosync is lost, the lease goes on, and
-the member joins again as the same one.
+`LockPermit` connects the state machine in `rules` to the group in `group`. There is no background task, so
+the lease is renewed only while the caller awaits `next_permission`. If the connection to corosync is lost,
+the lease remains valid until it expires, and the member rejoins under the same id.
 """
 
 from __future__ import annotations
@@ -19,16 +19,27 @@ from ..ipc.preload import survive_upgrades
 from ..node.failover import FailoverTimes
 from ..node.services import Patience, Reconnecting
 from .group import LockGroup
-from .permit import Standing
-from .rules import HEARTBEAT, Contender, Says, Terms
+from .permit import Permission
+from .rules import HEARTBEAT, Contender, MessageKind, Terms
 from .settings import read_terms
 
-_ANSWERS_WITHIN: Final = 10.0
-"""How many seconds corosync may take to accept a connection and to answer."""
+_RESPONSE_TIMEOUT: Final = 10.0
+"""Seconds that corosync may take to accept a connection and respond."""
 
 
 class LockPermit:
-    """Permits work on one node of the quorate partition at a time: the `Permit` of `run --lock`."""
+    """A `Permit` that allows the work to run on one node of the quorate partition at a time.
+
+    Args:
+        name: The name of the lock.
+        stop_within: Seconds that the work may take to stop. It must be the same on all nodes.
+        fenced: Accept a configuration in which two partitions can both be quorate, because lost nodes are
+            fenced by other means.
+        address: The address of corosync's services.
+
+    Raises:
+        InvalidParam: The name or address is invalid, or `stop_within` is infinite.
+    """
 
     def __init__(
         self,
@@ -38,120 +49,125 @@ class LockPermit:
         fenced: bool = False,
         address: str | os.PathLike[str] | None = None,
     ) -> None:
-        """`name` is the lock's; all its members must have the same `stop_within`.
-
-        `fenced` accepts a configuration in which two partitions may be quorate, because something else
-        switches lost nodes off. Raises `InvalidParam` for an invalid name or address, or an endless
-        `stop_within`.
-        """
         if stop_within == math.inf:
-            raise InvalidParam("stop_within is endless, and the other nodes would wait for ever")
+            raise InvalidParam("stop_within must be finite with a lock, or other nodes would wait forever")
         survive_upgrades()
+        self._name = name
+        self._address = address
         self._stop_within = stop_within
         self._fenced = fenced
-        self._name, self._address = name, address
-        terms = Terms(FailoverTimes.of({}).total, stop_within)
-        self._contender = Contender(os.urandom(8).hex(), terms, boottime())
-        self._prepare_connection()
+        default_terms = Terms(FailoverTimes.of({}).total, stop_within)
+        self._contender = Contender(os.urandom(8).hex(), default_terms, boottime())
+        self._reset_connection()
         self._next_tick = 0.0
-        self._knows_terms = False
-        self._told: Standing | None = None
-
-    def _prepare_connection(self) -> None:
-        group, self._patience = LockGroup(self._name, self._address), Patience()
-        self._contender.names = group.names
-
-        def lost(_: CsError) -> None:
-            self._contender.disconnected(boottime())
-
-        self._group = Reconnecting(self._patience, group.connect, LockGroup.aclose, limits=(), lost=lost)
+        self._has_read_terms = False
+        self._last_permission: Permission | None = None
 
     async def aclose(self) -> None:
-        self._contender.disconnected(boottime())
+        self._contender.on_disconnect(boottime())
         await self._group.aclose()
 
-    async def standing(self) -> Standing:
+    async def next_permission(self) -> Permission:
         """See `Permit`.
 
-        Raises `InvalidParam` if the configuration cannot keep two nodes apart or another member has another
-        `stop_within`, and `Access` or `Security` where this user may not ask.
+        Raises:
+            InvalidParam: The configuration is unsafe for a lock, or the holder uses another `stop_within`.
+            Access: corosync rejects this user on the first connection.
+            Security: The server runs as an untrusted user on the first connection.
         """
         await checkpoint()
         if self._group.current is None:
             await self._step()
         while True:
-            if self._contender.refusal is not None:
-                raise InvalidParam(self._contender.refusal)
-            standing = Standing(self._contender.until, self._contender.reason)
-            if standing != self._told:
-                self._told = standing
-                return standing
+            if self._contender.fatal_error is not None:
+                raise InvalidParam(self._contender.fatal_error)
+            permission = Permission(self._contender.deadline, self._contender.reason)
+            if permission != self._last_permission:
+                self._last_permission = permission
+                return permission
             await self._step()
 
-    async def ended(self, *, for_good: bool) -> None:
-        """See `Permit`. With `for_good`, returns when the other members know."""
-        self._told = None
-        self._contender.ended(boottime(), for_good=for_good)
-        while for_good and self._group.current and not self._contender.finished:
+    async def release(self, *, final: bool) -> None:
+        """See `Permit`. A final release waits until the group has been notified, if connected."""
+        self._last_permission = None
+        self._contender.on_work_stopped(boottime(), final=final)
+        if not final:
+            return
+        while self._group.current is not None and not self._contender.finished:
             await self._step()
 
-    async def ended_in_guardian(self) -> None:
-        """See `Permit`. Returns when the other members know."""
-        # The connections of this copy belong to the other process.
-        self._prepare_connection()
-        self._contender.disconnected(boottime())
-        self._contender.ended(boottime(), for_good=True)
+    async def release_in_supervisor(self) -> None:
+        """See `Permit`. Waits until the group has been notified."""
+        # The inherited connections belong to the parent process.
+        self._reset_connection()
+        self._contender.on_disconnect(boottime())
+        self._contender.on_work_stopped(boottime(), final=True)
         while not self._contender.finished:
             await self._step()
 
-    async def _step(self) -> None:
-        """Go on until something happens, or until the next heartbeat."""
-        contender, group = self._contender, self._group
-        if group.current is None:
-            await self._patience.wait()
-        contender.unreachable = await self._why_unreachable()
-        if contender.unreachable:
-            contender.disconnected(boottime())
-            await group.drop(group.current)
-        if (now := boottime()) >= self._next_tick:
-            self._next_tick = now + HEARTBEAT
-            contender.tick(now)
-        if group.current is None:
-            contender.outgoing.clear()
+    def _reset_connection(self) -> None:
+        group = LockGroup(self._name, self._address)
+        self._contender.names = group.names
+        self._backoff = Patience()
 
-    async def _why_unreachable(self) -> str:
-        """Exchange news with the group; returns why that was not possible, or an empty text."""
-        with move_on_after(_ANSWERS_WITHIN):
+        def on_lost(_: CsError) -> None:
+            self._contender.on_disconnect(boottime())
+
+        self._group = Reconnecting(self._backoff, group.connect, LockGroup.aclose, limits=(), lost=on_lost)
+
+    async def _step(self) -> None:
+        """Run until the next event or heartbeat, reconnecting first if necessary."""
+        if self._group.current is None:
+            await self._backoff.wait()
+        self._contender.connection_error = await self._try_exchange()
+        if self._contender.connection_error:
+            self._contender.on_disconnect(boottime())
+            await self._group.drop(self._group.current)
+
+        now = boottime()
+        if now >= self._next_tick:
+            self._next_tick = now + HEARTBEAT
+            self._contender.tick(now)
+        if self._group.current is None:
+            self._contender.outgoing.clear()
+
+    async def _try_exchange(self) -> str:
+        """Run `_exchange`. Return an error message if it failed, otherwise an empty string."""
+        with move_on_after(_RESPONSE_TIMEOUT):
             try:
                 await self._group.ask(self._exchange)
             except CsError as error:
-                if isinstance(error, Access | Security) and not self._knows_terms:
+                if isinstance(error, Access | Security) and not self._has_read_terms:
                     raise
                 return str(error)
             return ""
-        return "corosync does not answer"
+        return "corosync is not responding"
 
     async def _exchange(self, group: LockGroup) -> None:
-        outgoing = self._contender.outgoing
-        if group.unsettled:
+        """Send the queued messages, then wait for events and dispatch them."""
+        if group.config_changed:
             await self._read_terms(group)
+        outgoing = self._contender.outgoing
         while outgoing:
             message = outgoing.pop(0)
-            # Without terms that hold now there is no claim, and no lease is renewed.
-            if message.kind is Says.STOPPED or not group.unsettled:
-                await group.say(message)
+            # Do not claim the lock or renew the lease under terms that may be outdated.
+            if message.kind is MessageKind.STOPPED or not group.config_changed:
+                await group.send(message)
         await group.wait(max(self._next_tick - boottime(), 0))
-        group.tell(self._contender)
+        group.dispatch(self._contender)
 
     async def _read_terms(self, group: LockGroup) -> None:
-        """Ask whether this cluster can keep two nodes apart, and how long things take in it."""
+        """Update the terms and the safety check from the configuration, unless corosync is busy."""
         with contextlib.suppress(TryAgain), move_on_after(HEARTBEAT):
-            terms, why_not = await read_terms(group.cmap, group.votequorum, self._stop_within)
-            if why_not and not self._fenced:
-                why_not += "; or use --fenced, if a lost node is switched off by something else"
-                # With a device, the reason may be that it has not registered yet.
-                if not self._knows_terms and not terms.device:
-                    self._contender.refusal = why_not
+            terms, unsafe_reason = await read_terms(group.cmap, group.votequorum, self._stop_within)
+            if self._fenced:
+                unsafe_reason = ""
+            if unsafe_reason:
+                unsafe_reason += "; or use --fenced if lost nodes are fenced"
+                # With a device, the problem may go away as soon as the device registers.
+                if not self._has_read_terms and not terms.device:
+                    self._contender.fatal_error = unsafe_reason
             self._contender.terms = terms
-            self._contender.forbid("" if self._fenced else why_not)
-            self._knows_terms, group.unsettled = True, False
+            self._contender.set_unsafe(unsafe_reason)
+            self._has_read_terms = True
+            group.config_changed = False

@@ -1,7 +1,7 @@
-"""Whether a piece of work may run here now: what the runners ask, and what a permit answers.
+"""The interface that decides whether work may run on this node, and its implementation for plain quorum.
 
-Strategy: a permit knows about quorum or a lock, and nothing about the work. A `Standing` says until when the
-work may run, so whoever holds one can end the work in time without asking again.
+A permit knows about quorum or a lock, but nothing about the work. Each `Permission` carries a deadline, so
+the work can be stopped in time even if the permit is never consulted again.
 """
 
 from __future__ import annotations
@@ -18,102 +18,113 @@ from ..node.explain import why_not_quorate
 from ..node.watch import watch_quorum
 from ..types import Connected, QuorumState, QuorumView
 
-RENEWAL: Final = 1.0
-"""Seconds between two renewals of a permission."""
+_RENEWAL_INTERVAL: Final = 1.0
+"""Seconds between renewals of a permission."""
 
-_PATIENCE: Final = 3.0
-"""How many seconds corosync may take to answer, until the log says that quorum is unknown."""
+_RESPONSE_TIMEOUT: Final = 3.0
+"""Seconds without a response from corosync after which quorum is reported as unknown."""
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
-    """Whether the work may run, as known at one moment."""
+class Permission:
+    """Whether the work may run, and until when."""
 
-    until: float | None
-    """Until when it may run, in seconds of CLOCK_BOOTTIME. Then it is told to end, and has `--stop-within`
-    for that. None: it may not run; `math.inf`: until told otherwise."""
+    deadline: float | None
+    """The `boottime` value at which the work must begin to stop. None if it may not run at all, and
+    `math.inf` if it may run until further notice."""
     reason: str
-    """Why, in a few words. They change only when the state does."""
+    """A short explanation, which changes only when the state does."""
     detail: str = ""
-    """More about the reason. It may change each time, as a duration does."""
+    """Further explanation. It may differ every time, for example because it contains a duration."""
 
     @property
     def text(self) -> str:
-        """The reason with its details."""
-        return f"{self.reason}: {self.detail}" if self.detail else self.reason
+        """The reason, followed by the detail if there is one."""
+        if self.detail:
+            return f"{self.reason}: {self.detail}"
+        return self.reason
 
 
 class Permit(Protocol):
-    """Says when the work may run. Each method may be cancelled and called again."""
+    """Decides when the work may run. Every method may be cancelled and called again."""
 
-    async def standing(self) -> Standing:
-        """Wait for the next standing: the first at once, then one after each change or renewal.
+    async def next_permission(self) -> Permission:
+        """Wait for the next change or renewal.
 
-        After `ended`, the next one comes at once too.
+        The first call, and the first call after `release`, return the current permission.
         """
 
-    async def ended(self, *, for_good: bool) -> None:
-        """Take note that the work has ended completely: none of its processes is left.
+    async def release(self, *, final: bool) -> None:
+        """Report that the work has stopped completely. If `final`, it will not be started again."""
 
-        With `for_good` it does not want to run again.
-        """
-
-    async def ended_in_guardian(self) -> None:
-        """Like `ended` for good, in a forked process: the one that asked this permit has died or hangs."""
+    async def release_in_supervisor(self) -> None:
+        """Like a final `release`, but called in the forked supervisor after its parent has died or hung."""
 
     async def aclose(self) -> None:
-        """End the connections to corosync."""
+        """Close the connections to corosync."""
 
 
 class QuorumPermit:
-    """Permits work while this node has quorum.
+    """A `Permit` that allows the work to run while this node is quorate.
 
-    Strategy: each answer "quorate" permits it for as long as an ordinary failover takes. So if corosync
-    hangs or restarts, or quorum is being decided, work goes on for that long and no longer. Only a loss of
-    quorum ends it at once. A corosync that has just started is not quorate before it has found the other
-    nodes: until it has been quorate once, it counts as one that cannot tell.
+    Each quorate response extends the deadline by the duration of a normal failover. If corosync hangs or
+    restarts, or a membership change is in progress, the work continues for at most that long. Only a
+    confirmed loss of quorum stops it immediately.
+
+    A restarted corosync is not quorate until it has found the other nodes. That does not count as a loss of
+    quorum.
+
+    Raises:
+        InvalidParam: The address is invalid.
     """
 
     def __init__(self, address: str | os.PathLike[str] | None) -> None:
-        """Raises `InvalidParam` for an invalid address."""
-        self._watcher = watch_quorum(address, patience=_PATIENCE)
-        self._asked = False
-        self._until = -math.inf
+        self._watcher = watch_quorum(address, patience=_RESPONSE_TIMEOUT)
+        self._has_view = False
+        self._deadline = -math.inf
         self._was_quorate = False
-        """Whether this corosync has been quorate since it was found."""
+        """Whether the node has been quorate since the last reconnect."""
 
     async def aclose(self) -> None:
         await self._watcher.aclose()
 
-    async def standing(self) -> Standing:
-        """See `Permit`. Raises `Access` and `Security` if this user has never been allowed to ask."""
-        view = await self._next()
+    async def next_permission(self) -> Permission:
+        """See `Permit`.
+
+        Raises:
+            Access: corosync rejects this user, and no permission has been granted.
+            Security: The server runs as an untrusted user, and no permission has been granted.
+        """
+        view = await self._next_view()
         if any(isinstance(change, Connected) for change in view.changes):
             self._was_quorate = False
         if view.state is QuorumState.QUORATE:
             self._was_quorate = True
-            self._until = view.asked_at + self._watcher.failover.total
-            return Standing(self._until, "this node has quorum")
-        if isinstance(view.error, Access | Security) and self._until == -math.inf:
+            self._deadline = view.asked_at + self._watcher.failover.total
+            return Permission(self._deadline, "this node has quorum")
+        if isinstance(view.error, Access | Security) and self._deadline == -math.inf:
             raise view.error
         if view.state is QuorumState.NOT_QUORATE and self._was_quorate:
-            self._until = -math.inf
-        until = self._until if self._until > boottime() else None
+            self._deadline = -math.inf
+
+        deadline = None
+        if self._deadline > boottime():
+            deadline = self._deadline
         if view.status is None:
-            return Standing(until, "quorum is unknown", str(view.error))
-        return Standing(until, "no quorum", why_not_quorate(view.status))
+            return Permission(deadline, "quorum is unknown", str(view.error))
+        return Permission(deadline, "no quorum", why_not_quorate(view.status))
 
-    async def ended(self, *, for_good: bool) -> None:
-        self._asked = False
+    async def release(self, *, final: bool) -> None:
+        self._has_view = False
 
-    async def ended_in_guardian(self) -> None:
-        """See `Permit`. No other node waits for this one."""
+    async def release_in_supervisor(self) -> None:
+        """Do nothing, because no other node is waiting for this one."""
 
-    async def _next(self) -> QuorumView:
-        """The next view, after a change or when it is time to renew."""
-        if self._asked:
-            with move_on_after(RENEWAL):
+    async def _next_view(self) -> QuorumView:
+        """Return the next view, after a change or when a renewal is due."""
+        if self._has_view:
+            with move_on_after(_RENEWAL_INTERVAL):
                 return await anext(self._watcher)
         view = await self._watcher.current()
-        self._asked = True
+        self._has_view = True
         return view

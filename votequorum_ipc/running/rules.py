@@ -1,27 +1,31 @@
-"""The rules of a lock that one node of the quorate partition holds: no I/O, and the time is passed in.
+"""The protocol of a cluster-wide lock, as a state machine with no I/O and no clock.
 
-Strategy: the right to run is a lease. The holder renews it by messages to the group, and another member may
-claim it only after a quiet time, in which every lease that it cannot know of has ended, and its work too.
+The right to run the work is a lease, which the holder renews by multicasting to a CPG group. Another member
+may claim the lock only after a quiet period. That period is long enough for any lease that the member does
+not know about to expire, and for its work to stop.
 
-* A message counts only if it comes back in the ring in which it was sent, and votequorum has called that
-  ring quorate. It is proven when another one, sent after it came back, has come back too: in between, totem's
-  token has passed every node of the ring. One is not enough, because a corosync that was frozen puts it on an
-  old token.
-* The work may run until `Terms.lease` after the holder sent its last proven message. A lease that has ended
-  is never renewed.
-* A member may claim after `Terms.quiet` in one quorate ring in which it has heard no holder and no claimant.
-* The first claim in the group's order wins, once it is proven. A new ring voids all claims.
-* "Stopped" from the last holder that was heard in this ring frees the lock at once.
+* A message counts only if it is delivered in the ring in which it was sent, and votequorum has declared that
+  ring quorate.
+* A member's own message is *confirmed* once it has been echoed (delivered back to its sender), and a second
+  message, sent after that echo, has been echoed too. In between, the totem token has visited every node of
+  the ring. A single echo is not enough, because a corosync that was frozen can deliver it with a stale token.
+* The work may run until `Terms.lease` seconds after the holder sent its last confirmed message. An expired
+  lease is never renewed.
+* A member may claim the lock after `Terms.quiet_period` seconds in one quorate ring without a message from a
+  holder or a claimant.
+* The first claim in delivery order wins, once it is confirmed. A new ring cancels all claims.
+* A STOPPED message from the last holder seen in the current ring releases the lock immediately.
 
-Why two nodes never hold it: two quorate rings have a node in common. The holder's token passed that node
-after the last proven message was sent, so the other ring was formed later, and its members were quiet for
-longer than the lease and the end of the work take. Within one ring, all hear the same messages in the same
-order.
+Two nodes never hold the lock at the same time, because any two quorate rings share a node. The token of the
+holder's ring visited that node after the last confirmed message was sent, so the other ring was formed later.
+Its members then waited longer than it takes for the lease to expire and the work to stop. Within one ring,
+all members receive the same messages in the same order.
 
-If all that the rings have in common is a quorum device, its vote may be counted on both sides for
-`Terms.device` seconds, and the quiet time is longer by that. A corosync that was frozen still counts a vote
-that has long gone. So with a device all members send messages all the time, and after one that took long,
-nothing is a proof for that many seconds. Who has just joined cannot tell, and does not believe "stopped".
+Two rings may share only a quorum device. Both can then count its vote for `Terms.device` seconds, so the
+quiet period is extended by that time. In addition, a corosync that was frozen still counts a vote that has
+long expired. With a device, all members therefore send heartbeats, and after a slow echo no message is
+confirmed for `Terms.device` seconds. A member that has just joined cannot detect an earlier freeze, so it
+does not trust STOPPED messages yet.
 """
 
 from __future__ import annotations
@@ -30,352 +34,411 @@ import dataclasses
 import enum
 import math
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from ..node.explain import name_of
 from ..types import RingId
 
 HEARTBEAT: Final = 0.5
-"""Seconds from one `Contender.tick` to the next."""
+"""Seconds between calls to `Contender.tick`."""
 
 MARGIN: Final = 1.0
-"""Seconds that are added to the quiet time, for processes that are scheduled late."""
+"""Seconds added to the quiet period to allow for scheduling delays."""
 
-SLOW: Final = 2.0
-"""A message that takes longer than this many seconds in a finished ring shows that corosync was frozen."""
+FREEZE_THRESHOLD: Final = 2.0
+"""In a stable ring, a delay of more than this many seconds indicates that corosync was frozen."""
 
 
-class Says(enum.Enum):
-    """What a message says about its sender."""
+class MessageKind(enum.Enum):
+    """The state that a message reports for its sender. The values are part of the wire format."""
 
-    HERE = "here"
-    """It takes part. Sent only with a quorum device, to notice a frozen corosync."""
-    CLAIMS = "claims"
-    HOLDS = "holds"
+    HEARTBEAT = "here"
+    """The sender is waiting. Sent only with a quorum device, to detect a frozen corosync."""
+    CLAIM = "claims"
+    HOLD = "holds"
     STOPPED = "stopped"
-    """All that it started has ended."""
+    """The sender's work has stopped completely."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Terms:
-    """How long things last, in seconds."""
+    """The timing parameters of a lock, in seconds."""
 
     lease: float
-    """How long the work may run after a proven message. An ordinary change of membership takes less."""
+    """How long the work may run after a confirmed message. Longer than a normal membership change."""
     stop_within: float
-    """How long the work may take to end."""
+    """How long the work may take to stop."""
     device: float = 0.0
-    """How long two partitions may count the vote of one quorum device; 0 without a device."""
+    """How long two partitions may both count the quorum device's vote. Zero without a device."""
 
     @property
-    def quiet(self) -> float:
-        """How long a member must have heard no holder and no claimant before it claims."""
+    def quiet_period(self) -> float:
+        """How long a member must wait after the last HOLD or CLAIM message before it claims the lock."""
         return self.lease + self.stop_within + self.device + MARGIN
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Message:
-    """What one member tells the group."""
+    """A message that a member multicasts to the group."""
 
-    kind: Says
+    kind: MessageKind
     id: str
-    """The sender: another one for each start."""
+    """The sender's member id, which is unique to each start of a member."""
     ring: RingId | None
-    """Where the sender was; None if it does not know."""
+    """The sender's ring, or None if unknown."""
     sent: float
-    """When, on the sender's clock."""
+    """The send time, on the sender's clock."""
     terms: Terms
 
 
+class _Echo(NamedTuple):
+    message: Message
+    received: float
+
+
+class _PeerTerms(NamedTuple):
+    quiet_period: float
+    last_seen: float
+
+
 @dataclasses.dataclass(slots=True)
-class _Stay:
-    """What a member has learnt in one quorate ring. It begins anew in the next one."""
+class _RingState:
+    """A member's knowledge about one quorate ring. It is discarded when the ring changes."""
 
     ring: RingId
-    since: float
+    joined_at: float
     quiet_since: float
     holders: dict[str, int] = dataclasses.field(default_factory=dict)
-    """Who says that it holds the lock, and on which node. Several if two partitions were quorate, and met:
-    the first one keeps it. Nobody after a claim."""
-    free: bool = False
-    """Whether the last of them has said that its work has ended."""
+    """The node id of each member that reports holding the lock, in delivery order.
+
+    There are several if two quorate partitions have merged, and the first one keeps the lock.
+    """
+    released: bool = False
+    """Whether the last holder has sent STOPPED."""
     claimed_at: float | None = None
-    won: bool = False
-    """Whether our claim came back before anybody else's."""
-    back: tuple[Message, float] | None = None
-    """The last message of ours that came back, and when. Another one, sent after that, will prove it."""
+    """When this member began its current claim."""
+    claim_won: bool = False
+    """Whether this member's claim was delivered before any other."""
+    last_echo: _Echo | None = None
+    """This member's own message that is waiting for confirmation."""
 
     @property
     def holder(self) -> str | None:
         return next(iter(self.holders), None)
 
-    def heard(self, now: float, holder: str | None = None, node: int = 0) -> None:
-        """Somebody may run the work from now on: a holder, or else whoever claims it."""
+    def record_holder(self, member: str, node: int, now: float) -> None:
+        self._restart_quiet_period(now)
+        self.holders.setdefault(member, node)
+
+    def record_unknown_holder(self, now: float) -> None:
+        """Assume that another member may start the work now, as after its claim."""
+        self._restart_quiet_period(now)
+        self.holders.clear()
+
+    def withdraw_claim(self) -> None:
+        self.claimed_at = None
+        self.claim_won = False
+
+    def is_part_of_claim(self, message: Message) -> bool:
+        """Return whether this member sent `message` during its current claim."""
+        return self.claimed_at is not None and message.sent >= self.claimed_at
+
+    def _restart_quiet_period(self, now: float) -> None:
         self.quiet_since = now
-        self.free, self.claimed_at, self.won = False, None, False
-        if holder is None:
-            self.holders.clear()
-        else:
-            self.holders.setdefault(holder, node)
+        self.released = False
+        self.withdraw_claim()
 
 
 class Contender:
-    """One member of the group, from its start to its end.
+    """One member of a lock's group.
 
-    Call `tick` every `HEARTBEAT` seconds, the other methods as things happen, and after each call multicast
-    what is in `outgoing`, in order. The work may run while `until` is a time that has not come. `now` is a
-    time on a clock that also runs while the machine sleeps.
+    Call `tick` every `HEARTBEAT` seconds, and the `on_*` methods as events occur. After each call, multicast
+    the messages in `outgoing` in order. The work may run while `deadline` is in the future.
+
+    All times must come from one clock that keeps counting during suspend.
     """
 
     def __init__(self, own_id: str, terms: Terms, now: float) -> None:
         self.id = own_id
         self.terms = terms
-        """May be replaced by others at any time."""
-        self.until: float | None = None
-        """When the lease ends; None without one."""
-        self.refusal: str | None = None
-        """Why this member must not take part at all; None if it may."""
+        """The current terms. The caller may replace them at any time."""
+        self.deadline: float | None = None
+        """When the lease expires, or None if this member has no lease."""
+        self.fatal_error: str | None = None
+        """If set, why this member must leave the group."""
         self.names: Mapping[int, str] = {}
-        """What to call the nodes."""
-        self.unreachable = ""
-        """Why there is no connection to corosync; empty if there is one."""
+        """Node names for messages, by node id."""
+        self.connection_error = ""
+        """Why corosync is unreachable. Empty while connected."""
         self.outgoing: list[Message] = []
-        self._asked: dict[str, tuple[float, float]] = {}
-        """For each other member: the quiet time that it has asked for last, and when it did."""
-        self._forbidden = ""
-        self._lost = ""
-        """Why the last lease ended."""
-        self._runs = False
-        """Whether any of the work may be left."""
-        self._says_stopped = False
-        self._leaves = False
-        self._ring: RingId | None = None
-        self._decision: tuple[RingId, bool] | None = None
-        self._stay: _Stay | None = None
-        self._was_quorate = False
-        """Whether this corosync has been quorate: it is not before it finds the other nodes."""
-        self._awake = now
-        self._doubts_until = -math.inf
 
-    @property
-    def _quiet(self) -> float:
-        return max([self.terms.quiet, *(quiet for quiet, _ in self._asked.values())])
+        self._peer_terms: dict[str, _PeerTerms] = {}
+        self._unsafe_reason = ""
+        self._lease_lost_reason = ""
+        self._work_may_be_running = False
+        self._stop_unannounced = False
+        """Whether the work has stopped and our STOPPED message has not been echoed yet."""
+        self._leaving = False
+        self._ring: RingId | None = None
+        self._quorum_decision: tuple[RingId, bool] | None = None
+        self._ring_state: _RingState | None = None
+        self._was_quorate = False
+        """Whether this connection has seen quorum. A restarted corosync has none until it finds its peers."""
+        self._last_event_at = now
+        self._distrust_until = -math.inf
 
     @property
     def finished(self) -> bool:
-        """Whether this member has left, and the others know it."""
-        return self._leaves and not self._says_stopped
+        """Whether this member is leaving, and the group has been told that its work has stopped."""
+        return self._leaving and not self._stop_unannounced
 
     @property
     def quorate(self) -> bool | None:
-        """Whether votequorum has called this node's ring quorate; None if it has not decided."""
-        ring, quorate = self._decision or (None, None)
-        return quorate if ring == self._ring else None
+        """Whether the current ring is quorate, or None if votequorum has not decided yet."""
+        if self._quorum_decision is None:
+            return None
+        ring, quorate = self._quorum_decision
+        if ring != self._ring:
+            return None
+        return quorate
 
     @property
     def holder(self) -> int | None:
-        """The node that says that it holds the lock."""
-        stay = self._stay
-        return None if stay is None or stay.holder is None else stay.holders[stay.holder]
+        """The id of the node that reports holding the lock, if any."""
+        state = self._ring_state
+        if state is None or state.holder is None:
+            return None
+        return state.holders[state.holder]
 
     @property
     def reason(self) -> str:
-        """Why the work may run, or not, in one line. Changes only when that does."""
-        stay = self._stay
-        if self.until is not None:
+        """A one-line explanation of why the work may or may not run. It changes only with the state."""
+        state = self._ring_state
+        if self.deadline is not None:
             return "this node holds the lock"
-        if self._runs:
-            return self._lost
-        if self._forbidden:
-            return self._forbidden
-        if self.unreachable:
-            return self.unreachable
+        if self._work_may_be_running:
+            return self._lease_lost_reason
+        if self._unsafe_reason:
+            return self._unsafe_reason
+        if self.connection_error:
+            return self.connection_error
         if self.quorate is False:
             return "this node has no quorum"
-        if self.holder is not None and stay is not None and stay.holder != self.id:
+        if self.holder is not None and state is not None and state.holder != self.id:
             return f"{name_of(self.holder, self.names)} holds the lock"
-        if stay is None or self._awake < stay.quiet_since + 2 * HEARTBEAT:
-            return "the nodes are finding out who may run it"
-        return f"it may still run on another node, for up to {self._quiet:.0f} s"
+        if state is None or self._last_event_at < state.quiet_since + 2 * HEARTBEAT:
+            return "the lock holder is not known yet"
+        return f"another node may still hold the lock for up to {self._quiet_period:.0f} s"
 
-    # --- what happens ---
+    @property
+    def _quiet_period(self) -> float:
+        """The longest quiet period required by this member or by a recent holder or claimant."""
+        longest = self.terms.quiet_period
+        for peer in self._peer_terms.values():
+            longest = max(longest, peer.quiet_period)
+        return longest
 
-    def joined(self, ring: RingId, now: float) -> None:
-        """This member is in the group, and its node is in `ring`."""
-        self._wake(now)
+    # --- Events ---
+
+    def on_ring(self, ring: RingId, now: float) -> None:
+        """Handle a new ring. Call this only after the member has joined the group."""
+        self._detect_freeze(now)
         self._ring = ring
-        self._settle(now)
+        self._update_ring_state(now)
 
-    def disconnected(self, now: float) -> None:
-        """The connection to corosync has ended, and with it the membership of the group."""
-        self._wake(now)
-        self._ring, self._was_quorate = None, False
-        self._settle(now)
+    def on_disconnect(self, now: float) -> None:
+        """Handle the loss of the connection to corosync, which also ends the group membership."""
+        self._detect_freeze(now)
+        self._ring = None
+        self._was_quorate = False
+        self._update_ring_state(now)
 
-    def decided(self, ring: RingId, quorate: bool, now: float) -> None:
-        """votequorum has decided whether a ring is quorate."""
-        self._wake(now)
-        self._decision = (ring, quorate)
-        self._settle(now)
+    def on_quorum(self, ring: RingId, quorate: bool, now: float) -> None:
+        """Handle votequorum's decision about a ring."""
+        self._detect_freeze(now)
+        self._quorum_decision = (ring, quorate)
+        self._update_ring_state(now)
 
-    def heard(self, message: Message, node: int, now: float) -> None:
-        """A message has come from the group, perhaps one of our own."""
-        self._wake(now)
-        if message.kind is Says.STOPPED:
-            self._heard_stopped(message.id, now)
-        elif self._stay is None or message.ring != self._stay.ring:
-            pass  # it lay in a queue; its sender does not count it either
-        elif message.id == self.id:
-            self._came_back(message, node, self._stay, now)
-        elif message.kind is not Says.HERE:
-            self._heard_other(message, node, self._stay, now)
+    def on_message(self, message: Message, node: int, now: float) -> None:
+        """Handle a message from the group, including the echo of this member's own."""
+        self._detect_freeze(now)
+        if message.kind is MessageKind.STOPPED:
+            self._handle_stopped(message.id, now)
+            return
+        state = self._ring_state
+        if state is None or message.ring != state.ring:
+            # The message was queued in an earlier ring. Its sender ignores it too.
+            return
+        if message.id == self.id:
+            self._handle_echo(message, node, state, now)
+        elif message.kind is not MessageKind.HEARTBEAT:
+            self._handle_peer_message(message, node, state, now)
 
-    def forbid(self, why: str) -> None:
-        """The configuration cannot keep two nodes apart; or it can again, and `why` is empty."""
-        self._forbidden = why
-        if why:
+    def on_work_stopped(self, now: float, *, final: bool = False) -> None:
+        """Release the lock after the work has stopped completely. If `final`, never claim it again."""
+        self._detect_freeze(now)
+        if self._work_may_be_running:
+            self._stop_unannounced = True
+        if final:
+            self._leaving = True
+        self._work_may_be_running = False
+        self.deadline = None
+        self._withdraw_claim()
+        self._send_state(now)
+
+    def set_unsafe(self, reason: str) -> None:
+        """Give up the lock because the configuration cannot guarantee exclusion. "" allows claims again."""
+        self._unsafe_reason = reason
+        if reason:
             self._withdraw_claim()
-            self._give_up(why)
+            self._drop_lease(reason)
 
     def tick(self, now: float) -> None:
-        """Time has passed."""
-        self._wake(now)
-        self._speak(now)
+        """Check for an expired lease, and queue the periodic message."""
+        self._detect_freeze(now)
+        self._send_state(now)
 
-    def ended(self, now: float, *, for_good: bool = False) -> None:
-        """Nothing is left of the work. `for_good`: this member does not want to run it again."""
-        self._wake(now)
-        self._says_stopped = self._says_stopped or self._runs
-        self._leaves = self._leaves or for_good
-        self._runs, self.until = False, None
-        self._withdraw_claim()
-        self._speak(now)
+    # --- State transitions ---
 
-    # --- what follows ---
-
-    def _settle(self, now: float) -> None:
-        """The ring or its quorum may be another."""
+    def _update_ring_state(self, now: float) -> None:
         ring = self._ring
         if ring is None or not self.quorate:
-            self._stay = None
+            self._ring_state = None
             if self._was_quorate and self.quorate is False:
-                self._give_up("this node has lost quorum")
-        elif self._stay is None or self._stay.ring != ring:
-            self._stay, self._was_quorate = _Stay(ring, now, now), True
-            self._speak(now)
+                self._drop_lease("this node has lost quorum")
+        elif self._ring_state is None or self._ring_state.ring != ring:
+            self._ring_state = _RingState(ring, joined_at=now, quiet_since=now)
+            self._was_quorate = True
+            self._send_state(now)
 
-    def _speak(self, now: float) -> None:
-        """Say what there is to say. All of it is repeated: corosync may drop a message without a word."""
-        self._keep_to_terms(now)
-        if self.until is not None and now >= self.until:
-            self._give_up("the lease has ended, because the cluster did not answer in time")
-        stay = self._stay
-        if self._says_stopped:
-            self._say(Says.STOPPED, now)
-        elif stay is None:
-            pass
-        elif self.until is not None:
-            self._say(Says.HOLDS, now)
-        elif self._may_claim(stay, now):
-            if stay.claimed_at is None:
-                stay.claimed_at = now
-            self._say(Says.CLAIMS, now)
+    def _send_state(self, now: float) -> None:
+        """Queue a message with the current state. It is repeated, as corosync may drop messages silently."""
+        self._apply_terms(now)
+        if self.deadline is not None and now >= self.deadline:
+            self._drop_lease("the lease expired because the cluster did not respond in time")
+
+        if self._stop_unannounced:
+            self._send(MessageKind.STOPPED, now)
+            return
+        state = self._ring_state
+        if state is None:
+            return
+        if self.deadline is not None:
+            self._send(MessageKind.HOLD, now)
+        elif self._may_claim(state, now):
+            if state.claimed_at is None:
+                state.claimed_at = now
+            self._send(MessageKind.CLAIM, now)
         elif self.terms.device:
-            self._say(Says.HERE, now)
+            self._send(MessageKind.HEARTBEAT, now)
 
-    def _keep_to_terms(self, now: float) -> None:
-        """Timeouts may have become shorter: shorten the lease, and forget what others have asked for before.
-
-        Who was silent for its own quiet time, all of it in one quorate ring, runs nothing any more.
-        """
-        if self.until is not None:
-            self.until = min(self.until, now + self.terms.lease)
-        if self._stay is not None:
-            since = self._stay.since
-            self._asked = {
-                member: (quiet, heard)
-                for member, (quiet, heard) in self._asked.items()
-                if now - max(heard, since) < quiet
-            }
-
-    def _withdraw_claim(self) -> None:
-        if self._stay is not None:
-            self._stay.claimed_at, self._stay.won = None, False
-
-    def _may_claim(self, stay: _Stay, now: float) -> bool:
-        if self._runs or self._leaves or self._forbidden or now < self._doubts_until:
-            return False
-        return stay.free or stay.claimed_at is not None or now - stay.quiet_since >= self._quiet
-
-    def _say(self, kind: Says, now: float) -> None:
+    def _send(self, kind: MessageKind, now: float) -> None:
         self.outgoing.append(Message(kind, self.id, self._ring, now, self.terms))
 
-    def _came_back(self, message: Message, node: int, stay: _Stay, now: float) -> None:
-        if self.terms.device and now - message.sent > SLOW:
-            self._doubt(now)
-        first = stay.back is None
-        if message.kind is Says.HOLDS:
-            stay.heard(now, self.id, node)
-        elif message.kind is Says.CLAIMS and stay.claimed_at is not None and message.sent >= stay.claimed_at:
-            first = first or not stay.won
-            stay.won = True
-            stay.holders.clear()
-        if stay.back is None or message.sent >= stay.back[1]:
-            proven, stay.back = stay.back, (message, now)
-            if proven is not None and now >= self._doubts_until:
-                self._proven(proven[0], stay, now)
-        if first:
-            self._speak(now)  # the next one proves this one
+    def _apply_terms(self, now: float) -> None:
+        """Adapt to reduced timeouts: shorten the lease, and forget the terms of silent peers.
 
-    def _proven(self, message: Message, stay: _Stay, now: float) -> None:
-        """All nodes of the ring were there after this message of ours was sent."""
-        until = message.sent + min(message.terms.lease, self.terms.lease)
-        if self.until is not None:
-            if now < self.until:
-                self.until = max(self.until, until)
-        elif stay.won and stay.claimed_at is not None and message.sent >= stay.claimed_at:
-            stay.claimed_at, stay.won = None, False
-            if now < until:
-                self.until, self._runs = until, True
-                self._speak(now)
-
-    def _heard_other(self, message: Message, node: int, stay: _Stay, now: float) -> None:
-        """Another member claims the lock or holds it."""
-        self._asked[message.id] = (message.terms.quiet, now)
-        if message.kind is Says.CLAIMS:
-            if self.until is None and not stay.won:
-                stay.heard(now)
+        A peer that has been silent for its own quiet period within one quorate ring has stopped its work.
+        """
+        if self.deadline is not None:
+            self.deadline = min(self.deadline, now + self.terms.lease)
+        if self._ring_state is None:
             return
-        stay.heard(now, message.id, node)
-        if self.until is not None and stay.holder != self.id:
-            self._give_up(f"{name_of(node, self.names)} holds the lock, too")
-        if not self._runs and message.terms.stop_within != self.terms.stop_within:
-            self.refusal = (
-                f"{name_of(node, self.names)} runs it with {message.terms.stop_within:g} s to stop, and this "
-                f"node would with {self.terms.stop_within:g} s: this must be the same on all nodes"
+        for member, peer in list(self._peer_terms.items()):
+            silent_since = max(peer.last_seen, self._ring_state.joined_at)
+            if now - silent_since >= peer.quiet_period:
+                del self._peer_terms[member]
+
+    def _may_claim(self, state: _RingState, now: float) -> bool:
+        if self._work_may_be_running or self._leaving or self._unsafe_reason:
+            return False
+        if now < self._distrust_until:
+            return False
+        if state.released or state.claimed_at is not None:
+            return True
+        return now - state.quiet_since >= self._quiet_period
+
+    def _withdraw_claim(self) -> None:
+        if self._ring_state is not None:
+            self._ring_state.withdraw_claim()
+
+    def _handle_echo(self, message: Message, node: int, state: _RingState, now: float) -> None:
+        if self.terms.device and now - message.sent > FREEZE_THRESHOLD:
+            self._distrust_quorum(now)
+
+        # The first echo in a ring and a winning claim are confirmed without waiting for the next tick.
+        confirm_immediately = state.last_echo is None
+        if message.kind is MessageKind.HOLD:
+            state.record_holder(self.id, node, now)
+        elif message.kind is MessageKind.CLAIM and state.is_part_of_claim(message):
+            if not state.claim_won:
+                confirm_immediately = True
+            state.claim_won = True
+            state.holders.clear()
+
+        previous = state.last_echo
+        if previous is None or message.sent >= previous.received:
+            state.last_echo = _Echo(message, now)
+            if previous is not None and now >= self._distrust_until:
+                self._handle_confirmed(previous.message, state, now)
+        if confirm_immediately:
+            self._send_state(now)
+
+    def _handle_confirmed(self, message: Message, state: _RingState, now: float) -> None:
+        """Renew or acquire the lease: every node of the ring was present after `message` was sent."""
+        deadline = message.sent + min(message.terms.lease, self.terms.lease)
+        if self.deadline is not None:
+            if now < self.deadline:
+                self.deadline = max(self.deadline, deadline)
+        elif state.claim_won and state.is_part_of_claim(message):
+            state.withdraw_claim()
+            if now < deadline:
+                self.deadline = deadline
+                self._work_may_be_running = True
+                self._send_state(now)
+
+    def _handle_peer_message(self, message: Message, node: int, state: _RingState, now: float) -> None:
+        """Handle a CLAIM or HOLD message from another member."""
+        self._peer_terms[message.id] = _PeerTerms(message.terms.quiet_period, now)
+        if message.kind is MessageKind.CLAIM:
+            if self.deadline is None and not state.claim_won:
+                state.record_unknown_holder(now)
+            return
+
+        state.record_holder(message.id, node, now)
+        if self.deadline is not None and state.holder != self.id:
+            self._drop_lease(f"{name_of(node, self.names)} also holds the lock")
+        if not self._work_may_be_running and message.terms.stop_within != self.terms.stop_within:
+            self.fatal_error = (
+                f"the stop timeout must be the same on all nodes: {name_of(node, self.names)} uses "
+                f"{message.terms.stop_within:g} s, but this node uses {self.terms.stop_within:g} s"
             )
 
-    def _heard_stopped(self, sender: str, now: float) -> None:
-        stay = self._stay
+    def _handle_stopped(self, sender: str, now: float) -> None:
         if sender == self.id:
-            self._says_stopped = False
-        if stay is not None and stay.holders.pop(sender, None) is not None:
-            # With a device: all that a newcomer hears may have lain in a frozen corosync.
-            stay.free = not stay.holders and (not self.terms.device or now - stay.since > SLOW)
-            self._speak(now)
+            self._stop_unannounced = False
+        state = self._ring_state
+        if state is None or sender not in state.holders:
+            return
+        del state.holders[sender]
+        # The first messages after joining may have been queued in a frozen corosync.
+        may_be_stale = self.terms.device > 0 and now - state.joined_at <= FREEZE_THRESHOLD
+        state.released = not state.holders and not may_be_stale
+        self._send_state(now)
 
-    def _give_up(self, reason: str) -> None:
-        if self.until is not None:
-            self.until, self._lost = None, reason
+    def _drop_lease(self, reason: str) -> None:
+        if self.deadline is not None:
+            self.deadline = None
+            self._lease_lost_reason = reason
 
-    def _wake(self, now: float) -> None:
-        """If this process was frozen, corosync may have been, too."""
-        if self.terms.device and now - self._awake > SLOW:
-            self._doubt(now)
-        self._awake = now
+    def _detect_freeze(self, now: float) -> None:
+        """If this process was frozen, assume that corosync was too."""
+        if self.terms.device and now - self._last_event_at > FREEZE_THRESHOLD:
+            self._distrust_quorum(now)
+        self._last_event_at = now
 
-    def _doubt(self, now: float) -> None:
-        """A frozen corosync may count a device's vote that another partition has by now."""
-        self._doubts_until = now + self.terms.device
-        if self._stay is not None and self.until is None:
-            self._stay.heard(now)
+    def _distrust_quorum(self, now: float) -> None:
+        """After a freeze, corosync may count a device vote that has moved to another partition."""
+        self._distrust_until = now + self.terms.device
+        if self._ring_state is not None and self.deadline is None:
+            self._ring_state.record_unknown_holder(now)

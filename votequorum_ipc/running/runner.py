@@ -1,13 +1,14 @@
-"""Runs work only while a permit says so: what commands and coroutine functions have in common.
+"""The main loop that runs a command or an async function while a `Permit` allows it.
 
-Strategy: one loop. It waits for a permission, runs the work beside a task that follows the permit, and tells
-the permit when the work has ended completely. The work is told each `until`, so that it does not outlive its
-permission if this process hangs.
+The loop waits for permission, runs the work concurrently with a task that tracks the permit, and releases the
+permit once the work has stopped completely. Every deadline is passed on to an external watchdog, so that the
+work does not outlive its permission if this process hangs.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import functools
 import math
 from collections.abc import Awaitable, Callable
@@ -16,131 +17,155 @@ from typing import Final, TypeVar, cast
 from .._util.kernel import boottime
 from ..ipc.backend import move_on_after, shielded
 from ..ipc.tasks import run_beside
-from .permit import Permit, Standing
+from .permit import Permission, Permit
 
 T = TypeVar("T")
 
-Announce = Callable[[str, str], None]
-"""Called with a decision ("waits", "starts", "goes on" or "ends") and its reason."""
+RELEASE_TIMEOUT: Final = 3.0
+"""The maximum time, in seconds, spent notifying the other nodes before exiting."""
 
-_DETAILS_AFTER: Final = 600.0
-"""How many seconds must pass before new details of the same reason are announced. They may change often."""
-
-LAST_WORD: Final = 3.0
-"""How many seconds this program waits at its end for the other nodes to know that the work has ended."""
+_DETAIL_LOG_INTERVAL: Final = 600.0
+"""The minimum time, in seconds, between two log lines that differ only in `Permission.detail`."""
 
 
-class Overtaken(Exception):
-    """Raised when the work could not start, or was ended from outside. It starts again when it may run.
+class Action(enum.StrEnum):
+    """What the runner does with the work. The values appear in the log."""
 
-    The message is the reason, unless the work has told it already.
+    WAIT = "waits"
+    START = "starts"
+    CONTINUE = "continues"
+    STOP = "stops"
+
+
+Report = Callable[[Action, str], None]
+"""A callback that logs an action and its reason."""
+
+
+class Interrupted(Exception):
+    """Raised by work that could not start, or that its watchdog stopped. It is restarted when permitted.
+
+    The message is the reason, or empty if the work has already logged it.
     """
 
 
-class StillRuns(Exception):
-    """Raised when the work ended, but one of its processes may still run. So the permit is not told."""
+class StopFailed(Exception):
+    """Raised by work that may have left processes running. The permit is not released in that case."""
 
 
 async def run_permitted(
     permit: Permit,
     work: Callable[[], Awaitable[T]],
-    may_run_until: Callable[[float], None],
-    announce: Announce,
+    set_deadline: Callable[[float], None],
+    report: Report,
 ) -> T:
-    """Run `work` while `permit` allows it, and again after each interruption, until it ends by itself.
+    """Run `work` while `permit` allows it, restarting it after each interruption, until it finishes.
 
-    Returns its result. `may_run_until` is told each `Standing.until`, and `math.inf` when the work has ended.
-    Raises what `permit` and `work` raise.
+    Exceptions from `permit` and `work` propagate.
+
+    Args:
+        permit: Decides when the work may run. It is closed on return.
+        work: The async function to run.
+        set_deadline: Called with each new deadline, and with `math.inf` once the work has stopped.
+        report: Called when the action or its reason changes.
+
+    Returns:
+        The result of `work`.
     """
     async with contextlib.aclosing(permit):
-        follower = _Follower(permit, may_run_until, announce)
+        tracker = _PermitTracker(permit, set_deadline, report)
         while True:
-            await follower.wait_until_permitted()
+            await tracker.wait_until_permitted()
             try:
                 try:
-                    result = await run_beside(work, follower.follow)
+                    result = await run_beside(work, tracker.track)
                 finally:
-                    may_run_until(math.inf)
-            except Overtaken as error:
-                follower.overtaken(str(error))
-            except StillRuns:
+                    set_deadline(math.inf)
+            except Interrupted as error:
+                tracker.record_interruption(str(error))
+            except StopFailed:
                 raise
             except BaseException:
-                await _tell_ended(permit)
+                await _release_finally(permit)
                 raise
-            if not follower.lost:
-                await _tell_ended(permit)
-                return cast("T", result)  # it was not cancelled
-            await permit.ended(for_good=False)
+            if not tracker.interrupted:
+                await _release_finally(permit)
+                return cast("T", result)  # `run_beside` returns None only for cancelled work.
+            await permit.release(final=False)
 
 
-async def _tell_ended(permit: Permit) -> None:
-    await shielded(LAST_WORD, functools.partial(permit.ended, for_good=True))
+async def _release_finally(permit: Permit) -> None:
+    await shielded(RELEASE_TIMEOUT, functools.partial(permit.release, final=True))
 
 
-class _Follower:
-    """Follows a permit, before and while the work runs."""
+class _PermitTracker:
+    """Tracks a permit before and during each run of the work, and reports changes."""
 
-    def __init__(self, permit: Permit, may_run_until: Callable[[float], None], announce: Announce) -> None:
-        self.lost = False
-        """Whether the work was ended because it may no longer run."""
+    def __init__(self, permit: Permit, set_deadline: Callable[[float], None], report: Report) -> None:
+        self.interrupted = False
+        """Whether the current run was stopped before it finished."""
         self._permit = permit
-        self._may_run_until = may_run_until
-        self._announce = announce
-        self._decision = ""
-        self._last = Standing(None, "")
-        self._said_at = -math.inf
-        """Decision, reason and time of the last announcement."""
-        self._until = 0.0
+        self._set_deadline = set_deadline
+        self._report = report
+        self._deadline = 0.0
+        self._reported_action: Action | None = None
+        self._reported_permission = Permission(None, "")
+        self._reported_at = -math.inf
 
     async def wait_until_permitted(self) -> None:
-        """Return when the work may start."""
-        self.lost = False
-        standing = await self._permit.standing()
-        while standing.until is None or standing.until <= boottime():
-            self._say("waits", standing)
-            if standing.until is not None:
-                await self._permit.ended(for_good=False)
-            standing = await self._permit.standing()
-        self._until = standing.until
-        self._may_run_until(self._until)
-        self._say("starts", standing)
+        self.interrupted = False
+        permission = await self._permit.next_permission()
+        while permission.deadline is None or permission.deadline <= boottime():
+            self._report_if_new(Action.WAIT, permission)
+            if permission.deadline is not None:
+                # The permission expired before it could be used.
+                await self._permit.release(final=False)
+            permission = await self._permit.next_permission()
+        self._deadline = permission.deadline
+        self._set_deadline(self._deadline)
+        self._report_if_new(Action.START, permission)
 
-    async def follow(self, cancel: Callable[[], object]) -> None:
-        """Tell the work each new time, and cancel it when it may no longer run. Never returns."""
-        standing = await self._lost()
-        self.lost = True
-        self._may_run_until(boottime())
-        self._say("ends", standing)
-        cancel()
+    async def track(self, cancel_work: Callable[[], object]) -> None:
+        """Pass on each new deadline, and cancel the work when its permission ends. Runs until cancelled."""
+        permission = await self._renew_until_revoked()
+        self.interrupted = True
+        self._set_deadline(boottime())
+        self._report_if_new(Action.STOP, permission)
+        cancel_work()
+        # Keep the permit's I/O running while the work stops. New permissions are ignored until then.
         while True:
-            # The permit lives from being asked, and what it says now counts only when the work has ended.
-            await self._permit.standing()
+            await self._permit.next_permission()
 
-    def overtaken(self, reason: str) -> None:
-        """The work was ended before `follow` could cancel it."""
-        if reason and not self.lost:
-            self._say("ends", Standing(None, reason))
-        self.lost = True
+    def record_interruption(self, reason: str) -> None:
+        """Handle work that raised `Interrupted`, possibly before `track` could cancel it."""
+        if reason and not self.interrupted:
+            self._report_if_new(Action.STOP, Permission(None, reason))
+        self.interrupted = True
 
-    async def _lost(self) -> Standing:
-        """Wait until the work may no longer run. Returns why."""
+    async def _renew_until_revoked(self) -> Permission:
+        """Extend the deadline for as long as the work may run. Return the permission that ends it."""
         while True:
-            with move_on_after(max(self._until - boottime(), 0)) as scope:
-                standing = await self._permit.standing()
-            # A renewal that comes too late is none: the work may have been ended already.
-            if scope.cancelled_caught or boottime() >= self._until:
-                last = self._last.text if self._last.detail else "corosync has not answered in time"
-                return Standing(None, f"{last}; the other nodes may go on without this one")
-            if standing.until is None:
-                return standing
-            self._until = standing.until
-            self._may_run_until(self._until)
-            self._say("goes on", standing)
+            with move_on_after(max(self._deadline - boottime(), 0)) as timeout:
+                permission = await self._permit.next_permission()
+            # A late renewal does not count, because the watchdog may already have stopped the work.
+            if timeout.cancelled_caught or boottime() >= self._deadline:
+                cause = "corosync did not respond in time"
+                if self._reported_permission.detail:
+                    cause = self._reported_permission.text
+                return Permission(None, f"{cause}; the other nodes may continue without this one")
+            if permission.deadline is None:
+                return permission
+            self._deadline = permission.deadline
+            self._set_deadline(self._deadline)
+            self._report_if_new(Action.CONTINUE, permission)
 
-    def _say(self, decision: str, standing: Standing) -> None:
-        """Announce a decision if it or its reason is new, and new details only now and then."""
-        changed = standing.reason != self._last.reason or decision not in (self._decision, "goes on")
-        if changed or (standing.text != self._last.text and boottime() >= self._said_at + _DETAILS_AFTER):
-            self._decision, self._last, self._said_at = decision, standing, boottime()
-            self._announce(decision, standing.text)
+    def _report_if_new(self, action: Action, permission: Permission) -> None:
+        """Report a new action or reason. Reports that differ only in their detail are rate-limited."""
+        new_action = action not in (self._reported_action, Action.CONTINUE)
+        new_reason = permission.reason != self._reported_permission.reason
+        new_detail = permission.text != self._reported_permission.text
+        detail_due = boottime() >= self._reported_at + _DETAIL_LOG_INTERVAL
+        if new_action or new_reason or (new_detail and detail_due):
+            self._reported_action = action
+            self._reported_permission = permission
+            self._reported_at = boottime()
+            self._report(action, permission.text)

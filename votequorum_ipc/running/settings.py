@@ -1,7 +1,7 @@
-"""Whether a cluster's configuration lets a lock keep two nodes apart, and how long the rules must wait in it.
+"""Check whether a cluster's configuration is safe for a lock, and derive the lock's timing from it.
 
-Strategy: a table. The rules need that any two quorate partitions have a node or the quorum device in common;
-each row is a setting with which that is not so. Sources: votequorum(5), corosync.conf(5).
+The protocol in `rules` requires that any two quorate partitions share a node or the quorum device. See
+votequorum(5) and corosync.conf(5) for the settings that break this assumption.
 """
 
 from __future__ import annotations
@@ -16,58 +16,66 @@ from ..types import FEATURES, InfoFlags, NodeInfo, Value
 from ..votequorum import Votequorum
 from .rules import Terms
 
-_SPLITS: Final = {
-    **{feature.flag: (feature.key, feature.instead) for feature in FEATURES if feature.instead},
-    InfoFlags.QDEVICE_MASTER_WINS: ("master_wins of the quorum device", "remove it"),
-}
-"""The settings with which two partitions may be quorate at once, and what helps."""
+_MAX_VOTES: Final = 510
+"""votequorum stores the quorum in 8 bits."""
 
-_MOST_VOTES: Final = 510
-"""votequorum keeps a quorum in 8 bits."""
-
-_DEVICE_KEEPS: Final = 1.6
-"""A node may count the vote of a lost device for this many times the device's timeout: corosync-qdevice takes
-that long to give up on its server."""
+_DEVICE_TIMEOUT_FACTOR: Final = 1.6
+"""A node may count the vote of a lost device for this multiple of quorum.device.timeout. corosync-qdevice
+takes that long to give up on its server."""
 
 
-def why_not(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
-    """Why two nodes might hold a lock at once, and what would help; empty if they cannot.
+async def read_terms(cmap: Cmap, votequorum: Votequorum | None, stop_within: float) -> tuple[Terms, str]:
+    """Return the terms of a lock in this cluster, and the result of `unsafe_reason`."""
+    nodelist = await cmap.items(PREFIX)
+    times = FailoverTimes.of(await cmap.get_all(TIMEOUT_KEYS))
+    info = None
+    if votequorum is not None:
+        info = await votequorum.getinfo()
+    terms = Terms(lease=times.total, stop_within=stop_within, device=_DEVICE_TIMEOUT_FACTOR * times.device)
+    return terms, unsafe_reason(info, nodelist)
 
-    `info` is votequorum's answer about this node, None without votequorum; `nodelist` cmap's keys below
-    `nodelist.`.
+
+def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
+    """Explain why two nodes could hold a lock at the same time, and how to fix it.
+
+    Args:
+        info: The result of `getinfo` for this node, or None without votequorum.
+        nodelist: The cmap keys that start with `nodelist.`.
+
+    Returns:
+        The explanation, or an empty string if the configuration is safe.
     """
     if info is None:
         return "corosync has no quorum provider: set provider: corosync_votequorum in its quorum section"
-    for flag, (setting, help_) in _SPLITS.items():
-        if flag in info.flags:
-            return f"two partitions may be quorate at once with {setting}: {help_}"
-    nodes = _configured_votes(nodelist)
-    votes = nodes + info.qdevice_votes
-    if votes > _MOST_VOTES:
-        return f"votequorum cannot count a quorum of {votes} votes: use at most {_MOST_VOTES}"
-    # Before a device has registered, a node does not expect its votes, and the nodes that count them do.
-    if 2 * info.quorum <= nodes or 2 * info.quorum < votes:
+    for feature in FEATURES:
+        if feature.instead and feature.flag in info.flags:
+            return f"two partitions can both be quorate with {feature.key}: {feature.instead}"
+    if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
+        return "two partitions can both be quorate with the quorum device's master_wins: remove it"
+
+    node_votes = _configured_votes(nodelist)
+    total_votes = node_votes + info.qdevice_votes
+    if total_votes > _MAX_VOTES:
+        return f"votequorum cannot compute a quorum for {total_votes} votes: use at most {_MAX_VOTES}"
+    # A node expects the device's votes only after its device has registered, and only then counts them.
+    if 2 * info.quorum <= node_votes or 2 * info.quorum < total_votes:
         return (
-            f"two partitions may be quorate at once, as {info.quorum} of {votes} votes are a quorum: run "
-            f"votequorum-ipc setexpected {votes} when all nodes are up, or correct expected_votes"
+            f"two partitions can both be quorate, because the quorum is {info.quorum} of {total_votes} "
+            f"votes: run votequorum-ipc setexpected {total_votes} when all nodes are up, or correct "
+            "expected_votes"
         )
     return ""
 
 
 def _configured_votes(nodelist: Mapping[str, Value]) -> int:
-    """The votes of all nodes in the node list, present or not; 0 without a node list."""
-    votes = 0
+    """Return the total votes of all configured nodes, whether or not they are members."""
+    total = 0
     for key in nodelist:
-        if key.endswith(".nodeid"):
-            own = nodelist.get(key.removesuffix("nodeid") + "quorum_votes", 1)
-            votes += own if isinstance(own, int) else 1
-    return votes
-
-
-async def read_terms(cmap: Cmap, votequorum: Votequorum | None, stop_within: float) -> tuple[Terms, str]:
-    """Ask corosync for the terms of a lock in this cluster, and `why_not`."""
-    nodelist = await cmap.items(PREFIX)
-    times = FailoverTimes.of(await cmap.get_all(TIMEOUT_KEYS))
-    info = None if votequorum is None else await votequorum.getinfo()
-    terms = Terms(times.total, stop_within, _DEVICE_KEEPS * times.device)
-    return terms, why_not(info, nodelist)
+        if not key.endswith(".nodeid"):
+            continue
+        votes = nodelist.get(key.removesuffix("nodeid") + "quorum_votes")
+        if isinstance(votes, int):
+            total += votes
+        else:
+            total += 1
+    return total

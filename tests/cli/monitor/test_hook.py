@@ -208,7 +208,7 @@ async def test_a_command_that_takes_too_long_is_killed_and_the_next_one_runs(log
     ):
         cluster.kill(2, 3)
         await eventually_async(lambda: len(printer.outcomes) == 2, otherwise=lambda: str(printer))
-    assert [outcome.detail for _, outcome in printer.outcomes[:2]] == ["late, so it was killed"] * 2
+    assert [outcome.detail for _, outcome in printer.outcomes[:2]] == ["timed out and was killed"] * 2
 
 
 async def test_the_exit_status_is_reported(log: Path) -> None:
@@ -249,7 +249,17 @@ async def test_a_link_and_a_device_are_reported_with_their_values(
     assert (up["connected"], up["times_down"]) == (True, 0)
 
 
-async def test_the_command_reads_the_change_and_the_state_as_json_from_standard_input(log: Path) -> None:
+@pytest.mark.parametrize("memfd", ["available", "missing", "denied"])
+async def test_the_command_reads_the_change_and_the_state_as_json_from_standard_input(
+    log: Path, memfd: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def denied(name: str) -> int:
+        raise PermissionError
+
+    if memfd == "missing":
+        monkeypatch.delattr(os, "memfd_create", raising=False)
+    elif memfd == "denied":
+        monkeypatch.setattr(os, "memfd_create", denied, raising=False)
     async with simulated_cluster(nodes=3) as cluster, monitoring(cluster, 'cat >> "$LOG"', "quorum"):
         await eventually_async(lambda: log.read_text().count("\n") == 1)
         cluster.kill(2, 3)
@@ -300,9 +310,9 @@ async def test_without_a_terminal_a_hangup_does_not_end_the_monitor(log: Path) -
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (["--on", "quorum"], "--on and --shell are for --exec COMMAND"),
+        (["--on", "quorum"], "--on and --shell require --exec"),
         (["--exec", "true", "--on", "weather"], "'weather' is not one of quorum, membership"),
-        (["--exec", ""], "--exec: an empty command"),
+        (["--exec", ""], "--exec: the command must not be empty"),
         (["--exec", "'"], "--exec: No closing quotation"),
     ],
 )
@@ -457,7 +467,7 @@ def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
 def test_after_a_killed_monitor_the_unit_runs_the_command_as_the_monitor_would() -> None:
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))
-    variables = hook._variables(hook._told(notice("stopped", ""), None, 0))
+    variables = hook._variables(hook._payload(notice("stopped", ""), None, 0))
     # The unit has no clock for the time of the event, and the event is QUORUM_CHANGE already.
     expected = variables.keys() - {"QUORUM_TIME", "QUORUM_CHANGE_EVENT", "QUORUM_CHANGE_TIME"}
     assert told.keys() == expected

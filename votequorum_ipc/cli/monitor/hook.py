@@ -1,17 +1,18 @@
-"""`monitor --exec`: runs a command for each change.
+"""`monitor --exec`: run a command for each change.
 
-Strategy: changes wait in a queue, and one command runs at a time. The command gets two separate things: the
-change, which may be outdated by then, and the state, which corosync is asked for just before the command
-starts. So a command that acts only on the state is right however long the queue was. When `monitor` ends, the
-command runs a last time, with the state unknown.
+Changes are queued, and one command runs at a time. The command receives both the change, which may be
+outdated by then, and the current state, which is queried just before the command starts. A command that acts
+only on the state is therefore correct regardless of the backlog. When `monitor` exits, the command runs once
+more with the state "unknown".
 """
 
 from __future__ import annotations
 
 import collections
 import os
+import tempfile
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, NoReturn
+from typing import IO, Any, Final, NoReturn
 
 import trio
 
@@ -29,116 +30,149 @@ KINDS: Final[Mapping[str, frozenset[str]]] = {
     "link": frozenset({"link"}),
     "votes": frozenset({"votes", "expected_votes", "node_votes"}),
 }
-"""The values of `--on`, and the events that each stands for."""
+"""The events that each value of `--on` selects."""
 
 QUEUE_LIMIT: Final = 1000
-"""The most changes that wait for the command. If there are more, the oldest are dropped and counted."""
+"""The maximum number of queued changes. Beyond that, the oldest are dropped and counted."""
 
-_STDERR: Final = 2
-"""Where a command's output goes, since standard output has the changes."""
+_STDERR_FD: Final = 2
 
-_HISTORY: Final = ("event", "quorate")
-"""Keys of a change that do not become variables: a command would take such a `quorate` for the current
-state."""
+_UNEXPORTED_KEYS: Final = ("event", "quorate")
+"""Keys of a change that are not exported as variables. A command could mistake this `quorate` for the current
+state, and `event` is already exported as QUORUM_CHANGE."""
 
 
 class Hook:
+    """A queue of changes, and the command that handles them.
+
+    Args:
+        command: The command to run.
+        events: The events that trigger the command.
+        timeout: The time limit for each run, in seconds.
+        report: Called with a notice about the outcome of each run.
+    """
+
     def __init__(
-        self, command: SessionCommand, on: frozenset[str], seconds: float, report: Callable[[Notice], None]
+        self,
+        command: SessionCommand,
+        events: frozenset[str],
+        timeout: float,
+        report: Callable[[Notice], None],
     ) -> None:
-        """`on` has the events to run for; `seconds` limits each run; `report` takes a notice of its end."""
         self._command = command
-        self._on = on
-        self._seconds = seconds
+        self._events = events
+        self._timeout = timeout
         self._report = report
         self._queue: collections.deque[Notice] = collections.deque()
-        self._offered = trio.Event()
+        self._wakeup = trio.Event()
         self._dropped = 0
 
     def offer(self, change: Notice) -> None:
-        """Queue a run of the command for a change, if `on` has its event."""
-        if change.event not in self._on:
+        """Queue a change if its event is selected."""
+        if change.event not in self._events:
             return
         self._queue.append(change)
         if len(self._queue) > QUEUE_LIMIT:
-            self._drop()
-        self._offered.set()
+            self._drop_oldest()
+        self._wakeup.set()
 
-    async def run(self, now: Callable[[], Awaitable[QuorumView]]) -> NoReturn:
-        """Run the command for each notice, until cancelled; that also ends a running command. `now` asks for
-        the state."""
+    async def run(self, get_view: Callable[[], Awaitable[QuorumView]]) -> NoReturn:
+        """Run the command for each queued change. Cancellation terminates a running command.
+
+        Args:
+            get_view: Queries the current state.
+        """
         while True:
-            await self._offered.wait()
-            self._offered = trio.Event()
+            await self._wakeup.wait()
+            self._wakeup = trio.Event()
             while self._queue:
-                view = await now()
-                # Only now: if this were cancelled, the notice would not be counted as dropped.
-                await self._run(self._queue.popleft(), view)
+                view = await get_view()
+                # Dequeue after the query, so that a cancellation there leaves the change for `stop` to count.
+                await self._run_command(self._queue.popleft(), view)
 
     async def stop(self) -> None:
-        """Tell the command that quorum is no longer followed. Call it after `run` was cancelled."""
+        """Drop the backlog and run the command for the "stopped" event. Call this after cancelling `run`."""
         while self._queue:
-            self._drop()
-        self.offer(notice("stopped", "monitor has ended: quorum is no longer followed"))
-        while self._queue:
-            await self._run(self._queue.popleft(), None)
+            self._drop_oldest()
+        change = notice("stopped", "monitor has stopped: quorum is no longer monitored")
+        if change.event in self._events:
+            await self._run_command(change, None)
 
-    def _drop(self) -> None:
+    def _drop_oldest(self) -> None:
         self._queue.popleft()
         self._dropped += 1
 
-    async def _run(self, change: Notice, view: QuorumView | None) -> None:
-        dropped, self._dropped = self._dropped, 0
-        told = _told(change, view, dropped)
-        variables = _variables(told)
+    async def _run_command(self, change: Notice, view: QuorumView | None) -> None:
+        payload = _payload(change, view, self._dropped)
+        self._dropped = 0
         try:
-            # Unlike a pipe, a file does not block if the command never reads it.
-            with os.fdopen(os.memfd_create("votequorum-ipc-change"), "w+") as file:
-                file.write(json_text(told) + "\n")
-                file.seek(0)
-                how = {"stdin": file.fileno(), "stdout": _STDERR}
-                outcome = await self._command.run(self._seconds, variables, **how)
+            # Unlike a pipe, a file cannot block us if the command never reads it.
+            with _open_anonymous_file() as stdin:
+                stdin.write(json_text(payload).encode() + b"\n")
+                stdin.seek(0)
+                # The command's output goes to stderr, because stdout is reserved for the changes.
+                outcome = await self._command.run(
+                    self._timeout, _variables(payload), stdin=stdin.fileno(), stdout=_STDERR_FD
+                )
         except (OSError, ValueError) as error:
             outcome = Outcome(self._command.text, False, f"cannot be started: {error}")
+
         values = {"command": outcome.command, "for": change.event, "succeeded": outcome.succeeded}
         gravity = Gravity.NOTE if outcome.succeeded else Gravity.BAD
         text = f"{outcome.command}: {outcome.detail} (for {change.event})"
         self._report(notice("exec", text, gravity, **values, detail=outcome.detail))
 
 
-def _told(change: Notice, view: QuorumView | None, dropped: int) -> dict[str, Any]:
-    """Return what the command gets on its standard input."""
-    status = view.status if view else None
+def _open_anonymous_file() -> IO[bytes]:
+    """Open a file without a name, preferably in memory so that it also works with a full disk."""
+    try:
+        return os.fdopen(os.memfd_create("votequorum-ipc-change"), "w+b")
+    except (AttributeError, OSError):  # Python was built without memfd_create, or seccomp denies it.
+        return tempfile.TemporaryFile()
+
+
+def _payload(change: Notice, view: QuorumView | None, dropped: int) -> dict[str, Any]:
+    """Return the JSON object for the command's stdin. `view` is None when `monitor` is exiting."""
+    reason = "monitor has stopped"
+    node_id = None
+    members = None
+    if view is not None:
+        reason = why(view)
+        if view.status is not None:
+            node_id = view.status.node_id
+            members = [member.node_id for member in view.status.members]
     return {
         "time": utc_now(),
         "state": state_now(view).value,
-        "reason": (why(view) if view else "monitor has ended") or None,
-        "node_id": status.node_id if status else None,
-        "members": [member.node_id for member in status.members] if status else None,
+        "reason": reason or None,
+        "node_id": node_id,
+        "members": members,
         "dropped": dropped,
         "text": change.text,
         "change": change.line(),
     }
 
 
-def _variables(told: Mapping[str, Any]) -> dict[str, str]:
-    """Return the same as environment variables, without objects."""
-    change = told["change"]
-    variables = {f"QUORUM_{key.upper()}": value for key, value in told.items() if key != "change"}
-    variables["QUORUM_CHANGE"] = change["event"]
+def _variables(payload: Mapping[str, Any]) -> dict[str, str]:
+    """Convert a payload to environment variables, omitting nested objects."""
+    change = payload["change"]
+    variables = {"QUORUM_CHANGE": _format_value(change["event"])}
+    for key, value in payload.items():
+        if not isinstance(value, dict):
+            variables[f"QUORUM_{key.upper()}"] = _format_value(value)
     if change["event"] != "status":
-        variables |= {
-            f"QUORUM_CHANGE_{key.upper()}": value for key, value in change.items() if key not in _HISTORY
-        }
-    return {name: _word(value) for name, value in variables.items() if not isinstance(value, dict)}
+        for key, value in change.items():
+            if key not in _UNEXPORTED_KEYS and not isinstance(value, dict):
+                variables[f"QUORUM_CHANGE_{key.upper()}"] = _format_value(value)
+    return variables
 
 
-def _word(value: Any) -> str:
-    """Return a value as text: empty for unknown, 1 or 0 for true or false, and blanks between items."""
+def _format_value(value: Any) -> str:
+    """Format a value for the shell: None is empty, a bool is 1 or 0, and a list is space-separated."""
     if value is None:
         return ""
     if isinstance(value, bool):
         return str(int(value))
     if isinstance(value, list | tuple):
-        return " ".join(map(_word, value))
+        return " ".join(map(_format_value, value))
     return printable(str(value))

@@ -1,4 +1,4 @@
-"""`votequorum-ipc qdevice`: run a quorum device, show its state, unregister it."""
+"""`votequorum-ipc qdevice`: run, inspect or unregister a quorum device."""
 
 from __future__ import annotations
 
@@ -9,4 +9,4 @@ from ..common import Subcommands
 
 @click.group("qdevice", cls=Subcommands, package=__package__, names=("run", "status", "unregister"))
 def command() -> None:
-    """Run a quorum device: a vote that is cast while your commands succeed."""
+    """Run or manage a quorum device: an extra vote that is cast while your commands succeed."""

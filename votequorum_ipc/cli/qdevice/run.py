@@ -1,4 +1,4 @@
-"""`votequorum-ipc qdevice run`: runs this node's quorum device, which votes while commands succeed."""
+"""`votequorum-ipc qdevice run`: run a quorum device that votes while commands succeed."""
 
 from __future__ import annotations
 
@@ -15,49 +15,71 @@ import trio
 
 from ...node.json_values import ring_json
 from ...qdevice import Ballot, Command, Commands, QuorumDevice, run_qdevice
+from ...qdevice.commands import reusing_supervisors
 from ...qdevice.record import open_recorder, runtime_directory
 from ...qdevice.systemd import Notifier
 from ..common import FAILED, json_text, options, printable, run, seconds_option, until_interrupted, utc_now
 from ..common.output import LossyOutput
 
-_LEAST: Final = 0.01
-"""In seconds; a shorter interval would keep a CPU busy starting commands."""
+_MIN_SECONDS: Final = 0.01
+"""The minimum interval and timeout. A shorter interval would saturate a CPU with starting commands."""
+
+_MAX_SECONDS: Final = 3600
 
 
-def _requirement(text: str) -> int | None:
+def _parse_requirement(text: str) -> int | None:
     if text == "all":
         return None
-    if text != "any" and not text.isdecimal():
-        raise click.BadParameter(f"{text!r} is neither all nor any nor a number")
-    return 1 if text == "any" else int(text)
+    if text == "any":
+        return 1
+    if not text.isdecimal():
+        raise click.BadParameter(f"must be 'all', 'any' or a number, got {text!r}")
+    return int(text)
 
 
 @click.command("run")
-@click.option("--name", required=True, help="The device's name, the same on all nodes.")
-@click.option("--exec", "texts", multiple=True, required=True, metavar="COMMAND", help="May be repeated.")
+@click.option("--name", required=True, help="The device name. It must be the same on all nodes.")
+@click.option(
+    "--exec",
+    "command_lines",
+    multiple=True,
+    required=True,
+    metavar="COMMAND",
+    help="A command to run for each decision. May be repeated.",
+)
 @click.option(
     "--require",
     metavar="ALL|ANY|N",
-    type=_requirement,
+    type=_parse_requirement,
     default="all",
-    help="How many must succeed; all by default.",
+    help="How many commands must succeed. Default: all.",
 )
-@seconds_option("--interval", 2.0, "Seconds between runs of the commands.", least=_LEAST, most=3600)
 @seconds_option(
-    "--timeout", 3.0, "Seconds after which a command is killed and counts as failed.", least=_LEAST, most=3600
+    "--interval", 2.0, "Seconds between runs of the commands.", minimum=_MIN_SECONDS, maximum=_MAX_SECONDS
+)
+@seconds_option(
+    "--timeout",
+    3.0,
+    "Seconds after which a command is killed and counts as failed.",
+    minimum=_MIN_SECONDS,
+    maximum=_MAX_SECONDS,
 )
 @click.option("--shell", is_flag=True, help="Run the commands with /bin/sh.")
-@click.option("--master-wins", is_flag=True, help="The partition with the device's vote is quorate.")
-@click.option("--leave-registered", is_flag=True, help="At the end, keep the vote until corosync's timeout.")
+@click.option(
+    "--master-wins", is_flag=True, help="Be quorate whenever the device votes, regardless of other votes."
+)
+@click.option(
+    "--leave-registered", is_flag=True, help="On exit, keep the vote until quorum.device.timeout expires."
+)
 @click.option(
     "--state-dir",
     type=click.Path(file_okay=False, path_type=Path),
-    help="Where `qdevice status` finds the last vote; /run/votequorum-ipc for root.",
+    help="Where to record the last vote for `qdevice status`. Default for root: /run/votequorum-ipc.",
 )
 @options
 def command(
     name: str,
-    texts: tuple[str, ...],
+    command_lines: tuple[str, ...],
     require: int | None,
     interval: float,
     timeout: float,
@@ -68,75 +90,81 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Vote while the commands succeed, until SIGTERM or Ctrl-C; then withdraw the vote.
+    """Vote while the commands succeed, and withdraw the vote on SIGTERM or Ctrl-C.
 
-    The commands run in parallel: at once when the membership changes, then at each interval. The environment
-    tells them about the membership: QDEVICE_NODE_ID, QDEVICE_RING_ID, QDEVICE_MEMBERS, QDEVICE_QUORATE,
-    QDEVICE_EXPECTED_VOTES, QDEVICE_TOTAL_VOTES. The device notifies systemd when it is ready, and serves its
-    watchdog. It keeps running if its output is no longer read.
+    The commands run concurrently, at each interval and immediately after each membership change. Their
+    environment contains QDEVICE_NODE_ID, QDEVICE_RING_ID, QDEVICE_MEMBERS, QDEVICE_QUORATE,
+    QDEVICE_EXPECTED_VOTES and QDEVICE_TOTAL_VOTES.
 
-    Exit codes: 0 the vote was withdrawn, 1 it was not, or an error of corosync, 64 wrong usage.
+    The device supports systemd's readiness notification and watchdog. It keeps running if its output is
+    closed or no longer read.
+
+    Exit status: 0 the vote was withdrawn, 1 it was not or corosync reported an error, 64 usage error.
     """
     try:
-        decision = Commands([Command(text, timeout=timeout, shell=shell) for text in texts], require)
+        commands = [Command(line, timeout=timeout, shell=shell) for line in command_lines]
+        vote = Commands(commands, require)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    device = partial(
+    reporter = _Reporter(name, as_json)
+    logging.getLogger("votequorum_ipc").addHandler(_WarningHandler(reporter.output))
+    run_device = partial(
         run_qdevice,
         name,
-        decision,
+        vote,
         interval,
         address=address,
         master_wins=master_wins,
         leave_registered=leave_registered,
+        report=reporter.report,
     )
     directory = state_dir or runtime_directory()
-    recording = contextlib.nullcontext() if directory is None else open_recorder(directory, name, address)
-    reporter = _Reporter(name, as_json)
-    logging.getLogger("votequorum_ipc").addHandler(_WarningsOnStderr(reporter.output))
-    ran = run(partial(_until_told, device, reporter, recording), as_json=as_json)
-    if ran is not None and ran.left_behind:
-        reporter.left_behind(ran.left_behind)
+
+    async def main() -> QuorumDevice | None:
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(reusing_supervisors(commands))
+            if directory is not None:
+                try:
+                    reporter.recorder = stack.enter_context(open_recorder(directory, name, address))
+                except OSError as error:  # The device can vote without a state file.
+                    reporter.output.error(f"cannot record votes for qdevice status: {error}")
+            return await _run_until_interrupted(run_device, reporter.notifier)
+
+    device = run(main, as_json=as_json)
+    if device is not None and device.left_behind:
+        reporter.report_left_behind(device.left_behind)
         sys.exit(FAILED)
 
 
-async def _until_told(
-    device: Callable[..., Any], reporter: _Reporter, recording: contextlib.AbstractContextManager[Any]
-) -> QuorumDevice | None:
-    """Run the device until a signal ends it, and return it. Return None if it was not ready to vote yet."""
-    ran: QuorumDevice | None = None
+async def _run_until_interrupted(run_device: Callable[..., Any], notifier: Notifier) -> QuorumDevice | None:
+    """Run the device until a signal arrives. Return the device, or None if it was not registered yet."""
+    device: QuorumDevice | None = None
 
-    async def vote() -> None:
-        nonlocal ran
+    async def serve() -> None:
+        nonlocal device
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(reporter.notifier.keep_watchdog)
-            started: QuorumDevice = await nursery.start(partial(device, report=reporter.report))
-            ran = started
-            reporter.notifier.notify(READY="1")
+            nursery.start_soon(notifier.keep_watchdog)
+            device = await nursery.start(run_device)
+            notifier.notify(READY="1")
 
-    with contextlib.ExitStack() as stack:
-        try:
-            reporter.recorder = stack.enter_context(recording)
-        except OSError as error:  # the device can also vote without one
-            reporter.output.complain(f"qdevice status will not know the last vote: {error}")
-        await until_interrupted(vote)
-        reporter.notifier.notify(STOPPING="1")
-    return ran
+    await until_interrupted(serve)
+    notifier.notify(STOPPING="1")
+    return device
 
 
-class _WarningsOnStderr(logging.Handler):
-    """Shows the library's warnings, such as about a vote that could not be withdrawn."""
+class _WarningHandler(logging.Handler):
+    """Prints the library's warnings to stderr, for example about a vote that could not be withdrawn."""
 
     def __init__(self, output: LossyOutput) -> None:
         super().__init__(logging.WARNING)
         self._output = output
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._output.complain(record.getMessage())
+        self._output.error(record.getMessage())
 
 
 class _Reporter:
-    """Records every ballot for `qdevice status`, and shows changes to people and systemd."""
+    """Records every ballot for `qdevice status`, and reports changes to stdout and systemd."""
 
     def __init__(self, name: str, as_json: bool) -> None:
         self.output = LossyOutput()
@@ -144,29 +172,31 @@ class _Reporter:
         self.recorder: Callable[[Ballot], None] | None = None
         self._name = name
         self._as_json = as_json
-        self._last: tuple[bool | None, str] | None = None
+        self._last_printed: tuple[bool | None, str] | None = None
 
     def report(self, ballot: Ballot) -> None:
         if self.recorder is not None:
             self.recorder(ballot)
-        if self._last != (ballot.vote, ballot.reason):
-            self._last = (ballot.vote, ballot.reason)
-            self._show(ballot)
+        if self._last_printed != (ballot.vote, ballot.reason):
+            self._last_printed = (ballot.vote, ballot.reason)
+            self._print_ballot(ballot)
 
-    def left_behind(self, sentences: Sequence[str]) -> None:
-        """Tell programs what could not be withdrawn; people have seen the warnings."""
+    def report_left_behind(self, problems: Sequence[str]) -> None:
+        """Print a JSON event for state that remains in corosync. The warnings are already on stderr."""
         if self._as_json:
-            self._json("left_behind", left_behind=list(sentences))
+            self._print_json("left_behind", left_behind=list(problems))
 
-    def _show(self, ballot: Ballot) -> None:
-        text = f"quorum device {printable(self._name)} {ballot.effect}: {printable(ballot.reason)}"
-        self.notifier.notify(STATUS=text)
+    def _print_ballot(self, ballot: Ballot) -> None:
+        line = f"quorum device {printable(self._name)} {ballot.effect}: {printable(ballot.reason)}"
+        self.notifier.notify(STATUS=line)
         if not self._as_json:
-            self.output.line(text)
+            self.output.line(line)
             return
-        ring = ballot.ring_id and ring_json(ballot.ring_id)
-        self._json("ballot", vote=ballot.vote, reason=ballot.reason, ring_id=ring)
+        ring_id = None
+        if ballot.ring_id is not None:
+            ring_id = ring_json(ballot.ring_id)
+        self._print_json("ballot", vote=ballot.vote, reason=ballot.reason, ring_id=ring_id)
 
-    def _json(self, event: str, **values: Any) -> None:
-        shape = {"time": utc_now(), "event": event, "name": self._name, **values}
-        self.output.line(json_text(shape))
+    def _print_json(self, event: str, **values: Any) -> None:
+        fields = {"time": utc_now(), "event": event, "name": self._name, **values}
+        self.output.line(json_text(fields))

@@ -1,4 +1,4 @@
-"""`votequorum-ipc qdevice unregister`: withdraws this node's device, whichever program registered it."""
+"""`votequorum-ipc qdevice unregister`: unregister this node's device, whichever program registered it."""
 
 from __future__ import annotations
 
@@ -7,39 +7,37 @@ import click
 from ...errors import InvalidParam, NotExist
 from ...types import InfoFlags
 from ...votequorum import Votequorum
-from ..common import done, on_votequorum, options, printable, run_without_loop, timeout_option
+from ..common import on_votequorum, options, print_result, printable, run_without_loop, timeout_option
 
 
 @click.command("unregister")
-@click.option("--name", help="The device's name. Default: the registered one.")
+@click.option("--name", help="Unregister the device only if it has this name.")
 @timeout_option
 @options
 def command(name: str | None, timeout: float, as_json: bool, address: str | None) -> None:
     """Unregister this node's quorum device and withdraw its vote.
 
-    Use it for a device that was left registered. A device that is still running fails at its next vote.
+    Use this for a device that was left registered. A device that is still running fails at its next poll.
     """
 
     async def unregister(votequorum: Votequorum) -> str:
-        registered = await _registered(votequorum, name)
+        registered = await _registered_name(votequorum)
+        if name is not None and name != registered:
+            raise InvalidParam(
+                f"the quorum device on this node is named {registered!r}, not {name!r}; "
+                "use that name, or omit --name"
+            )
         await votequorum.qdevice_unregister(registered)
         return registered
 
-    found = run_without_loop(on_votequorum(address, unregister), as_json=as_json, timeout=timeout)
-    done(f"Unregistered: {printable(found)}", {"unregistered": found}, as_json=as_json)
+    removed = run_without_loop(on_votequorum(address, unregister), as_json=as_json, timeout=timeout)
+    print_result(f"Unregistered: {printable(removed)}", {"unregistered": removed}, as_json=as_json)
 
 
-async def _registered(votequorum: Votequorum, name: str | None) -> str:
-    """Return the name of this node's device. Raises `InvalidParam` if it is not `name`."""
+async def _registered_name(votequorum: Votequorum) -> str:
     info = await votequorum.getinfo()
     if InfoFlags.QDEVICE_REGISTERED not in info.flags:
         raise NotExist(
-            "no quorum device is registered on this node, so there is nothing to unregister; "
-            "votequorum-ipc status shows which nodes have one"
-        )
-    if name not in (None, info.qdevice_name):
-        raise InvalidParam(
-            f"the device registered on this node is called {info.qdevice_name!r}, not {name!r}: "
-            "give that name, or no name"
+            "no quorum device is registered on this node; votequorum-ipc status shows which nodes have one"
         )
     return info.qdevice_name

@@ -1,0 +1,71 @@
+"""Find the descendants of a process through /proc.
+
+/proc may be missing, as in a chroot, or belong to an outer pid namespace, as after `unshare --pid --fork`. In
+the second case, it lists our processes under different pids. See proc(5) and pid_namespaces(7).
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import os
+from pathlib import Path
+
+
+def own_proc_pid() -> int | None:
+    """Return the pid under which /proc lists this process, or None if it is not listed."""
+    try:
+        return int(Path("/proc/self").readlink().name)
+    except OSError:
+        return None
+
+
+def has_own_proc() -> bool:
+    """Return whether /proc belongs to the pid namespace of this process."""
+    return own_proc_pid() == os.getpid()
+
+
+def own_descendants() -> list[int]:
+    """Return the pids of all descendants of this process, parents first. The list is empty without /proc."""
+    proc_pid = own_proc_pid()
+    if proc_pid is None:
+        return []
+    proc_pids = descendants_of(proc_pid)
+    if proc_pid == os.getpid():
+        return proc_pids
+
+    own_level = len(_pids_by_namespace(proc_pid)) - 1
+    pids = []
+    for descendant in proc_pids:
+        with contextlib.suppress(OSError, IndexError):  # The process has exited.
+            pids.append(_pids_by_namespace(descendant)[own_level])
+    return pids
+
+
+def descendants_of(ancestor: int) -> list[int]:
+    """Return all descendants of a process, parents first. All pids are in the namespace of /proc."""
+    children = collections.defaultdict(list)
+    for directory in Path("/proc").iterdir():
+        if not directory.name.isdecimal():
+            continue
+        try:
+            stat = (directory / "stat").read_bytes()
+        except OSError:  # The process has exited.
+            continue
+        # The command name is in parentheses and may contain any character.
+        fields = stat.rpartition(b")")[2].split()
+        parent = int(fields[1])
+        children[parent].append(int(directory.name))
+
+    found = [ancestor]
+    for pid in found:
+        found.extend(children[pid])
+    return found[1:]
+
+
+def _pids_by_namespace(proc_pid: int) -> list[int]:
+    """Return the pids of a process, from the namespace of /proc down to its own namespace."""
+    for line in Path(f"/proc/{proc_pid}/status").read_bytes().splitlines():
+        if line.startswith(b"NSpid:"):
+            return [int(pid) for pid in line.split()[1:]]
+    return []

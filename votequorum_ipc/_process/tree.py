@@ -1,0 +1,208 @@
+"""Start child processes, and terminate them with all their descendants.
+
+This module does not use an event loop, because it must keep working when everything else has failed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import select
+import signal
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from .._util.kernel import become_subreaper, boottime, die_with_parent
+from .inherited import reset_signal_handlers, unblock_signals
+from .procfs import own_descendants, own_proc_pid
+
+Process = subprocess.Popen[bytes]
+
+_MAX_WAIT: Final = 1.0
+"""The maximum timeout for poll(2), in seconds. Its timeout does not count time spent in suspend."""
+
+_RESCAN_INTERVAL: Final = 0.05
+"""Seconds between scans for remaining processes. A process may fork between a scan and the signal."""
+
+
+class ProcessTree:
+    """The descendants of this process, which must have no unrelated children.
+
+    Creating an instance makes this process a subreaper and installs a SIGCHLD handler. All deadlines are
+    `boottime` values.
+    """
+
+    def __init__(self) -> None:
+        self._finds_all_descendants = own_proc_pid() is not None
+        try:
+            become_subreaper()
+        except OSError:
+            self._finds_all_descendants = False
+        self._wakeup_fd, write_fd = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+        signal.set_wakeup_fd(write_fd, warn_on_full_buffer=False)
+        self._running: dict[int, Process] = {}
+
+    def start(
+        self,
+        command: Sequence[str],
+        environment: Mapping[str, str],
+        stdin: int | None = None,
+        stdout: int | None = None,
+        *,
+        use_vfork: bool = False,
+    ) -> Process:
+        """Start a command as a session leader.
+
+        Args:
+            command: The program and its arguments.
+            environment: The complete environment.
+            stdin: As for `subprocess.Popen`.
+            stdout: As for `subprocess.Popen`.
+            use_vfork: Run no Python code in the child, which is several times cheaper. The command then
+                inherits ignored signals, and is not killed if this process dies.
+
+        Raises:
+            OSError: The command could not be started. `filename` is set if exec failed, and None if fork did.
+        """
+        parent = os.getpid()
+
+        def prepare_child() -> None:
+            # This only matters if the supervisor is killed, so it may be unavailable.
+            with contextlib.suppress(OSError):
+                die_with_parent()
+            reset_signal_handlers()
+            unblock_signals()
+            if os.getppid() != parent:
+                os.kill(os.getpid(), signal.SIGKILL)
+
+        with contextlib.ExitStack() as stack:
+            preexec_fn = None
+            if not use_vfork:
+                preexec_fn = prepare_child
+                stack.enter_context(signals_blocked())
+            process = subprocess.Popen(
+                command,
+                env=environment,
+                stdin=stdin,
+                stdout=stdout,
+                start_new_session=True,
+                close_fds=False,
+                preexec_fn=preexec_fn,
+            )
+        self._running[process.pid] = process
+        return process
+
+    def wait(self, deadline: float, *fds: int) -> None:
+        """Wait until a child exits, one of `fds` is readable, or `deadline` passes. May return early."""
+        poll = select.poll()
+        for fd in (self._wakeup_fd, *fds):
+            poll.register(fd, select.POLLIN)
+        if deadline == math.inf:
+            poll.poll()
+        else:
+            timeout = min(max(deadline - boottime(), 0), _MAX_WAIT)
+            poll.poll(timeout * 1000)
+        with contextlib.suppress(BlockingIOError):
+            os.read(self._wakeup_fd, select.PIPE_BUF)
+
+    def has_children(self) -> bool:
+        """Reap the children that have exited, and return whether any remain."""
+        while True:
+            try:
+                pid, wait_status = os.waitpid(-1, os.WNOHANG)
+            except ChildProcessError:
+                return False
+            if pid == 0:
+                return True
+            process = self._running.pop(pid, None)
+            if process is not None:
+                process.returncode = os.waitstatus_to_exitcode(wait_status)
+
+    def descendants(self) -> list[int]:
+        """Return the pids of all descendants. /proc is scanned only if there is a child."""
+        if not self.has_children():
+            return []
+        return own_descendants()
+
+    def returncode(self, process: Process) -> int | None:
+        """Return the exit status of a command, -N if signal N killed it, or None if it is still running."""
+        self.has_children()
+        return process.returncode
+
+    def terminate_all(self, kill_deadline: float) -> None:
+        """Send SIGTERM to all descendants now, and SIGKILL at `kill_deadline`. Wait until all have exited.
+
+        Without /proc or a subreaper, only the process group of each running command is certain to be found.
+        """
+        if not self._finds_all_descendants:
+            for process in list(self._running.values()):
+                self.terminate_session(process.pid, kill_deadline)
+                while self.returncode(process) is None:
+                    self.wait(math.inf)
+            return
+
+        _request_exit(self.descendants())
+        while self.has_children():
+            if boottime() < kill_deadline:
+                self.wait(kill_deadline)
+                continue
+            for pid in self.descendants():
+                send_signal(pid, signal.SIGKILL)
+            self.wait(boottime() + _RESCAN_INTERVAL)
+
+    def terminate_session(self, session: int, kill_deadline: float) -> None:
+        """Send SIGTERM to the members of a session now, and SIGKILL at `kill_deadline`."""
+        _request_exit(self._session_members(session))
+        if self.wait_for_empty_session(session, kill_deadline):
+            return
+        for pid in self._session_members(session):
+            send_signal(pid, signal.SIGKILL)
+        # The wait is bounded, because a zombie stays in its session until its parent reaps it.
+        self.wait_for_empty_session(session, boottime() + _RESCAN_INTERVAL)
+
+    def wait_for_empty_session(self, session: int, deadline: float) -> bool:
+        """Wait until all members of a session have exited or left it. Return False on timeout."""
+        while self._session_members(session):
+            if boottime() >= deadline:
+                return False
+            self.wait(min(deadline, boottime() + _RESCAN_INTERVAL))
+        return True
+
+    def _session_members(self, session: int) -> list[int]:
+        """Return the members of a session as arguments for kill(2): its leader's group, and other pids."""
+        members = []
+        # timeout(1) and shells with job control put their children into separate process groups.
+        for pid in self.descendants():
+            with contextlib.suppress(ProcessLookupError):
+                if os.getsid(pid) == session and os.getpgid(pid) != session:
+                    members.append(pid)
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(session, 0)
+            members.append(-session)
+        return members
+
+
+def _request_exit(pids: list[int]) -> None:
+    for pid in pids:
+        send_signal(pid, signal.SIGTERM)
+        # A stopped process handles SIGTERM only after it is resumed.
+        send_signal(pid, signal.SIGCONT)
+
+
+def send_signal(pid: int, signum: signal.Signals) -> None:
+    """Call kill(2), ignoring processes that have exited or that this user may not signal."""
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.kill(pid, signum)
+
+
+@contextlib.contextmanager
+def signals_blocked() -> Iterator[None]:
+    """Block all signals around a fork, so that the child does not run the parent's signal handlers."""
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
