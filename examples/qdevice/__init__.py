@@ -1,1 +1,1 @@
-"""Ready-made decisions for quorum devices. Each is a program that runs; see docs/quorum-devices.md."""
+"""Example vote callbacks for quorum devices. Each is a runnable program; see docs/quorum-devices.md."""

@@ -1,11 +1,11 @@
-"""A vote while a web service answers 200: python http_endpoint.py https://witness.example/alive
+"""Vote while a web service returns 200: python http_endpoint.py https://witness.example/alive
 
-Protects from: a node that cannot reach the service it depends on. It also lets you stop a part of the cluster
-from outside, by making the service answer something else than 200.
+Protects from: a node that cannot reach a service that it depends on. You can also stop a partition from
+outside the cluster, by making the service return another status.
 
-Does not protect from: a split in which both sides reach the service and it answers 200 to both. In a cluster
-of two nodes BOTH SIDES CONTINUE then. The service can prevent that by answering 200 to only one part: the
-request names the node and the members of its part.
+Does not protect from: a split in which the service returns 200 to both partitions. In a two-node cluster,
+BOTH NODES THEN STAY QUORATE. The service can prevent this by returning 200 to only one partition: the query
+string contains the node id and the members of its partition.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ import trio
 
 from votequorum_ipc.qdevice import View
 
-SECONDS = 3.0
-"""How long the service may take for each step of its answer."""
+TIMEOUT = 3.0
+"""The timeout for each socket operation, in seconds."""
 
 
 class Endpoint:
-    """The decision. It makes one request at a time: while an old one hangs, no other is made."""
+    """The vote callback. While an earlier request hangs, it does not start another one."""
 
     def __init__(self, url: str) -> None:
         if urllib.parse.urlsplit(url).scheme not in ("http", "https"):
-            raise ValueError(f"no http address: {url}")
+            raise ValueError(f"URL must start with http:// or https://, got {url!r}")
         self._url = url
-        self._one_at_a_time = trio.CapacityLimiter(1)
+        self._limiter = trio.CapacityLimiter(1)
 
     async def __call__(self, view: View) -> bool:
         query = urllib.parse.urlencode({"node": view.node_id, "members": ",".join(map(str, view.members))})
-        ask = partial(_says_200, f"{self._url}?{query}")
-        return await trio.to_thread.run_sync(ask, abandon_on_cancel=True, limiter=self._one_at_a_time)
+        request = partial(_returns_200, f"{self._url}?{query}")
+        return await trio.to_thread.run_sync(request, abandon_on_cancel=True, limiter=self._limiter)
 
 
-def _says_200(url: str) -> bool:
+def _returns_200(url: str) -> bool:
     try:
-        with urllib.request.urlopen(url, timeout=SECONDS) as response:
+        with urllib.request.urlopen(url, timeout=TIMEOUT) as response:
             return bool(response.status == 200)
     except urllib.error.HTTPError as error:
         error.close()
@@ -48,6 +48,6 @@ def _says_200(url: str) -> bool:
 
 
 if __name__ == "__main__":
-    from _program import main  # the file beside this one
+    from _program import main  # _program.py is in this script's directory.
 
     main("witness", Endpoint, "URL", __doc__)

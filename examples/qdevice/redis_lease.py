@@ -1,13 +1,13 @@
-"""A vote for the part of the cluster that has a lease in Redis: python redis_lease.py redis.example
+"""Vote for the partition that holds a lease in Redis: python redis_lease.py redis.example
 
-Protects from: two parts that both continue, in clusters of any size. One node holds the lease, and all nodes
-in its part vote. A holder that does not renew it loses it to another node. The same works with any store that
-can set a key only if it has not changed: etcd, Consul, a database.
+Protects from: split brain, in clusters of any size. One node holds the lease, and all nodes in its partition
+vote. If the holder stops renewing the lease, another node takes over. The same approach works with any store
+that supports compare-and-set, such as etcd, Consul or a database.
 
-Does not protect from: a Redis that forgets. If it fails over to a replica, or starts again with an old file,
-it may give the lease to a second node: run one server outside the cluster's nodes, with `appendfsync always`
-and without a replica that takes over, or a store with consensus. While the server is away no node has the
-vote, and each part has only its own votes; that is safe.
+Does not protect from: data loss in Redis. After a failover to a replica or a restart from an old snapshot,
+Redis may grant the lease to a second node. Run a single server outside the cluster, with `appendfsync always`
+and no automatic failover, or use a store with consensus. An outage is safe: no device votes, so each
+partition has only the votes of its nodes.
 """
 
 from __future__ import annotations
@@ -16,74 +16,90 @@ import trio
 
 from votequorum_ipc.qdevice import Lease
 
-WRITE = """
+WRITE_SCRIPT = """
 local newest = tonumber(redis.call('HGET', KEYS[1], 'number') or 0)
 if newest >= tonumber(ARGV[1]) then return 0 end
 redis.call('HSET', KEYS[1], 'number', ARGV[1], 'record', ARGV[2])
 return 1
 """
 
-_MOST_BYTES = 4096
+DEFAULT_PORT = 6379
+MAX_LINE_LENGTH = 4096
 
 
 class RedisStore:
-    """Keeps a lease's record in a hash of a Redis server: a `LeaseStore`."""
+    """A `LeaseStore` that keeps the record in a Redis hash."""
 
-    def __init__(self, host: str, port: int = 6379, key: str = "quorum") -> None:
-        self._host, self._port, self._key = host, port, key
+    def __init__(self, host: str, port: int = DEFAULT_PORT, key: str = "quorum") -> None:
+        self._host = host
+        self._port = port
+        self._key = key
 
     async def read(self) -> tuple[int, bytes] | None:
-        number, record = await self._ask(b"*2", "HMGET", self._key, "number", "record")
-        return None if number is None or record is None else (int(number), record)
+        async with await trio.open_tcp_stream(self._host, self._port) as stream:
+            await stream.send_all(encode_command("HMGET", self._key, "number", "record"))
+            reply = ReplyReader(stream)
+            if await reply.read_value(b"*") != b"2":
+                raise OSError("unexpected reply from Redis: expected an array of two values")
+            number = await reply.read_string()
+            record = await reply.read_string()
+        if number is None or record is None:
+            return None
+        return int(number), record
 
     async def write(self, number: int, record: bytes) -> bool:
-        [stored] = await self._ask(None, "EVAL", WRITE, "1", self._key, str(number), record.decode())
-        return stored == b"1"
-
-    async def _ask(self, begins: bytes | None, *words: str) -> list[bytes | None]:
-        """The values of the answer to a command. Raises `OSError`."""
-        strings = [b"$%d\r\n%s\r\n" % (len(raw), raw) for raw in (word.encode() for word in words)]
+        command = encode_command("EVAL", WRITE_SCRIPT, "1", self._key, str(number), record.decode())
         async with await trio.open_tcp_stream(self._host, self._port) as stream:
-            await stream.send_all(b"*%d\r\n" % len(strings) + b"".join(strings))
-            lines = Lines(stream)
-            if begins is None:
-                return [await lines.after(b":")]
-            if await lines.next() != begins:
-                raise OSError(f"Redis answers {lines.last!r}")
-            return [None if await lines.after(b"$") == b"-1" else await lines.next() for _ in range(2)]
+            await stream.send_all(command)
+            return await ReplyReader(stream).read_value(b":") == b"1"
 
 
-class Lines:
-    """The lines of an answer in Redis' protocol (RESP)."""
+def encode_command(*arguments: str) -> bytes:
+    """Encode a command in RESP, the Redis protocol."""
+    encoded = b"*%d\r\n" % len(arguments)
+    for argument in arguments:
+        data = argument.encode()
+        encoded += b"$%d\r\n%s\r\n" % (len(data), data)
+    return encoded
+
+
+class ReplyReader:
+    """A minimal RESP parser. It raises `OSError` for anything unexpected."""
 
     def __init__(self, stream: trio.abc.ReceiveStream) -> None:
         self._stream = stream
-        self._received = b""
-        self.last = b""
+        self._buffer = b""
 
-    async def next(self) -> bytes:
-        while b"\r\n" not in self._received:
-            more = await self._stream.receive_some()
-            if not more or len(self._received) > _MOST_BYTES:
-                raise OSError(f"Redis answers {self._received!r} and no more")
-            self._received += bytes(more)
-        self.last, _, self._received = self._received.partition(b"\r\n")
-        return self.last
+    async def read_value(self, type_prefix: bytes) -> bytes:
+        """Read a line that starts with `type_prefix`, and return the rest of it."""
+        line = await self._read_line()
+        if not line.startswith(type_prefix):
+            raise OSError(f"unexpected reply from Redis: {line!r}")
+        return line.removeprefix(type_prefix)
 
-    async def after(self, kind: bytes) -> bytes:
-        """The rest of the next line, which begins with `kind`."""
-        if not (await self.next()).startswith(kind):
-            raise OSError(f"Redis answers {self.last!r}")
-        return self.last.removeprefix(kind)
+    async def read_string(self) -> bytes | None:
+        """Read a bulk string that contains no line breaks. Return None for a null value."""
+        if await self.read_value(b"$") == b"-1":
+            return None
+        return await self._read_line()
+
+    async def _read_line(self) -> bytes:
+        while b"\r\n" not in self._buffer:
+            data = await self._stream.receive_some()
+            if not data or len(self._buffer) > MAX_LINE_LENGTH:
+                raise OSError(f"truncated or oversized reply from Redis: {self._buffer!r}")
+            self._buffer += bytes(data)
+        line, _, self._buffer = self._buffer.partition(b"\r\n")
+        return line
 
 
-def at(text: str) -> Lease:
-    """The decision with the server at "HOST" or "HOST:PORT". Raises `ValueError`."""
-    host, _, port = text.partition(":")
-    return Lease(RedisStore(host, int(port or 6379)))
+def redis_lease(server: str) -> Lease:
+    """Return a lease on the server "HOST" or "HOST:PORT". Raises `ValueError` for an invalid port."""
+    host, _, port = server.partition(":")
+    return Lease(RedisStore(host, int(port or DEFAULT_PORT)))
 
 
 if __name__ == "__main__":
-    from _program import main  # the file beside this one
+    from _program import main  # _program.py is in this script's directory.
 
-    main("lease", at, "HOST[:PORT]", __doc__)
+    main("lease", redis_lease, "HOST[:PORT]", __doc__)
