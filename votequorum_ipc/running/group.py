@@ -15,7 +15,7 @@ from .._util.kernel import boottime
 from ..addresses import Address, locate, sibling
 from ..cmap import Cmap
 from ..cpg import Cpg
-from ..errors import InvalidParam
+from ..errors import InvalidParam, Library, Timeout
 from ..ipc import wait_for_any
 from ..ipc.backend import move_on_after, shielded
 from ..node.nodelist import PREFIX, listed_nodes
@@ -98,7 +98,9 @@ class LockGroup:
 
     async def aclose(self) -> None:
         """Close the connections, even if corosync is not responding."""
-        await shielded(_CLOSE_TIMEOUT, self._connections.aclose)
+        # Cpg reports undelivered messages on close, but the protocol tolerates losing them.
+        with contextlib.suppress(Library, Timeout):
+            await shielded(_CLOSE_TIMEOUT, self._connections.aclose)
 
     async def send(self, message: Message) -> None:
         """Multicast a message, or drop it if corosync does not accept it within one heartbeat."""
