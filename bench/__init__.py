@@ -1,13 +1,13 @@
-"""How fast the client is, beside what else a program could use: `make bench` writes docs/performance.md.
+"""Benchmarks. `make bench` runs them and updates docs/performance.md.
 
-Strategy: each client is a process that stays connected and makes a number of calls on command. Rounds
-alternate, so other load on the machine affects all alike. A ratio is the median over the rounds of the two
-clients' ratio in the same round.
+Each client is a process that stays connected and makes a number of calls on command. The clients take turns,
+so other load on the machine affects them equally. A ratio is the median of the per-round ratios.
 
-table      the rows: what a user would do, and who does it
-clients    the clients written in Python: ours in each way to wait, and ctypes on libvotequorum
-client.c   the same in C
-measure    a corosync, its clients, and rounds
-tracing    what `votequorum-ipc trace` sees and costs, by itself
-machine    the machine and versions that were measured
+table      the operations that are measured, and the table
+clients    the Python clients: this library with each backend, and ctypes with libvotequorum
+client.c   the C client
+measure    starts corosync and the clients, and measures them
+machine    describes the hardware and the software versions
+
+The other modules are standalone benchmarks of one feature each.
 """

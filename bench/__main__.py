@@ -1,6 +1,7 @@
 """`python -m bench`: measure each row of the table on a real corosync, and write docs/performance.md.
 
-It needs root, corosync, its C libraries and a C compiler. `bench/results/latest.json` has each round.
+It needs corosync, its C libraries, a C compiler and namespaces. The results of each round are written to
+`bench/results/latest.json`.
 """
 
 from __future__ import annotations
@@ -22,19 +23,21 @@ RESULTS: Final = Path(__file__).parent / "results" / "latest.json"
 
 
 @click.command()
-@click.option("--quick", is_flag=True, help="One short round, only printed: checks that it runs.")
-def main(quick: bool) -> None:
+@click.option("--quick", is_flag=True, help="Run one short round and write nothing.")
+@click.option("--baseline", metavar="COMMIT", help="Also measure the library as it was at this commit.")
+@click.option("--dry-run", is_flag=True, help="Print the table without writing it.")
+def main(quick: bool, baseline: str | None, dry_run: bool) -> None:
     """Measure what docs/performance.md shows, on a real corosync, and write its table."""
     if missing := requirements.missing():
         raise click.ClickException(missing)
     leftovers.reap()
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # each program would compile the package
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise every run would compile the package.
     rounds, calls = (1, 64) if quick else (20, 960)
-    with clients_of_a_daemon() as clients:
+    with clients_of_a_daemon(baseline) as clients:
         measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in ROWS]
-    text = table(measured, machine.sentence())
+    text = table(measured, machine.sentence(), baseline)
     click.echo(text)
-    if not quick:
+    if not quick and not dry_run:
         results = [row._asdict() | {"rounds": rounds} for row, rounds in measured]
         RESULTS.write_text(json.dumps(results, indent=1) + "\n")
         write_into_page(text)

@@ -1,15 +1,21 @@
 /*
- * The C client: takes the commands of `clients.py` from standard input, one a line, and answers with an empty line. With
- * the argument "once" it asks once and exits.
+ * The benchmark client in C. It reads the same commands as clients.py from standard input, and prints an empty line after
+ * each. With the argument "once", it makes one call and exits.
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <corosync/corotypes.h>
+#include <corosync/cpg.h>
 #include <corosync/votequorum.h>
 
+#define BATCH 32
+#define DEVICE "bench"
+
 static votequorum_handle_t handle;
+static cpg_handle_t group;
+static votequorum_ring_id_t current_ring;
 static long events_seen;
 
 static void check(cs_error_t error, const char *call)
@@ -30,7 +36,8 @@ static void on_quorum(votequorum_handle_t from, uint64_t context, uint32_t quora
 static void on_nodelist(votequorum_handle_t from, uint64_t context, votequorum_ring_id_t ring_id, uint32_t entries,
 			uint32_t nodes[])
 {
-	(void)from, (void)context, (void)ring_id, (void)entries, (void)nodes;
+	(void)from, (void)context, (void)entries, (void)nodes;
+	current_ring = ring_id;
 	events_seen++;
 }
 
@@ -64,6 +71,58 @@ static void trackstart(void)
 	check(votequorum_trackstop(handle), "trackstop");
 }
 
+static void dispatch(void)
+{
+	check(votequorum_trackstart(handle, 0, CS_TRACK_CURRENT), "trackstart");
+	check(votequorum_dispatch(handle, CS_DISPATCH_ONE), "dispatch");
+	check(votequorum_dispatch(handle, CS_DISPATCH_ONE), "dispatch");
+}
+
+static void poll_device(void)
+{
+	check(votequorum_qdevice_poll(handle, DEVICE, 1, current_ring), "qdevice_poll");
+}
+
+static void on_message(cpg_handle_t from, const struct cpg_name *name, uint32_t nodeid, uint32_t pid, void *message,
+		       size_t length)
+{
+	(void)from, (void)name, (void)nodeid, (void)pid, (void)message, (void)length;
+	events_seen++;
+}
+
+static void mcast(void)
+{
+	static char payload[100];
+	struct iovec message = {payload, sizeof payload};
+
+	events_seen = 0;
+	for (int i = 0; i < BATCH; i++)
+		check(cpg_mcast_joined(group, CPG_TYPE_AGREED, &message, 1), "mcast");
+	while (events_seen < BATCH)
+		check(cpg_dispatch(group, CS_DISPATCH_ONE), "cpg_dispatch");
+}
+
+static void set_up(void)
+{
+	static cpg_callbacks_t group_callbacks = {.cpg_deliver_fn = on_message};
+	static struct cpg_name name = {7, "bench-c"};
+
+	check(votequorum_qdevice_register(handle, DEVICE), "qdevice_register");
+	dispatch();
+	check(cpg_initialize(&group, &group_callbacks), "cpg_initialize");
+	check(cpg_join(group, &name), "cpg_join");
+	check(cpg_dispatch(group, CS_DISPATCH_ONE), "cpg_dispatch");
+}
+
+static const struct {
+	const char *name;
+	void (*run)(void);
+	long operations; /* counted for each run */
+} commands[] = {
+	{"getinfo", getinfo, 1},   {"connect", reconnect, 1}, {"trackstart", trackstart, 1},
+	{"dispatch", dispatch, 2}, {"poll", poll_device, 1},  {"mcast", mcast, BATCH},
+};
+
 int main(int argc, char **argv)
 {
 	char line[64], name[32];
@@ -73,11 +132,15 @@ int main(int argc, char **argv)
 	check(votequorum_initialize(&handle, &callbacks), "initialize");
 	if (argc > 1)
 		getinfo();
+	else
+		set_up();
 	while (argc == 1 && fgets(line, sizeof line, stdin) && sscanf(line, "%31s %ld", name, &count) == 2) {
-		void (*run)(void) = !strcmp(name, "connect") ? reconnect : !strcmp(name, "trackstart") ? trackstart : getinfo;
-
-		for (long i = 0; i < count; i++)
-			run();
+		for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+			if (strcmp(name, commands[i].name) != 0)
+				continue;
+			for (long run = 0; run < count / commands[i].operations; run++)
+				commands[i].run();
+		}
 		puts("");
 		fflush(stdout);
 	}

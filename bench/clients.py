@@ -1,30 +1,36 @@
-"""`python -m bench.clients WAY`: makes calls on command; WAY is trio, asyncio, blocking, logging or ctypes.
+"""A benchmark client: `python bench/clients.py BACKEND`, with trio, asyncio, blocking, logging or ctypes.
 
-A command is a line, "getinfo 500", and the answer is an empty line. With `once` as the second argument it
-asks once and exits. Each way imports only what it uses, as a user's program would.
+It reads commands such as "getinfo 500" from standard input, and prints an empty line after each. With `once`
+as the second argument, it makes one call and exits. Each backend imports only what it uses, as a user's
+program would. Only released names are used, so that the same file can measure an earlier commit.
 """
 
 from __future__ import annotations
 
 import ctypes
+import os
 import sys
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 TASKS: Final = 32
+"""The number of concurrent tasks, and of requests or messages in a batch."""
+MAX_NODES: Final = 384
+DEVICE: Final = "bench"
+PAYLOAD: Final = bytes(100)
 
 Commands = Mapping[str, Callable[[int], object]]
 
 
 def serve(commands: Commands) -> None:
-    """Do what standard input says, to its end."""
+    """Run the commands on standard input."""
     for line in sys.stdin:
         name, count = line.split()
         commands[name](int(count))
         print(flush=True)
 
 
-# --- ours, without an event loop ---
+# --- This library, blocking ---
 
 
 def blocking() -> Commands:
@@ -36,7 +42,7 @@ def blocking() -> Commands:
         for _ in range(count):
             vq.getinfo()
 
-    def together(count: int) -> None:
+    def batch(count: int) -> None:
         for _ in range(count // TASKS):
             vq.getinfo_all([0] * TASKS)
 
@@ -51,15 +57,76 @@ def blocking() -> Commands:
             vq.next_event()
             vq.trackstop()
 
-    return {"getinfo": getinfo, "together": together, "connect": connect, "trackstart": trackstart}
+    return {"getinfo": getinfo, "batch": batch, "connect": connect, "trackstart": trackstart}
 
 
-# --- ours, in an event loop ---
+def device_and_events() -> Commands:
+    from votequorum_ipc import DispatchFlags, TrackFlags
+    from votequorum_ipc.blocking import Votequorum
+
+    rings = []
+    vq = Votequorum.initialize(nodelist_notify=lambda event: rings.append(event.ring_id))
+
+    def dispatch(count: int) -> None:
+        for _ in range(count // 2):
+            rings.clear()
+            vq.trackstart(flags=TrackFlags.CURRENT)
+            vq.dispatch(DispatchFlags.ONE)
+            vq.dispatch(DispatchFlags.ONE)
+
+    def poll(count: int) -> None:
+        for _ in range(count):
+            vq.qdevice_poll(DEVICE, True, rings[0])
+
+    vq.qdevice_register(DEVICE)
+    dispatch(2)
+    return {"dispatch": dispatch, "poll": poll}
+
+
+def process_group() -> Commands:
+    from votequorum_ipc.blocking import Cpg
+
+    cpg = Cpg.initialize()
+    cpg.join(f"bench-{os.getpid()}")
+    cpg.next_event()
+
+    def mcast(count: int) -> None:
+        for _ in range(count // TASKS):
+            for _ in range(TASKS):
+                cpg.mcast(PAYLOAD)
+            for _ in range(TASKS):
+                cpg.next_event()
+
+    return {"mcast": mcast}
+
+
+def decoding() -> Commands:
+    from votequorum_ipc.wire import votequorum
+
+    nodeids = range(1, MAX_NODES + 1)
+    nodes = [(nodeid, 1) for nodeid in nodeids]
+    quorum = votequorum.QUORUM_NOTIFICATION.encode(quorate=1, context=0, node_list=nodes)
+    nodelist = votequorum.NODELIST_NOTIFICATION.encode(context=0, ring_id=(1, 4), node_list=nodeids)
+
+    def decode_quorum(count: int) -> None:
+        for _ in range(count):
+            votequorum.QUORUM_NOTIFICATION.decode(quorum)
+
+    def decode_nodelist(count: int) -> None:
+        for _ in range(count):
+            votequorum.NODELIST_NOTIFICATION.decode(nodelist)
+
+    return {"decode_quorum": decode_quorum, "decode_nodelist": decode_nodelist}
+
+
+# --- This library, async ---
 
 
 async def serve_in_loop(run_tasks: Callable[[Callable[[int], Any], int], Any]) -> None:
-    """`run_tasks` runs a function in a number of tasks at once. Reading a command blocks the loop, which is
-    idle then."""
+    """Run the commands on standard input. `run_tasks` runs a function in `TASKS` concurrent tasks.
+
+    Reading a command blocks the event loop, which is idle at that time.
+    """
     from votequorum_ipc import Votequorum
 
     async with Votequorum.initialize() as vq:
@@ -106,8 +173,14 @@ class Info(ctypes.Structure):
     """struct votequorum_info (votequorum.h)."""
 
     _fields_ = (
-        *((name, ctypes.c_uint32) for name in ("node_id", "node_state", "node_votes", "node_expected_votes")),
-        *((name, ctypes.c_uint32) for name in ("highest_expected", "total_votes", "quorum", "flags")),
+        ("node_id", ctypes.c_uint32),
+        ("node_state", ctypes.c_uint32),
+        ("node_votes", ctypes.c_uint32),
+        ("node_expected_votes", ctypes.c_uint32),
+        ("highest_expected", ctypes.c_uint32),
+        ("total_votes", ctypes.c_uint32),
+        ("quorum", ctypes.c_uint32),
+        ("flags", ctypes.c_uint32),
         ("qdevice_votes", ctypes.c_uint32),
         ("qdevice_name", ctypes.c_char * 255),
     )
@@ -138,20 +211,22 @@ def with_ctypes() -> Commands:
     return {"getinfo": getinfo, "connect": connect}
 
 
-def main(way: str, *once: str) -> None:
+def main(backend: str, *once: str) -> None:
     """Run a client."""
-    if way == "trio":
+    if backend == "trio":
         under_trio()
-    elif way == "asyncio":
+    elif backend == "asyncio":
         under_asyncio()
     else:
-        if way == "logging":
+        if backend == "logging":
             import logging
 
             logging.basicConfig(level=logging.INFO)
-        commands = with_ctypes() if way == "ctypes" else blocking()
+        commands = with_ctypes() if backend == "ctypes" else blocking()
         if once:
             commands["getinfo"](1)
+        elif backend == "blocking":
+            serve({**commands, **device_and_events(), **process_group(), **decoding()})
         else:
             serve(commands)
 

@@ -1,4 +1,4 @@
-"""The machine, and the versions of the software that took part."""
+"""The machine, and the versions of the measured software."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 
 
 def sentence() -> str:
-    """For the line below the table."""
+    """Return the line that follows the table."""
     processor = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     corosync = subprocess.run(["corosync", "-v"], capture_output=True, text=True, check=True).stdout
     version = re.search(r"version '([^']*)'", corosync)

@@ -1,11 +1,12 @@
-"""Runs the clients against a corosync of their own, and measures the CPU time that a call takes at both ends.
+"""Run the clients against a private corosync, and measure the CPU time of both ends.
 
-Everything runs on one CPU. There a call takes as long as it keeps both ends busy, so the CPU time is what a
-quiet machine would show, and other load hardly changes it.
+Everything runs on one CPU. The CPU time then equals the wall time on an idle machine, and other load has
+little effect on it.
 """
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import os
 import resource
@@ -16,20 +17,22 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from tests.real.config import Config
+from tests.real.config import Config, Device, Node
 from tests.real.daemon import Daemon, one_node
+from tests.real.host import ROOT
 
 from .table import Row
 
-OURS: Final = ("blocking", "logging", "asyncio", "trio")
-"""The ways in which our client waits."""
+BACKENDS: Final = ("blocking", "logging", "asyncio", "trio")
+
+CTYPES_COMMANDS: Final = ("getinfo", "connect", "once", "memory")
 
 SLOWER: Final = {"connect": 20, "trackstart": 5, "once": 200}
-"""How many times longer than `getinfo` a command takes: it is done that many times less."""
+"""Slow commands are repeated less often than `getinfo`, by these factors."""
 
 
 def cpu_time(pid: int) -> int:
-    """Nanoseconds of CPU time that a process has used."""
+    """Return the CPU time that a process has used, in nanoseconds."""
     tasks = Path(f"/proc/{pid}/task").glob("*/schedstat")
     return sum(int(task.read_text().split()[0]) for task in tasks)
 
@@ -37,10 +40,15 @@ def cpu_time(pid: int) -> int:
 class Clients:
     """The running clients of one daemon, by name."""
 
-    def __init__(self, daemon: Daemon, c_client: str, stack: contextlib.ExitStack) -> None:
+    def __init__(
+        self, daemon: Daemon, c_client: str, baseline: Path | None, stack: contextlib.ExitStack
+    ) -> None:
         self._daemon = daemon
-        python = [sys.executable, "-m", "bench.clients"]
-        self._argv = {name: [*python, name] for name in (*OURS, "ctypes")} | {"C": [c_client]}
+        self._argv = {"C": [c_client], "ctypes": _python_client(ROOT, "ctypes")}
+        for backend in BACKENDS:
+            self._argv[backend] = _python_client(ROOT, backend)
+            if baseline:
+                self._argv[f"baseline {backend}"] = _python_client(baseline, backend)
         self._running = {}
         for name, argv in self._argv.items():
             process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -48,17 +56,21 @@ class Clients:
             assert process.stdin
             stack.callback(process.stdin.close)
             self._running[name] = process
+            self.run(name, "getinfo", 1)  # corosync registers one device at a time, so wait for the start.
 
     def pids(self) -> list[int]:
-        """Of all clients."""
+        """Return the process ids of all clients."""
         return [process.pid for process in self._running.values()]
 
     def run(self, name: str, command: str, calls: int) -> float:
-        """Microseconds of CPU time for each call; for "memory" the KiB of shared memory."""
+        """Return the CPU time per call in microseconds, or for "memory" the shared memory in KiB."""
         process = self._running[name]
         if command == "memory":
-            files = Path("/dev/shm").glob(f"qb-{self._daemon.pid}-{process.pid}-*/*")
-            return sum(file.stat().st_blocks for file in files) / 2
+            files = Path("/dev/shm").glob(f"qb-{self._daemon.pid}-{process.pid}-*/*votequorum*")
+            by_connection = collections.Counter[Path]()
+            for file in files:
+                by_connection[file.parent] += file.stat().st_blocks
+            return max(by_connection.values()) / 2
         count = max(1, calls // SLOWER.get(command, 1))
         if command == "once":
             return self.start([*self._argv[name], "once"], count)
@@ -67,55 +79,73 @@ class Clients:
         before = cpu_time(self._daemon.pid) + cpu_time(process.pid)
         process.stdin.write(f"{command} {count}\n")
         process.stdin.flush()
-        process.stdout.readline()
+        if not process.stdout.readline():
+            raise RuntimeError(f"the {name} client exited during {command}")
         return (cpu_time(self._daemon.pid) + cpu_time(process.pid) - before) / count / 1e3
 
     def start(self, argv: list[str], count: int) -> float:
-        """Microseconds of CPU time for a program, from its start to its end."""
-        before = cpu_time(self._daemon.pid) / 1e3 + _of_children()
+        """Return the CPU time of one run of a program, in microseconds."""
+        before = cpu_time(self._daemon.pid) / 1e3 + _children_cpu_time()
         for _ in range(count):
             subprocess.run(argv, stdout=subprocess.DEVNULL, check=True)
-        return (cpu_time(self._daemon.pid) / 1e3 + _of_children() - before) / count
+        return (cpu_time(self._daemon.pid) / 1e3 + _children_cpu_time() - before) / count
 
     def sides(self, row: Row, calls: int) -> dict[str, Callable[[], float]]:
-        """Who does what a row says: for each column, a function that does a round."""
-        sides = {
-            "ours": lambda: self.run(row.ours, row.command, calls),
-            "C": lambda: self.run("C", row.others, calls),
-        }
-        if row.others != "trackstart":
+        """Return, for each column of a row, the function that measures one round."""
+        sides = {"ours": lambda: self.run(row.backend, row.command, calls)}
+        if f"baseline {row.backend}" in self._running:
+            sides["baseline"] = lambda: self.run(f"baseline {row.backend}", row.command, calls)
+        if row.others:
+            sides["C"] = lambda: self.run("C", row.others, calls)
+        if row.others in CTYPES_COMMANDS:
             sides["ctypes"] = lambda: self.run("ctypes", row.others, calls)
         if row.tool:
             sides["tool"] = lambda: self.start(row.tool.split(), max(1, calls // SLOWER["once"]))
         return sides
 
 
-def _of_children() -> float:
+def _python_client(source: Path, backend: str) -> list[str]:
+    """Return the command line of a client that imports the package from `source`."""
+    program = Path(__file__).with_name("clients.py")
+    return ["env", f"PYTHONPATH={source}", sys.executable, "-P", str(program), backend]
+
+
+def _export(commit: str, directory: Path) -> Path:
+    """Extract the package as it was at a commit, and return the directory to import it from."""
+    command = ["git", "archive", commit, "votequorum_ipc"]
+    archive = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
+    subprocess.run(["tar", "--extract"], cwd=directory, input=archive, check=True)
+    return directory
+
+
+def _children_cpu_time() -> float:
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return (usage.ru_utime + usage.ru_stime) * 1e6
 
 
 def alternate(rounds: int, sides: Mapping[str, Callable[[], float]]) -> dict[str, list[float]]:
-    """What each side gives in each round. Who begins changes with each round; the first one is dropped."""
-    given: dict[str, list[float]] = {name: [] for name in sides}
+    """Measure each side once per round, in alternating order. An extra first round is a warm-up."""
+    results: dict[str, list[float]] = {name: [] for name in sides}
     order = list(sides)
     for _ in range(rounds + 1):
         for name in order:
-            given[name].append(sides[name]())
+            results[name].append(sides[name]())
         order.reverse()
-    return {name: each[1:] for name, each in given.items()}
+    return {name: each[1:] for name, each in results.items()}
 
 
 @contextlib.contextmanager
-def clients_of_a_daemon() -> Iterator[Clients]:
-    """A new corosync with all clients, everything on one CPU."""
+def clients_of_a_daemon(baseline: str | None = None) -> Iterator[Clients]:
+    """Start a corosync and all clients on one CPU. `baseline` is a commit to compare with."""
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-")))
         source, c_client = Path(__file__).with_name("client.c"), str(directory / "client")
-        subprocess.run(["cc", "-O2", str(source), "-lvotequorum", "-o", c_client], check=True)
-        daemon = stack.enter_context(one_node(Config(), directory))
+        subprocess.run(["cc", "-O2", str(source), "-lvotequorum", "-lcpg", "-o", c_client], check=True)
+        # With two votes of three, the node stays quorate while the device is not being polled.
+        config = Config(nodes=(Node(1, votes=2),), device=Device(votes=1))
+        daemon = stack.enter_context(one_node(config, directory))
         stack.enter_context(daemon.host.namespace())
-        clients = Clients(daemon, c_client, stack)
+        clients = Clients(daemon, c_client, _export(baseline, directory) if baseline else None, stack)
         cpu = {max(os.sched_getaffinity(0))}
         for pid in (daemon.pid, *clients.pids()):
             for task in Path(f"/proc/{pid}/task").iterdir():

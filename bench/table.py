@@ -1,4 +1,4 @@
-"""The table of docs/performance.md: its rows, and what becomes of their rounds."""
+"""The rows of the table in docs/performance.md, and its formatting."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from .clients import TASKS
+from .clients import MAX_NODES, TASKS
 
 PAGE: Final = Path(__file__).parent.parent / "docs" / "performance.md"
 _TABLE: Final = re.compile(r"(<!-- bench -->\n)(.*?)(<!-- /bench -->)", re.DOTALL)
@@ -17,60 +17,78 @@ QUORUMTOOL: Final = "corosync-quorumtool -s"
 
 
 class Row(NamedTuple):
-    """What a user would do, and the command with which each client does it."""
+    """One operation, and the commands with which the clients perform it."""
 
     what: str
-    ours: str
-    """How our client waits; see `clients`."""
+    backend: str
+    """This library's backend; see `clients`."""
     command: str
     others: str = "getinfo"
-    """The command of the other clients, "" if they cannot do it."""
+    """The command for the C and ctypes clients, or "" if they have none."""
     tool: str = ""
-    """A program of corosync that tells the same."""
+    """A corosync tool that reports the same information."""
 
 
 ROWS: Final = (
-    Row("`getinfo`, without an event loop", "blocking", "getinfo", tool=QUORUMTOOL),
-    Row("the same, with `logging` configured and the debug log off", "logging", "getinfo"),
-    Row("the same, under asyncio", "asyncio", "getinfo"),
-    Row("the same, under trio", "trio", "getinfo"),
-    Row(f"`getinfo_all` for {TASKS} nodes, each", "blocking", "together"),
-    Row(f"`getinfo` from {TASKS} tasks at once, each, under asyncio", "asyncio", "tasks"),
-    Row("the same, under trio", "trio", "tasks"),
-    Row("`trackstart`, the current state, `trackstop`", "blocking", "trackstart", "trackstart"),
+    Row("`getinfo`, blocking", "blocking", "getinfo", tool=QUORUMTOOL),
+    Row("`getinfo`, blocking, with `logging` at level INFO", "logging", "getinfo"),
+    Row("`getinfo`, asyncio", "asyncio", "getinfo"),
+    Row("`getinfo`, trio", "trio", "getinfo"),
+    Row(f"`getinfo_all` with the local node {TASKS} times, per request", "blocking", "batch"),
+    Row(f"`getinfo` from {TASKS} concurrent asyncio tasks, per call", "asyncio", "tasks"),
+    Row(f"`getinfo` from {TASKS} concurrent trio tasks, per call", "trio", "tasks"),
+    Row("`qdevice_poll`", "blocking", "poll", "poll"),
+    Row("`trackstart`, its two events, `trackstop`", "blocking", "trackstart", "trackstart"),
+    Row(
+        "`trackstart(CURRENT)` and `dispatch` of its two events, per event",
+        "blocking",
+        "dispatch",
+        "dispatch",
+    ),
+    Row(
+        f"cpg: send {TASKS} messages of 100 bytes and receive them, per message", "blocking", "mcast", "mcast"
+    ),
+    Row(f"decode a quorum notification with {MAX_NODES} nodes", "blocking", "decode_quorum", ""),
+    Row(f"decode a nodelist notification with {MAX_NODES} nodes", "blocking", "decode_nodelist", ""),
     Row("connect and disconnect", "blocking", "connect", "connect"),
-    Row("a program that asks once, from start to end", "blocking", "once", "once", QUORUMTOOL),
-    Row("shared memory of a connection", "blocking", "memory", "memory"),
+    Row("start a program, call `getinfo` once, exit", "blocking", "once", "once", QUORUMTOOL),
+    Row("shared memory per connection", "blocking", "memory", "memory"),
 )
 
 Rounds = Mapping[str, Sequence[float]]
-"""What each client took in each round: microseconds, or KiB."""
+"""Each client's result in each round, in microseconds or KiB."""
 
 
-def table(measured: Iterable[tuple[Row, Rounds]], machine: str) -> str:
-    """The table in Markdown, and the machine below it."""
-    lines = ["| what | this library | `ctypes` | C | corosync's program |", "|---|--:|--:|--:|--:|"]
+def table(measured: Iterable[tuple[Row, Rounds]], machine: str, baseline: str | None = None) -> str:
+    """Return the table as Markdown, followed by the description of the machine."""
+    columns = {"ours": "this library", "ctypes": "`ctypes`", "C": "C", "tool": "`corosync-quorumtool`"}
+    if baseline:
+        columns["baseline"] = f"this library at {baseline}"
+    lines = [f"| operation | {' | '.join(columns.values())} |", "|---|" + "--:|" * len(columns)]
     for row, rounds in measured:
-        cells = [_cell(rounds, name, "KiB" if row.command == "memory" else "µs") for name in _COLUMNS]
+        unit = "KiB" if row.command == "memory" else "µs"
+        cells = [_cell(rounds, name, unit) for name in columns]
         lines.append(f"| {row.what} | {' | '.join(cells)} |")
     return "\n".join([*lines, "", machine, ""])
 
 
-_COLUMNS: Final = ("ours", "ctypes", "C", "tool")
-
-
 def _cell(rounds: Rounds, name: str, unit: str) -> str:
-    """The median; for others than ours also the median of their ratio to ours in the same round."""
+    """Format the median. Other clients also get the median of their per-round ratio to this library."""
     if name not in rounds:
         return ""
     value = statistics.median(rounds[name])
     if unit == "µs" and value >= 1000:
-        value, unit = value / 1000, "ms"
+        value /= 1000
+        unit = "ms"
     text = f"{_short(value)} {unit}"
     if name == "ours":
         return text
     ratio = statistics.median(a / b for a, b in zip(rounds[name], rounds["ours"], strict=True))
-    return f"{text} ({_short(ratio)}x)"
+    return f"{text} ({_ratio(ratio)}x)"
+
+
+def _ratio(value: float) -> str:
+    return f"{value:.2f}" if value < 10 else _short(value)
 
 
 def _short(value: float) -> str:

@@ -16,7 +16,7 @@ from tests.real.host import ROOT
 def test_a_ratio_is_taken_within_each_round() -> None:
     rounds = {"ours": [10.0, 400.0, 30.0], "C": [20.0, 100.0, 30.0], "tool": [20_000.0, 20_000.0, 20_000.0]}
     line = table([(ROWS[0], rounds)], "machine").splitlines()[2]
-    assert line == "| `getinfo`, without an event loop | 30 µs |  | 30 µs (1x) | 20 ms (667x) |"
+    assert line == "| `getinfo`, blocking | 30 µs |  | 30 µs (1.00x) | 20 ms (667x) |"
 
 
 def test_rounds_alternate_who_begins_and_the_first_is_dropped() -> None:

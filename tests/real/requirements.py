@@ -17,9 +17,7 @@ from .host import Host
 from .leftovers import SHARED_MEMORY
 from .pidfd import pidfd_open
 
-_NO_NAMESPACES = (
-    "corosync needs namespaces: run `make test` with user namespaces enabled, or as root with CAP_SYS_ADMIN"
-)
+_NO_NAMESPACES = "corosync needs namespaces: run `make test` as root, or with user namespaces enabled"
 
 _PROGRAMS = {
     installation.program(): "corosync",

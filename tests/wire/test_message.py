@@ -111,6 +111,11 @@ def test_a_payload_is_counted_in_bytes(payload):
     assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=payload)).message == bytes(payload)
 
 
+def test_a_number_out_of_range_names_the_type():
+    with pytest.raises(InvalidParam, match=r"^getinfo request\.nodeid: expected uint32, got -1$"):
+        votequorum.GETINFO.encode(nodeid=-1)
+
+
 def test_decode_accepts_any_buffer():
     assert votequorum.GETINFO.decode(array.array("I", GETINFO)).nodeid == 1
 

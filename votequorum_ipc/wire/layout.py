@@ -141,7 +141,7 @@ class Layout:
         try:
             data: bytes = self.construct.build_bytes(fields, self.title)
         except Exception as error:  # An adapter may raise anything.
-            raise InvalidParam(f"{self._failed_field(error)}: {reason_of(error)}") from error
+            raise self._invalid_param(error, fields) from error
         return data
 
     def decode(self, data: bytes) -> Any:
@@ -211,6 +211,15 @@ class Layout:
             except TypeError:
                 raise InvalidParam(f"{self}.{name}: expected bytes, got {fields[name]!r}") from None
             fields[name] = raw.ljust(length, b"\0")
+
+    def _invalid_param(self, error: Exception, fields: dict[str, Any]) -> InvalidParam:
+        where = self._failed_field(error)
+        for part in parts(self.construct):
+            is_number = isinstance(part.field, c.FormatField)
+            if is_number and where == f"{self}.{part.name}" and part.name in fields:
+                # construct's own message has the format code of the struct module instead of the type.
+                return InvalidParam(f"{where}: expected {part.type}, got {fields[part.name]!r}")
+        return InvalidParam(f"{where}: {reason_of(error)}")
 
     def _failed_field(self, error: Exception) -> str:
         path = getattr(error, "path", None)
