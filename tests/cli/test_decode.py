@@ -53,10 +53,10 @@ def test_files_of_any_system_can_be_read(tmp_path, encoding):
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        (SETEXPECTED + b"\1\2", "at 0x18: 2 bytes are no message: a header has 16"),
-        (SETEXPECTED[:-4], "20 bytes are no message: the header says 24"),
-        (cmap.SET_CURRENT_MAP.encode(map=1), "24 bytes are no message: "),
-        (b"\x63" + SETEXPECTED[1:], "24 bytes are no message: the id 99 is unknown"),
+        (SETEXPECTED + b"\1\2", "at 0x18: invalid message of 2 bytes: shorter than the 16-byte header"),
+        (SETEXPECTED[:-4], "invalid message of 20 bytes: the size in the header is 24"),
+        (cmap.SET_CURRENT_MAP.encode(map=1), "invalid message of 24 bytes: "),
+        (b"\x63" + SETEXPECTED[1:], "invalid message of 24 bytes: unknown id 99"),
     ],
 )
 def test_what_is_not_understood_is_named(data, problem):
@@ -68,7 +68,7 @@ def test_what_is_not_understood_is_named(data, problem):
 def test_a_mistake_in_the_text_is_one_line():
     result = decode(SETEXPECTED.hex(" ").replace("05", "O5"), "votequorum")
     assert (result.exit_code, result.stdout) == (1, "")
-    assert result.stderr == "votequorum-ipc: line 1: 'O5' is no hex, two digits a byte\n"
+    assert result.stderr == "votequorum-ipc: line 1: invalid hex 'O5'; expected two digits per byte\n"
 
 
 @pytest.mark.parametrize(

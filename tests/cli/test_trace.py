@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from typing import Self
 
 from click.testing import CliRunner
@@ -19,8 +20,9 @@ from votequorum_ipc.cli.app import app
 from votequorum_ipc.daemon import simulation
 from votequorum_ipc.daemon.services.votequorum import VotequorumService
 from votequorum_ipc.testing import simulated_cluster_in_thread
-from votequorum_ipc.trace.messages import Client, Program, Trouble
+from votequorum_ipc.trace.messages import Client, Program, SeenCall, Trouble
 from votequorum_ipc.trace.recording import Recorder
+from votequorum_ipc.wire import cpg, votequorum
 
 from .command import as_nobody, start, votequorum_ipc, without_daemon
 
@@ -52,6 +54,19 @@ def test_repeated_calls_are_counted_and_no_call_is_left_out():
     assert len(lines) < len(calls) == counted + len([line for line in lines if not line.endswith(" more")])
 
 
+def test_a_replay_prints_recorded_times_and_counts_every_call(tmp_path):
+    client = Client(Program(7, "tool"), "votequorum")
+    request = votequorum.GETINFO.encode(nodeid=1)
+    recorder = Recorder(tmp_path / "file")
+    for second, seconds in enumerate([0, 0, 0, 0.5, 0]):
+        recorder.add(SeenCall(1_000_000 + second, client, request, b"", seconds, answer_omitted=True))
+    recorder.close()
+    lines = CliRunner().invoke(app, ["trace", "--read", str(tmp_path / "file")]).output.splitlines()
+    assert lines[-1].startswith(time.strftime("%H:%M:%S.000", time.localtime(1_000_004)))
+    assert lines[-1].endswith("votequorum.getinfo: 3 more")
+    assert lines[0].endswith("votequorum.getinfo(nodeid 1) = (not in this file)")
+
+
 def test_errors_are_failures_and_troubles():
     found = objects("cmapctl", "--errors")
     assert {each["error"] for each in found} == {"NOT_EXIST"}
@@ -77,7 +92,7 @@ def test_a_file_that_is_no_recording_is_named(tmp_path):
     path.write_text("text")
     result = CliRunner().invoke(app, ["trace", "--read", str(path)])
     assert (result.exit_code, result.output.count("\n")) == (1, 1)
-    assert "not written by trace" in result.output
+    assert "not a pcap or pcapng file" in result.output
 
 
 def test_a_recording_is_not_written_over_itself(tmp_path):
@@ -104,6 +119,34 @@ def test_wireshark_names_the_fields_of_a_recording(tmp_path):
     assert "Lua" not in done.stderr
 
 
+def test_wireshark_dissects_a_message_larger_than_its_packet_limit(tmp_path):
+    if not shutil.which("tshark"):
+        cannot("tshark is not installed")
+    script = tmp_path / "corosync.lua"
+    script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
+    recorder = Recorder(tmp_path / "file")
+    for size in (300_000, 10):
+        recorder.add(
+            SeenCall(1, Client(Program(7, "a"), "cpg"), cpg.MCAST.encode(guarantee=2, message=bytes(size)))
+        )
+    recorder.close()
+    argv = [
+        "tshark",
+        "-X",
+        f"lua_script:{script}",
+        "-r",
+        tmp_path / "file",
+        "-T",
+        "fields",
+        "-e",
+        "_ws.col.Info",
+    ]
+    done = subprocess.run(
+        argv, capture_output=True, text=True, check=True, env={**os.environ, "HOME": str(tmp_path)}
+    )
+    assert done.stdout.splitlines()[1:] == ["mcast request", "request, continued", "mcast request"]
+
+
 class Tracing:
     """A running `trace`, whose output goes to a file."""
 
@@ -111,7 +154,7 @@ class Tracing:
         self.output = directory / "output"
         with self.output.open("wb") as output:
             self.process = start("trace", *options, stdout=output, stderr=output, **how)
-        self.wait_for("Ctrl-C ends this")
+        self.wait_for("press Ctrl-C to stop")
 
     def __enter__(self) -> Self:
         return self
@@ -149,9 +192,9 @@ def test_it_shows_the_clients_of_a_simulated_daemon(tmp_path):
     with (
         simulated_cluster_in_thread(1) as cluster,
         Tracing(tmp_path, "--address", cluster.address(1)) as tracing,
-        Votequorum.initialize(address=cluster.address(1)) as votequorum,
+        Votequorum.initialize(address=cluster.address(1)) as handle,
     ):
-        votequorum.setexpected(1)
+        handle.setexpected(1)
         assert f"[{os.getpid()}]" in tracing.wait_for("setexpected")
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from protocol_specs.frames import find, layout_of, load
-from votequorum_ipc.dissect import _CHANGES, changes, describe
+from votequorum_ipc.dissect import _MUTATING_REQUESTS, changes, describe
 from votequorum_ipc.wire import SERVICES, cmap, cpg, votequorum
 
 
@@ -68,7 +68,7 @@ def test_only_requests_that_change_something_are_changes():
     assert not changes(votequorum.GETINFO)
     assert not changes(cmap.SET_RESPONSE)
     named = {layout.title for layouts in SERVICES.values() for layout in layouts if changes(layout)}
-    assert named == _CHANGES
+    assert named == {f"{name} request" for name in _MUTATING_REQUESTS}
 
 
 def test_the_first_text_in_long_bytes_tells_them_apart():

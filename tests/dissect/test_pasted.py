@@ -1,13 +1,16 @@
 """Bytes are found in what people paste, and mistakes in it are named."""
 
 import contextlib
+import re
 import textwrap
+import tracemalloc
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc.dissect.pasted import MOST_BYTES, pasted
+from votequorum_ipc.dissect.extracted import MAX_BYTES
+from votequorum_ipc.dissect.pasted import pasted
 from votequorum_ipc.errors import MessageError
 from votequorum_ipc.wire import votequorum
 
@@ -67,6 +70,11 @@ def escaped(data):
     return "".join(f"\\x{byte:02x}" for byte in data)
 
 
+def collapsed(text):
+    """As a web page shows it."""
+    return re.sub(" +", " ", text)
+
+
 def wrapped(text, width):
     return "\n".join(part for line in text.splitlines() for part in textwrap.wrap(line, width))
 
@@ -90,6 +98,12 @@ def wrapped(text, width):
         pytest.param(f"\ufeff{HEXDUMP}", id="BOM"),
         pytest.param(f"[root@node1 ~]# hexdump -C message\n{HEXDUMP}[root@node1 ~]# ", id="prompts"),
         pytest.param(textwrap.indent(HEXDUMP, "> > "), id="quoted in a mail"),
+        pytest.param(REQUEST.hex(":"), id="colons"),
+        pytest.param(REQUEST.hex("-").upper(), id="dashes"),
+        pytest.param(textwrap.indent(wrapped(REQUEST.hex(":"), 45), "    "), id="colons as in openssl"),
+        pytest.param(collapsed(xxd(REQUEST)), id="collapsed xxd"),
+        pytest.param(collapsed(xxd(REQUEST)).replace("...", "…"), id="collapsed xxd with ellipses"),
+        pytest.param(collapsed(HEXDUMP), id="collapsed hexdump -C"),
         pytest.param(wrapped(HEXDUMP, 60), id="wrapped hexdump"),
         pytest.param(wrapped(xxd(REQUEST), 45), id="wrapped xxd"),
         pytest.param(wrapped(f"{REQUEST!r}", 70), id="wrapped Python"),
@@ -97,6 +111,69 @@ def wrapped(text, width):
 )
 def test_a_message_is_found(text):
     assert [found.data for found in pasted(text)] == [REQUEST]
+
+
+GDB = {
+    "x/24xb": """\
+0x4020 <buf>:\t0x02\t0x00\t0x00\t0x00\t0x00\t0x00\t0x00\t0x00
+0x4028 <buf+8>:\t0x18\t0x00\t0x00\t0x00\t0x00\t0x00\t0x00\t0x00
+0x4030 <buf+16>:\t0x03\t0x00\t0x00\t0x00\t0xab\t0x00\t0x00\t0x00""",
+    "x/6xw": """\
+0x4020 <buf>:\t0x00000002\t0x00000000\t0x00000018\t0x00000000
+0x4030 <buf+16>:\t0x00000003\t0x000000ab""",
+    "x/3xg": """\
+0x4020 <buf>:\t0x0000000000000002\t0x0000000000000018
+0x4030 <buf+16>:\t0x000000ab00000003""",
+    "p/x": """\
+$1 = {0x2, 0x0, 0x0, 0x0, 0x0, 0x0, 0x0, 0x0, 0x18, 0x0, 0x0, 0x0, 0x0, 0x0,
+  0x0, 0x0, 0x3, 0x0, 0x0, 0x0, 0xab, 0x0, 0x0, 0x0}""",
+    "p/x with repeats": "$1 = {0x2, 0x0 <repeats 7 times>, 0x18, 0x0 <repeats 7 times>, 0x3, 0x0, 0x0, 0x0, "
+    "0xab, 0x0, 0x0, 0x0}",
+    "p": r'$2 = "\002\000\000\000\000\000\000\000\030\000\000\000\000\000\000\000'
+    r'\003\000\000\000\253\000\000"',
+    "p with repeats": r"""$2 = "\002", '\000' <repeats 7 times>, "\030", '\000' <repeats 7 times>, """
+    r'"\003\000\000\000\253\000\000"',
+}
+
+
+@pytest.mark.parametrize("command", GDB)
+@pytest.mark.parametrize("paste", [str, str.expandtabs])
+def test_the_output_of_gdb_is_read(command, paste):
+    text = paste(f"(gdb) {command} buf\n{GDB[command]}\n(gdb) ")
+    assert [found.data for found in pasted(text)] == [votequorum.SETVOTES.encode(votes=3, nodeid=0xAB)]
+
+
+@settings(derandomize=True)
+@given(st.binary(min_size=1, max_size=40) | st.text("0123abc .|", min_size=1, max_size=40).map(str.encode))
+def test_collapsed_xxd_is_read_even_if_its_text_column_looks_like_hex(data):
+    assert [found.data for found in pasted(collapsed(xxd(data)))] == [data]
+
+
+def test_times_and_mac_addresses_are_not_bytes():
+    text = f"12:30:00\n02:42:ac:11:00:02\n{SETVOTES.hex(':')}\n"
+    assert [found.data for found in pasted(text)] == [SETVOTES]
+
+
+@pytest.mark.parametrize(
+    ("start", "byte", "end"),
+    [
+        ("", "00 ", ""),
+        ("", "00:", ""),
+        ("{", "0x0, ", "}"),
+        ("0: ", "00 ", ""),
+        ('sendto(3, "', r"\x00", '"'),
+    ],
+)
+def test_a_long_line_needs_little_more_memory_than_its_text(start, byte, end):
+    text = start + byte * 40_000 + end
+    tracemalloc.start()
+    try:
+        [found] = pasted(text)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert found.data == bytes(40_000)
+    assert peak < 8 * len(text)
 
 
 def test_strace_tells_who_sent_what():
@@ -139,18 +216,26 @@ CALL = f'sendto(5, "{escaped(SETVOTES)}", 24, MSG_NOSIGNAL, NULL, 0) = 24'
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        (HEXDUMP_OF_SETVOTES.replace("03", "O3"), "line 2: 'O3' is no hex"),
-        (HEXDUMP_OF_SETVOTES.replace("00000010  03", "0000001O  03"), "line 2: '0000001O' is no hex"),
-        (HEXDUMP_OF_SETVOTES.replace("00000010  ", "00000010 "), "line 2: '00000010' begins no row like"),
-        (HEXDUMP_OF_SETVOTES.replace("02 00 00 00  ", "02 00 00  "), "line 3: '00000018' is not the size"),
+        (HEXDUMP_OF_SETVOTES.replace("03", "O3"), "line 2: invalid hex 'O3'"),
+        (HEXDUMP_OF_SETVOTES.replace("00000010  03", "0000001O  03"), "line 2: invalid hex '0000001O'"),
+        (HEXDUMP_OF_SETVOTES.replace("00000010  ", "00000010 "), "line 2: the row at '00000010' has an"),
+        (collapsed(xxd(SETVOTES)).replace("1800", "18O0"), "line 1: invalid hex '18O0'"),
+        (SETVOTES.hex(":").replace("03", "O3"), "line 1: invalid hex 'O3'"),
+        ("$8 = {0x8, 0x0, 0x0...}", "line 1: gdb truncated the output"),
+        (r"""$5 = "\b\000Example", '\000' <repeats 249 times>...""", "line 1: gdb truncated the output"),
+        ("$1 = {0x0 <repeats 9999999 times>,\n" * 2, "line 2: the repeated bytes exceed the limit of 16 MiB"),
+        (HEXDUMP_OF_SETVOTES.replace("02 00 00 00  ", "02 00 00  "), "line 3: the final offset '00000018'"),
         ("0000000 0200 00 00 00\n", "line 1: the words in '0200 00 00 00' have different lengths"),
-        (xxd(SETVOTES).replace("00000010:", "00000010"), "line 2: '00000010' begins no row like"),
-        (SETVOTES.hex(" ").replace("03", "O3"), "line 1: 'O3' is no hex"),
-        (SETVOTES.hex(" ").replace("03", "003"), "line 1: '003' is no hex"),
-        (SETVOTES.hex(" ", 8).replace(" ", "\n").replace("03", "O3"), "line 3: 'O300000002000000' is no hex"),
-        (f"{CUT}\n{CALL}", r"line 1: the string breaks off at \x00\x00"),
-        (f"{wrapped(CALL, 50)}\n{CUT}", r"line 4: the string breaks off at \x00\x00"),
-        (CALL.replace("x03", "xO3"), r"line 1: the string breaks off at \x00\xO3"),
+        (xxd(SETVOTES).replace("00000010:", "00000010"), "line 2: the row at '00000010' has an"),
+        (SETVOTES.hex(" ").replace("03", "O3"), "line 1: invalid hex 'O3'"),
+        (SETVOTES.hex(" ").replace("03", "003"), "line 1: invalid hex '003'"),
+        (
+            SETVOTES.hex(" ", 8).replace(" ", "\n").replace("03", "O3"),
+            "line 3: invalid hex 'O300000002000000'",
+        ),
+        (f"{CUT}\n{CALL}", r"line 1: unterminated or invalid string near \x00\x00"),
+        (f"{wrapped(CALL, 50)}\n{CUT}", r"line 4: unterminated or invalid string near \x00\x00"),
+        (CALL.replace("x03", "xO3"), r"line 1: unterminated or invalid string near \x00\xO3"),
     ],
 )
 def test_a_mistake_is_named_and_does_not_make_another_message(text, problem):
@@ -165,9 +250,10 @@ def test_an_offset_that_does_not_go_on_begins_another_dump():
 
 def test_repeated_lines_cost_no_more_memory_than_a_long_text():
     found = pasted("00000000  01 02 03 04 05 06 07 08\n*\nffffffffff  01 02\n")
-    assert sum(len(each.data) for each in found) < MOST_BYTES
+    assert sum(len(each.data) for each in found) < MAX_BYTES
 
 
+@settings(derandomize=True)
 @given(st.text(alphabet=st.sampled_from("0189abcfx*:|>… \\'\"\n\t,b=()sendrecv"), max_size=200) | st.text())
 def test_any_text_can_be_read(text):
     with contextlib.suppress(MessageError):

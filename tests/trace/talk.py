@@ -10,8 +10,8 @@ from typing import Self
 
 from tests.real.waiting import eventually
 from votequorum_ipc.ring.buffer import Ring
-from votequorum_ipc.trace.following import Following
 from votequorum_ipc.trace.messages import Seen
+from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire import Layout
 from votequorum_ipc.wire.votequorum import GETINFO, GETINFO_RESPONSE
 
@@ -56,12 +56,12 @@ class Talk:
         self.answers.read()
 
 
-def until(following: Following, found: Callable[[list[Seen]], object]) -> list[Seen]:
+def until(tracer: Tracer, found: Callable[[list[Seen]], object]) -> list[Seen]:
     """Look until something was found in all that was seen, and return that."""
     seen: list[Seen] = []
 
     def look() -> object:
-        seen.extend(following.look())
+        seen.extend(tracer.poll())
         return found(seen)
 
     eventually(look, otherwise=lambda: f"it is among {seen}")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
+import json
 import os
+import random
 import re
 import struct
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ from votequorum_ipc.cli.trace.report import TraceLines, TraceObjects, TraceSumma
 from votequorum_ipc.errors import MessageError
 from votequorum_ipc.trace.connection import WatchedConnection
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent
-from votequorum_ipc.trace.ring import WatchedRing, _messages
+from votequorum_ipc.trace.ring import WatchedRing, _parse_chunks
 from votequorum_ipc.wire.setup import CHUNK_COMMITTED
 from votequorum_ipc.wire.votequorum import (
     EXPECTEDVOTES_NOTIFICATION,
@@ -50,19 +51,19 @@ def test_each_answer_belongs_to_its_call_through_many_wraps(talk):
     for first in range(0, 3000, 10):
         for nodeid in range(first, first + 10):
             talk.call(nodeid)
-        assert pairs(connection.look(1)) == [(n, n) for n in range(first, first + 10)]
+        assert pairs(connection.poll(1)) == [(n, n) for n in range(first, first + 10)]
 
 
 def test_a_call_without_an_answer_waits_and_is_told_once(talk):
     connection = watched(talk)
     talk.ask(7)
-    assert not [*connection.look(10)]
-    [trouble] = connection.troubles(11)
-    assert trouble.text == "has waited 1.0 s for the answer to getinfo"
-    assert not [*connection.troubles(12)]
+    assert not [*connection.poll(10)]
+    [trouble] = connection.stalls(11)
+    assert trouble.text == "no response to getinfo after 1.0 s"
+    assert not [*connection.stalls(12)]
     talk.requests.read()
     talk.answer(7)
-    [call] = connection.look(13)
+    [call] = connection.poll(13)
     assert (pairs([call]), call.seconds) == ([(7, 7)], 3)
 
 
@@ -71,12 +72,12 @@ def test_overwritten_calls_are_told_and_the_rest_keep_their_answers(talk, count)
     connection = watched(talk)
     for nodeid in range(count):
         talk.call(nodeid)
-    trouble, *calls = connection.look(1)
-    least = int(re.fullmatch(r"made (\d+) or more calls that were overwritten.*", trouble.text)[1])
+    trouble, *calls = connection.poll(1)
+    least = int(re.fullmatch(r"(\d+) or more calls were overwritten.*", trouble.text)[1])
     assert 0 < least <= count - len(calls)
     assert pairs(calls) == [(n, n) for n in range(count - len(calls), count)]
     talk.call(count)
-    assert pairs(connection.look(2)) == [(count, count)]
+    assert pairs(connection.poll(2)) == [(count, count)]
 
 
 def test_an_older_connection_begins_with_its_past(talk):
@@ -84,11 +85,11 @@ def test_an_older_connection_begins_with_its_past(talk):
         talk.call(nodeid)
     talk.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3))
     connection = watched(talk, is_new=False)
-    seen = [*connection.look(1)]
+    seen = [*connection.poll(1)]
     assert pairs(seen) == [(n, n) for n in range(5)]
     assert {each.at for each in seen} == {0}
     talk.call(5)
-    [call] = connection.look(2)
+    [call] = connection.poll(2)
     assert (call.at, pairs([call])) == (2, [(5, 5)])
 
 
@@ -96,17 +97,17 @@ def test_while_a_request_is_open_nothing_is_paired_by_guess(talk):
     talk.call(1)
     talk.ask(2)
     connection = watched(talk, is_new=False)
-    assert not [*connection.look(1)]
+    assert not [*connection.poll(1)]
     talk.requests.read()
     talk.answer(2)
-    assert pairs(connection.look(2)) == [(1, 1), (2, 2)]
+    assert pairs(connection.poll(2)) == [(1, 1), (2, 2)]
 
 
 def test_a_call_that_waits_for_the_cluster_gets_no_earlier_answer(talk):
     talk.call(1)
     talk.requests.write(QDEVICE_REGISTER.encode(name="device"))
     talk.requests.read()
-    assert not pairs(watched(talk, is_new=False).look(1))
+    assert not pairs(watched(talk, is_new=False).poll(1))
 
 
 def test_unread_events_are_told_when_the_client_does_not_get_on(talk):
@@ -114,45 +115,78 @@ def test_unread_events_are_told_when_the_client_does_not_get_on(talk):
     event = EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)
     talk.events.write(event)
     talk.events.write(event)
-    assert all(isinstance(each, SeenEvent) for each in connection.look(1))
-    assert not [*connection.troubles(1)]
-    [trouble] = connection.troubles(2)
+    assert all(isinstance(each, SeenEvent) for each in connection.poll(1))
+    assert not [*connection.stalls(1)]
+    [trouble] = connection.stalls(2)
     assert trouble.text == "does not read its events: 2 unread"
     talk.events.read()
-    assert not [*connection.troubles(3)]
+    assert not [*connection.stalls(3)]
 
 
 def test_a_full_ring_of_events_is_said_to_cost_corosync_memory(talk):
     connection = watched(talk)
     while talk.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)):
         pass
-    [*connection.look(1), *connection.troubles(1)]
-    [trouble] = connection.troubles(2)
-    assert "corosync's memory grows" in trouble.text
+    [*connection.poll(1), *connection.stalls(1)]
+    [trouble] = connection.stalls(2)
+    assert "corosync queues further events in memory" in trouble.text
 
 
-@pytest.mark.parametrize("size", [0, 2, 5000])
-def test_a_file_that_shrinks_ends_in_an_error(talk, size):
+@pytest.mark.parametrize("size", [0, 2])
+def test_a_truncated_header_file_is_an_error(talk, size):
     connection = watched(talk)
     talk.call()
     os.truncate(talk.requests.paths[0], size)
-    if size < 8:
-        with pytest.raises(MessageError):
-            [*connection.look(1)]
+    with pytest.raises(MessageError, match="ring header"):
+        [*connection.poll(1)]
 
 
-@pytest.mark.parametrize("garbage", [b"\xff" * 64, b"\xa1" * 64, os.urandom(64) * 100])
-def test_nonsense_in_the_rings_is_never_more_than_an_error_or_a_loss(talk, garbage):
+GARBAGE = {
+    "ones": b"\xff" * 6400,
+    "chunk magic": b"\xa1" * 6400,
+    **{f"seed {seed}": random.Random(seed).randbytes(6400) for seed in range(3)},
+}
+
+
+def overwrite(talk: Talk, file: int, garbage: bytes) -> None:
+    """Overwrite the start of the header (0) or data (1) file of each ring."""
+    for ring in (talk.requests, talk.answers, talk.events):
+        with Path(ring.paths[file]).open("r+b") as stream:
+            stream.write(garbage)
+
+
+@pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
+def test_garbage_in_the_ring_headers_is_an_error(talk, garbage):
     connection = watched(talk)
     talk.call()
-    for ring in (talk.requests, talk.answers, talk.events):
-        for path in ring.paths:
-            with Path(path).open("r+b") as file:
-                file.write(garbage)
-    with contextlib.suppress(MessageError):
-        for each in connection.look(1):
-            for report in (TraceLines(), TraceObjects(), TraceSummary()):
-                report.show(each)
+    overwrite(talk, 0, garbage[:8])
+    with pytest.raises(MessageError, match="ring header"):
+        [*connection.poll(1)]
+
+
+@pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
+def test_garbage_in_the_ring_data_is_a_loss_and_the_next_call_is_traced(talk, garbage):
+    connection = watched(talk)
+    talk.call(1)
+    overwrite(talk, 1, garbage)
+    [trouble] = connection.poll(1)
+    assert trouble.text == "1 or more calls were overwritten before they could be traced"
+    talk.call(2)
+    assert pairs(connection.poll(2)) == [(2, 2)]
+
+
+@pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
+def test_garbage_in_a_message_is_reported_as_unknown(talk, garbage, capsys):
+    connection = watched(talk)
+    talk.events.write(garbage[:64])
+    [event] = connection.poll(1)
+    for report in (TraceLines(), TraceObjects(), TraceSummary()):
+        report.show(event)
+        report.finish()
+    line, as_json, _, summary = capsys.readouterr().out.splitlines()
+    assert line.endswith("< votequorum.unknown message")
+    assert json.loads(as_json)["fields"] is None
+    assert summary.split() == ["1", "0", "test", "votequorum.unknown", "message"]
 
 
 def test_a_client_cannot_make_the_search_for_the_past_long(talk, monkeypatch):
@@ -161,12 +195,12 @@ def test_a_client_cannot_make_the_search_for_the_past_long(talk, monkeypatch):
     parsed = []
 
     def messages(raw, start):
-        found = _messages(raw, start)
+        found = _parse_chunks(raw, start)
         parsed.extend(found[0])
         return found
 
-    monkeypatch.setattr("votequorum_ipc.trace.ring._messages", messages)
+    monkeypatch.setattr("votequorum_ipc.trace.ring._parse_chunks", messages)
     descriptors = [os.open(path, os.O_RDONLY) for path in talk.events.paths]
     # The last message is cut, so none of the rows ends where it should.
-    assert WatchedRing(*descriptors, place=None).past(0) == []
+    assert WatchedRing(*descriptors, None).history(0) == []
     assert 0 < len(parsed) <= 512

@@ -4,13 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import gzip
+import random
+import shutil
+import subprocess
+import sys
+from pathlib import Path
 
-from hypothesis import given
+import pytest
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votequorum_ipc.errors import MessageError
+from tests.conftest import cannot
+from votequorum_ipc.errors import MessageError, NotSupported
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.recording import Recorder, read
+from votequorum_ipc.wire import cpg, votequorum
 
 TOOL = Program(17, "corosync-quorumtool", "corosync-quorumtool -s", "bash < sshd, login alice")
 
@@ -40,6 +48,109 @@ def test_everything_seen_comes_back_in_order(tmp_path):
     assert (found[3].client.program.name, found[3].text) == ("a" * 40, "was refused")
 
 
+def summary(records):
+    """The records as values that can be compared."""
+    return [
+        (
+            type(each),
+            each.at,
+            each.client.program,
+            each.client.service,
+            *(getattr(each, n, None) for n in FIELDS),
+        )
+        for each in records
+    ]
+
+
+FIELDS = ("request", "answer", "data", "text")
+VERSION_1 = Path(__file__).with_name("version-1.pcap")
+"""Written by release 98f369c0 while `corosync-quorumtool -e 1` ran."""
+
+
+def editcap(source, *options, packets=()):
+    if not shutil.which("editcap"):
+        cannot("editcap is not installed")
+    target = source.with_name("edited")
+    subprocess.run(["editcap", *options, source, target, *packets], check=True)
+    return target
+
+
+def test_a_recording_of_format_version_1_can_be_read():
+    [call] = [each for each in read(VERSION_1) if each.layout is votequorum.SETEXPECTED]
+    assert call.client.program.command == "corosync-quorumtool -e 1"
+    assert (votequorum.SETEXPECTED.decode(call.request).expected_votes, call.error) == (1, "")
+
+
+@pytest.mark.parametrize("file_format", ["pcapng", "nsecpcap", "modpcap"])
+def test_a_recording_converted_by_editcap_has_the_same_records(tmp_path, file_format):
+    path = Path(shutil.copy(VERSION_1, tmp_path))
+    assert summary(read(editcap(path, "-F", file_format))) == summary(read(path))
+
+
+def test_a_selection_of_packets_never_pairs_a_request_with_another_response(tmp_path):
+    client = Client(TOOL, "votequorum")
+    calls = [SeenCall(n, client, b"request %d" % n, b"response %d" % n) for n in (1, 2, 3)]
+    # Packet 1 describes the program.
+    selected = editcap(recorded(tmp_path / "file", *calls), "-r", packets=["2", "5-7"])
+    first, second, third = read(selected)
+    assert (first.request, first.answer, first.answer_omitted, first.error) == (b"request 1", b"", True, "")
+    assert (second.request, second.answer) == (b"", b"response 2")
+    assert (third.request, third.answer) == (b"request 3", b"response 3")
+    assert first.client.program == Program(17, "corosync-quorumtool")
+
+
+def test_a_reused_pid_is_attributed_to_the_right_program(tmp_path):
+    programs = [TOOL, Program(17, "python3", "python3 a.py"), Program(17, "python3", "python3 b.py")] * 2
+    path = recorded(tmp_path / "file", *(SeenEvent(1, Client(one, "cpg"), b"event") for one in programs))
+    assert [each.client.program for each in read(path)] == programs
+
+
+def large_messages():
+    client = Client(TOOL, "cpg")
+    sizes = (10, 262_144 - 52 - 32, 262_144 - 52 - 31, 600_000, 10)
+    payloads = [random.Random(size).randbytes(size) for size in sizes]
+    return [SeenCall(1, client, cpg.MCAST.encode(guarantee=2, message=payload)) for payload in payloads]
+
+
+def test_large_messages_survive_wireshark(tmp_path):
+    calls = large_messages()
+    path = recorded(tmp_path / "file", *calls)
+    assert summary(read(path)) == summary(calls)
+    assert summary(read(editcap(path))) == summary(calls)
+
+
+@pytest.mark.parametrize("dropped", ["2", "4"])
+def test_a_missing_fragment_is_reported(tmp_path, dropped):
+    *_, large, small = large_messages()
+    trouble, call = read(editcap(recorded(tmp_path / "file", large, small), packets=[dropped]))
+    assert (trouble.text, call.request) == ("part of a large message is not in this file", small.request)
+
+
+@pytest.mark.parametrize(
+    ("change", "problem"),
+    [
+        (lambda raw: raw[:-1], "the file is truncated"),
+        (lambda raw: gzip.compress(raw)[:-20], "the file is truncated"),
+        (lambda raw: b"", "not a pcap or pcapng file"),
+        (lambda raw: b"\x28\xb5\x2f\xfd" + raw, "compressed with zstd"),
+        (lambda raw: raw[:20] + (1).to_bytes(4, sys.byteorder) + raw[24:], "the link type is 1"),
+        (lambda raw: raw[:32] + b"\xff" * 4 + raw[36:], "the file is corrupt"),
+        (lambda raw: raw[:40] + b"\3" + raw[41:], "unsupported format version 3"),
+    ],
+)
+def test_the_error_names_what_is_wrong_with_a_file(tmp_path, change, problem):
+    path = recorded(tmp_path / "file", *(SeenEvent(n, Client(TOOL, "cpg"), b"event") for n in range(50)))
+    path.write_bytes(change(path.read_bytes()))
+    with pytest.raises(MessageError, match=f"^{path}: .*{problem}"):
+        [*read(path)]
+
+
+def test_without_dpkt_the_error_names_the_extra(monkeypatch):
+    monkeypatch.setitem(sys.modules, "dpkt", None)
+    with pytest.raises(NotSupported, match=r"votequorum-ipc\[cli\]"):
+        [*read(VERSION_1)]
+
+
 def test_only_the_owner_may_read_it_even_if_the_file_was_there(tmp_path):
     path = tmp_path / "file"
     path.write_text("before")
@@ -56,6 +167,7 @@ def test_it_may_be_compressed_whatever_its_name_is(tmp_path):
     assert [each.text for each in read(path)] == ["text"]
 
 
+@settings(derandomize=True)
 @given(st.data(), st.sampled_from([bytes, gzip.compress]))
 def test_damage_is_at_worst_an_error(tmp_path_factory, data, compressed):
     client = Client(TOOL, "votequorum")

@@ -1,4 +1,4 @@
-"""`votequorum-ipc decode`: explains the messages that somebody has as hex, or in the output of strace."""
+"""`votequorum-ipc decode`: decode messages from hex dumps, gdb or strace output."""
 
 from __future__ import annotations
 
@@ -6,104 +6,147 @@ import codecs
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import click
 
 from ..addresses import KNOWN_SERVICES
 from ..dissect import describe
-from ..dissect.pasted import MOST_BYTES, Pasted, pasted
+from ..dissect.extracted import MAX_BYTES, Pasted
+from ..dissect.pasted import pasted
 from ..errors import MessageError
 from ..wire import identify, message_id
-from .common import FAILED, give_up, printable
+from .common import FAILED, exit_with_error, printable
 
 _HEADER_SIZE: Final = 16
+_SIZE_FIELD: Final = slice(8, 12)
+
+
+class _Explanation(NamedTuple):
+    text: str
+    is_valid: bool
 
 
 @click.command("decode")
-@click.argument("words", metavar="[SERVICE] [FILE]", nargs=-1)
-def command(words: tuple[str, ...]) -> None:
-    """Explain messages, field by field: hex, hex dumps, or what `strace -xx` prints.
+@click.argument("arguments", metavar="[SERVICE] [FILE]", nargs=-1)
+def command(arguments: tuple[str, ...]) -> None:
+    """Decode messages from hex, hex dumps, or the output of gdb or `strace -xx`.
 
-    They are in FILE or on standard input, at most 16 MiB. SERVICE is votequorum, quorum, cmap, cfg or cpg.
-    Without it, a message is explained as each of them has it. Exit codes: 0 all was understood, 1 not all.
+    Reads up to 16 MiB from FILE or standard input. SERVICE is votequorum, quorum, cmap, cfg or cpg. If it is
+    omitted, each message is decoded for every service that it is valid for.
+
+    Exit status: 0 if all messages were decoded, 1 otherwise.
     """
-    named = words[:1] if words and words[0] in KNOWN_SERVICES else ()
+    services, file = _parse_arguments(arguments)
     try:
-        found = _found(_read(*words[len(named) :]))
+        sequences = _extract_bytes(_read_input(file))
     except MessageError as error:
-        give_up(str(error))
-    if not found:
-        give_up("there are no bytes in this: paste hex, a hex dump, or what strace -xx prints")
-    all_understood = True
-    for number, (text, is_understood) in enumerate(_explanations(named or KNOWN_SERVICES, found)):
-        click.echo("\n" * bool(number) + text)
-        all_understood &= is_understood
-    sys.exit(0 if all_understood else FAILED)
+        exit_with_error(str(error))
+    if not sequences:
+        exit_with_error("no bytes found; expected hex, a hex dump, or the output of gdb's x/xb or strace -xx")
+    all_valid = True
+    for number, explanation in enumerate(_explain_all(services, sequences)):
+        if number > 0:
+            click.echo()
+        click.echo(explanation.text)
+        all_valid = all_valid and explanation.is_valid
+    if not all_valid:
+        sys.exit(FAILED)
 
 
-def _read(*files: str) -> bytes:
-    """Read the input. Raises `click.UsageError`."""
+def _parse_arguments(arguments: Sequence[str]) -> tuple[Sequence[str], str]:
+    """Return the services to try, and the file name or "-"."""
+    services: Sequence[str] = KNOWN_SERVICES
+    files = list(arguments)
+    if files and files[0] in KNOWN_SERVICES:
+        services = [files.pop(0)]
+    elif len(files) > 1:
+        raise click.UsageError(f"unknown service {files[0]!r}; choose from {', '.join(KNOWN_SERVICES)}")
     if len(files) > 1:
-        raise click.UsageError(f"{printable(files[0])} is not one of {', '.join(KNOWN_SERVICES)}")
-    try:
-        with Path(files[0]).open("rb") if files and files[0] != "-" else sys.stdin.buffer as file:
-            raw = file.read(MOST_BYTES + 1)
-    except OSError as error:
-        text = f"{printable(files[0])} is no service, and no file that can be read: {error.strerror}"
-        raise click.UsageError(text) from None
-    if len(raw) > MOST_BYTES:
-        give_up(f"this has more than {MOST_BYTES >> 20} MiB: pass a part of it")
+        raise click.UsageError(f"unexpected extra argument {files[1]!r}")
+    return services, files[0] if files else "-"
+
+
+def _read_input(file: str) -> bytes:
+    if file == "-":
+        raw = sys.stdin.buffer.read(MAX_BYTES + 1)
+    else:
+        try:
+            with Path(file).open("rb") as stream:
+                raw = stream.read(MAX_BYTES + 1)
+        except OSError as error:
+            message = f"{file!r} is neither a service nor a readable file: {error.strerror}"
+            raise click.UsageError(message) from None
+    if len(raw) > MAX_BYTES:
+        exit_with_error(f"the input exceeds {MAX_BYTES >> 20} MiB; split it into smaller parts")
     return raw
 
 
-def _found(raw: bytes) -> list[Pasted]:
-    """Find the bytes in the input, which may be text in any encoding, or the bytes themselves."""
+def _extract_bytes(raw: bytes) -> list[Pasted]:
+    """Find the bytes in the input, which is UTF-8 text, UTF-16 text or binary data."""
     if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return pasted(raw.decode("utf-16", "replace"))
-    return [Pasted(1, raw)] if b"\0" in raw[:_HEADER_SIZE] else pasted(raw.decode("utf-8", "replace"))
+    if b"\0" in raw[:_HEADER_SIZE]:
+        return [Pasted(1, raw)]
+    return pasted(raw.decode("utf-8", "replace"))
 
 
-def _size(data: bytes) -> int:
-    """Return the size in a message's header."""
-    return int.from_bytes(data[8:12], sys.byteorder, signed=True)
+def _declared_size(message: bytes) -> int:
+    return int.from_bytes(message[_SIZE_FIELD], sys.byteorder, signed=True)
 
 
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the messages in a row of bytes, each with its position."""
+def _split_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the offset and bytes of each message. After an invalid size, the rest counts as one message."""
     start = 0
     while start < len(data):
-        size = _size(data[start : start + _HEADER_SIZE])
-        end = start + size if _HEADER_SIZE <= size <= len(data) - start else len(data)
-        yield start, data[start:end]
-        start = end
+        size = _declared_size(data[start : start + _HEADER_SIZE])
+        remaining = len(data) - start
+        if not _HEADER_SIZE <= size <= remaining:
+            size = remaining
+        yield start, data[start : start + size]
+        start += size
 
 
-def _explanations(services: Sequence[str], found: Sequence[Pasted]) -> Iterator[tuple[str, bool]]:
-    """Yield an explanation for each message, and whether the message was understood."""
-    for part in found:
-        for start, message in _messages(part.data):
-            line = f"line {part.line}: " if len(found) > 1 else ""
-            where = f"{line}at {start:#x}: " if start else line
-            texts, problem = _explained(services, message, part.from_server)
-            yield from ((where + text, True) for text in texts)
-            if not texts:
-                yield f"{where}{len(message)} bytes are no message: {printable(problem)}", False
+def _explain_all(services: Sequence[str], sequences: Sequence[Pasted]) -> Iterator[_Explanation]:
+    for sequence in sequences:
+        for offset, message in _split_messages(sequence.data):
+            location = ""
+            if len(sequences) > 1:
+                location += f"line {sequence.line}: "
+            if offset:
+                location += f"at {offset:#x}: "
+            try:
+                for text in _interpretations(services, message, sequence.from_server):
+                    yield _Explanation(location + text, is_valid=True)
+            except MessageError as error:
+                text = f"invalid message of {len(message)} bytes: {printable(str(error))}"
+                yield _Explanation(location + text, is_valid=False)
 
 
-def _explained(services: Sequence[str], message: bytes, from_server: bool | None) -> tuple[list[str], str]:
-    """Return what a message may be. If it is none, return why."""
-    if len(message) < _HEADER_SIZE or _size(message) != len(message):
-        return [], f"the header says {_size(message)}" if len(message) >= _HEADER_SIZE else "a header has 16"
-    texts, problem = [], f"the id {message_id(message)} is unknown"
-    for is_answer in (False, True) if from_server is None else (from_server,):
+def _interpretations(services: Sequence[str], message: bytes, from_server: bool | None) -> list[str]:
+    """Return an annotated dump for each service and direction in which `message` is valid.
+
+    Raises:
+        MessageError: If there is none.
+    """
+    if len(message) < _HEADER_SIZE:
+        raise MessageError(f"shorter than the {_HEADER_SIZE}-byte header")
+    if _declared_size(message) != len(message):
+        raise MessageError(f"the size in the header is {_declared_size(message)}")
+
+    directions = [False, True] if from_server is None else [from_server]
+    last_error = MessageError(f"unknown id {message_id(message)}")
+    texts = []
+    for direction in directions:
         for service in services:
             try:
-                layout = identify(service, message, is_answer)
+                layout = identify(service, message, direction)
             except MessageError:
                 continue
             try:
                 texts.append(f"{service} {layout}: {describe(layout, message)}\n{layout.dump(message)}")
             except MessageError as error:
-                problem = str(error)
-    return texts, problem
+                last_error = error
+    if not texts:
+        raise last_error
+    return texts

@@ -1,8 +1,8 @@
-"""Messages in words, for logs and people.
+"""One-line, human-readable descriptions of messages, for logs and `trace`.
 
-Strategy: a field is its name and its value, "nodeid 1". Tables list the fields and the messages that read
-better in another way, and the fields that say nothing to people. Texts are quoted as in Python, so that no
-peer sends control characters to a terminal.
+By default, a field is shown as its name and value, such as "nodeid 1". The tables at the end of this module
+hide some fields and format others specially. Strings are shown with `repr`, so that a peer cannot send
+control characters to the terminal.
 """
 
 from __future__ import annotations
@@ -10,152 +10,219 @@ from __future__ import annotations
 import enum
 import errno
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 from ..errors import CsErrorCode, MessageError
-from ..types import InfoFlags, NodeState, QuorumType, ShutdownFlags, TrackFlags, TrackType
-from ..wire import Layout, reply_error
+from ..types import QDEVICE_NODEID, InfoFlags, NodeState, QuorumType, ShutdownFlags, TrackFlags, TrackType
+from ..wire import Kind, Layout, reply_error
 from ..wire.values import decode_value
 
 __all__ = ["changes", "describe"]
 
-_CHANGES: Final = frozenset(
-    f"{name} request"
-    for name in (
-        *("setexpected", "setvotes"),
-        *("qdevice_register", "qdevice_unregister", "qdevice_update", "qdevice_master_wins"),
-        *("qdevice_set_extra_info", "set", "delete", "adjust_int", "join", "leave"),
-        *("killnode", "tryshutdown", "replytoshutdown", "reload_config", "reopen_log_files", "ringreenable"),
-    )
+_MUTATING_REQUESTS: Final = frozenset(
+    {
+        # votequorum
+        "setexpected",
+        "setvotes",
+        "qdevice_register",
+        "qdevice_unregister",
+        "qdevice_update",
+        "qdevice_master_wins",
+        "qdevice_set_extra_info",
+        # cmap
+        "set",
+        "delete",
+        "adjust_int",
+        # cpg
+        "join",
+        "leave",
+        # cfg
+        "killnode",
+        "tryshutdown",
+        "replytoshutdown",
+        "reload_config",
+        "reopen_log_files",
+        "ringreenable",
+    }
 )
 
-_MOST_BYTES: Final = 40
-"""The most bytes to show. Of longer data, only the size and the first text are shown, which distinguishes
-Pacemaker's messages."""
+_MAX_SHOWN_BYTES: Final = 40
+"""Longer data is summarized by its size and its first ASCII string, which identifies Pacemaker's messages."""
 
-_TEXT: Final = re.compile(rb"[ -~]{12,60}")
+_ASCII_STRING: Final = re.compile(rb"[ -~]{12,60}")
 
 
 def changes(message: Layout) -> bool:
-    """Whether a message is a request that changes something in the cluster or at a node."""
-    return message.title in _CHANGES
+    """Return whether `message` is a request that modifies the state of the cluster or of a node."""
+    return message.kind is Kind.REQUEST and message.name in _MUTATING_REQUESTS
 
 
 def describe(message: Layout, data: bytes) -> str:
-    """Describe a message.
+    """Describe a message in one line.
 
-    A request is "getinfo(nodeid 1)", and its response "OK, quorate, 3 of 4 votes" or the name of an error,
-    such as "NOT_EXIST". An event is "expectedvotes_notification: expected votes 4". Invalid bytes do not
-    raise an error.
+    Args:
+        message: The layout of the message.
+        data: The bytes of the message. Malformed data is described as such and does not raise.
+
+    Returns:
+        For example, "getinfo(nodeid 1)" for a request, "OK, quorate, 3 of 4 votes" or "NOT_EXIST" for a
+        response, and "expectedvotes_notification: expected votes 4" for an event.
     """
-    kind = message.title.rpartition(" ")[2]
     try:
-        if kind == "response" and (error := reply_error(data)) not in (0, CsErrorCode.OK):
-            return error_name(error)
-        said = ", ".join(filter(None, _said(message, message.decode(data))))
+        if message.kind is Kind.RESPONSE and reply_error(data) not in (0, CsErrorCode.OK):
+            return error_name(reply_error(data))
+        fields = _describe_fields(message, message.decode(data))
     except MessageError as error:
         return f"malformed: {error}"
-    if kind == "request":
-        return f"{message.name}({said})"
-    if kind == "response":
-        return f"OK, {said}" if said else "OK"
-    return f"{message.name}: {said}"
+    if message.kind is Kind.REQUEST:
+        return f"{message.name}({fields})"
+    if message.kind is Kind.EVENT:
+        return f"{message.name}: {fields}"
+    if fields:
+        return f"OK, {fields}"
+    return "OK"
 
 
 def error_name(error: int) -> str:
-    """Return the name of an error: a `cs_error_t`, or a negative errno in the response to a connection
-    request."""
+    """Return the name of a `cs_error_t`, or of the negative errno in a connection response."""
     try:
         return CsErrorCode(error).name
     except ValueError:
         return errno.errorcode.get(-error, f"error {error}")
 
 
-def _said(message: Layout, fields: Any) -> list[str]:
-    if message.title in _MESSAGES:
-        return [_MESSAGES[message.title](fields)]
-    return [
-        _FIELDS[name](value) if name in _FIELDS else f"{name.replace('_', ' ')} {_shown(value)}"
-        for name, value in fields._asdict().items()
-    ]
+def _describe_fields(message: Layout, fields: Any) -> str:
+    if message.title in _MESSAGE_FORMATTERS:
+        return _MESSAGE_FORMATTERS[message.title](fields)
+    descriptions = []
+    for name, value in fields._asdict().items():
+        if name in _FIELD_FORMATTERS:
+            descriptions.append(_FIELD_FORMATTERS[name](value))
+        elif name not in _HIDDEN_FIELDS:
+            descriptions.append(f"{name.replace('_', ' ')} {_format_value(value)}")
+    return ", ".join(filter(None, descriptions))
 
 
-def _shown(value: Any) -> str:
-    if isinstance(value, bytes) and len(value) > _MOST_BYTES:
-        text = _TEXT.search(value)
-        return f"{len(value)} bytes" + (f" with {text[0].decode()!r}" if text else "")
-    return repr(value)
+def _format_value(value: Any) -> str:
+    if not isinstance(value, bytes) or len(value) <= _MAX_SHOWN_BYTES:
+        return repr(value)
+    text = _ASCII_STRING.search(value)
+    if text:
+        return f"{len(value)} bytes with {text[0].decode()!r}"
+    return f"{len(value)} bytes"
 
 
-def _quorate(quorate: int) -> str:
+def _format_quorate(quorate: int) -> str:
     return "quorate" if quorate else "not quorate"
 
 
-def _value(type_: int, raw: bytes) -> str:
-    """Describe a value of cmap."""
-    return _shown(decode_value(type_, raw)) if raw else "nothing"
+def _format_cmap_value(value_type: int, raw: bytes) -> str:
+    if not raw:
+        return "empty"
+    return _format_value(decode_value(value_type, raw))
 
 
-def _named(kind: type[enum.IntEnum | enum.IntFlag]) -> Callable[[int], str]:
-    def name(number: int) -> str:
-        try:
-            return kind(number).name or str(number)
-        except ValueError:
-            return str(number)
-
-    return name
+def _format_enum(enum_class: type[enum.IntEnum | enum.IntFlag], number: int) -> str:
+    try:
+        return enum_class(number).name or str(number)
+    except ValueError:
+        return str(number)
 
 
-def _nodes(what: str) -> Callable[[Any], str]:
-    """Return a function that lists nodes, nodes with their states, or processes. An empty list becomes ""."""
-    return lambda items: f"{what} {' '.join(map(_node, items))}" if items else ""
+def _format_list(label: str, items: Sequence[int | tuple[int, ...]]) -> str:
+    """Format a list of node ids, of nodes with their states, or of cpg members. Empty lists are omitted."""
+    if not items:
+        return ""
+    return f"{label} {' '.join(map(_format_list_item, items))}"
 
 
-def _node(item: int | tuple[int, ...]) -> str:
+def _format_list_item(item: int | tuple[int, ...]) -> str:
     match item:
-        case (0, _):
+        case (nodeid, _) if nodeid == QDEVICE_NODEID:
             return "device"
+        case (nodeid, NodeState.MEMBER):
+            return str(nodeid)
         case (nodeid, state):
-            return str(nodeid) if state == NodeState.MEMBER else f"{nodeid} ({NodeState(state).name})"
+            return f"{nodeid} ({_format_enum(NodeState, state)})"
         case (nodeid, pid, _):
             return f"{nodeid}:{pid}"
     return str(item)
 
 
-_FIELDS: Final[Mapping[str, Callable[[Any], str]]] = {
-    **dict.fromkeys(
-        ("error", "context", "guarantee", "reason_length", "value_len", "version", "model"), lambda _: ""
-    ),
-    **dict.fromkeys(("iter_handle", "iteration_handle", "track_handle", "track_inst_handle"), lambda _: ""),
-    **dict.fromkeys(("connection", "connection_type", "link_status", "interfaces", "addrs"), lambda _: ""),
-    **dict.fromkeys(("name", "key_name", "group_name", "group", "prefix", "message"), _shown),
-    "quorate": _quorate,
-    "ring_id": lambda ring_id: f"ring {ring_id}",
-    "track_flags": _named(TrackFlags),
-    "track_type": _named(TrackType),
-    "quorum_type": _named(QuorumType),
-    "node_list": _nodes("nodes"),
-    "view_list": _nodes("nodes"),
-    "member_list": _nodes("members"),
-    "joined_list": _nodes("joined"),
-    "left_list": _nodes("left"),
-}
-"""Fields that are shown in a special way, or not at all."""
+def _format_getinfo_response(info: Any) -> str:
+    quorate = _format_quorate(info.flags & InfoFlags.QUORATE)
+    return f"{quorate}, {info.total_votes} of {info.expected_votes} votes"
 
-_MESSAGES: Final[Mapping[str, Callable[[Any], str]]] = {
-    "getinfo response": lambda info: (
-        f"{_quorate(info.flags & InfoFlags.QUORATE)}, {info.total_votes} of {info.expected_votes} votes"
-    ),
-    "set request": lambda key: f"{key.key_name!r}, {_value(key.type, key.value)}",
-    "get response": lambda key: (
-        _value(key.type, key.value[: key.value_len]) if key.value else f"{key.value_len} bytes long"
-    ),
-    "notify_callback event": lambda key: (
-        f"{key.key_name!r} was {_value(key.old_value_type, key.old_value)}, "
-        f"is {_value(key.new_value_type, key.new_value)}"
-    ),
-    "tryshutdown request": lambda request: _named(ShutdownFlags)(request.flags),
-    "testshutdown event": lambda event: _named(ShutdownFlags)(event.flags),
+
+def _format_set_request(request: Any) -> str:
+    return f"{request.key_name!r}, {_format_cmap_value(request.type, request.value)}"
+
+
+def _format_get_response(response: Any) -> str:
+    if not response.value:  # The client only queried the length.
+        return f"{response.value_len} bytes long"
+    return _format_cmap_value(response.type, response.value[: response.value_len])
+
+
+def _format_key_change(event: Any) -> str:
+    old = _format_cmap_value(event.old_value_type, event.old_value)
+    new = _format_cmap_value(event.new_value_type, event.new_value)
+    return f"{event.key_name!r} was {old}, is {new}"
+
+
+def _format_shutdown(message: Any) -> str:
+    return _format_enum(ShutdownFlags, message.flags)
+
+
+_HIDDEN_FIELDS: Final = frozenset(
+    {
+        "addrs",
+        "connection",
+        "connection_type",
+        "context",
+        "error",
+        "guarantee",
+        "interfaces",
+        "iter_handle",
+        "iteration_handle",
+        "link_status",
+        "model",
+        "reason_length",
+        "track_handle",
+        "track_inst_handle",
+        "value_len",
+        "version",
+    }
+)
+
+_FIELD_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
+    "name": _format_value,
+    "key_name": _format_value,
+    "group_name": _format_value,
+    "group": _format_value,
+    "prefix": _format_value,
+    "message": _format_value,
+    "quorate": _format_quorate,
+    "ring_id": "ring {}".format,
+    "track_flags": partial(_format_enum, TrackFlags),
+    "track_type": partial(_format_enum, TrackType),
+    "quorum_type": partial(_format_enum, QuorumType),
+    "node_list": partial(_format_list, "nodes"),
+    "view_list": partial(_format_list, "nodes"),
+    "member_list": partial(_format_list, "members"),
+    "joined_list": partial(_format_list, "joined"),
+    "left_list": partial(_format_list, "left"),
 }
-"""Messages whose fields are described together."""
+"""Formatters by field name. The field name is not added to their result."""
+
+_MESSAGE_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
+    "getinfo response": _format_getinfo_response,
+    "set request": _format_set_request,
+    "get response": _format_get_response,
+    "notify_callback event": _format_key_change,
+    "tryshutdown request": _format_shutdown,
+    "testshutdown event": _format_shutdown,
+}
+"""Formatters for whole messages, by title."""

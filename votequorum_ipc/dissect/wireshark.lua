@@ -1,11 +1,16 @@
 
--- What wireshark.py writes above: `header`, `is_little_endian`, `errors`, and `messages` with the name of each
--- message, then for each field its name, type, offset and size; -1 is the rest of the message.
+-- wireshark.py prepends `header_size`, `is_little_endian`, `errors` and `messages`. Each entry of `messages`
+-- holds the message name, followed by the name, type, offset and size of each field. A size of -1 means the rest
+-- of the message. trace/recording.py defines the packet header.
 
-local ways = {[0] = "request", "response", "event", "trouble", "program"}
+local kinds = {[0] = "request", "response", "event", "trouble", "program"}
+local REQUEST, RESPONSE, EVENT = 0, 1, 2
+local CONTINUATION_FLAG = 2
+local CS_OK = 1
+
 local corosync = Proto("corosync", "corosync IPC")
 local fields = {
-  way = ProtoField.uint8("corosync.way", "way", base.DEC, ways),
+  way = ProtoField.uint8("corosync.way", "kind", base.DEC, kinds),
   pid = ProtoField.uint32("corosync.pid", "process"),
   service = ProtoField.stringz("corosync.service", "service"),
   program = ProtoField.stringz("corosync.program", "program"),
@@ -14,7 +19,7 @@ local fields = {
   text = ProtoField.string("corosync.text", "text"),
 }
 
--- Fields with one name and type in several messages of a service are one field for Wireshark.
+-- Within a service, message fields with the same name and type share one Wireshark field.
 local function key_of(message, field)
   return "corosync." .. message:match("%a+") .. "." .. field[1], field[2]
 end
@@ -27,36 +32,42 @@ for message, parts in pairs(messages) do
 end
 corosync.fields = fields
 
-local function number(buffer)
+local function read_int(buffer)
   return is_little_endian and buffer:le_int() or buffer:int()
 end
 
 function corosync.dissector(buffer, packet, tree)
-  local way, service, program = buffer(1, 1):uint(), buffer(8, 12):stringz(), buffer(20, 32):stringz()
-  local client = program .. "[" .. number(buffer(4, 4)) .. "]"
+  local kind, service, program = buffer(1, 1):uint(), buffer(8, 12):stringz(), buffer(20, 32):stringz()
+  local client = program .. "[" .. read_int(buffer(4, 4)) .. "]"
   local top = tree:add(corosync, buffer())
   top:add(fields.way, buffer(1, 1))
-  top:add(fields.pid, buffer(4, 4), number(buffer(4, 4)))
+  top:add(fields.pid, buffer(4, 4), read_int(buffer(4, 4)))
   top:add(fields.service, buffer(8, 12))
   top:add(fields.program, buffer(20, 32))
   packet.cols.protocol = service == "" and "corosync" or service
-  packet.cols.src = way == 0 and client or "corosync"
-  packet.cols.dst = way == 0 and "corosync" or client
+  packet.cols.src = kind == REQUEST and client or "corosync"
+  packet.cols.dst = kind == REQUEST and "corosync" or client
 
-  local body = buffer(header):tvb()
-  if way > 2 then
-    top:add(fields.text, body())
-    packet.cols.info = ways[way] .. ": " .. body():string()
+  local flags = buffer(2, 1):uint()
+  if math.floor(flags / CONTINUATION_FLAG) % 2 == 1 then
+    packet.cols.info = kinds[kind] .. ", continued"
     return
   end
-  local message = service .. " " .. ways[way] .. " " .. number(body(0, 4))
+
+  local body = buffer(header_size):tvb()
+  if kind > EVENT then
+    top:add(fields.text, body())
+    packet.cols.info = kinds[kind] .. ": " .. body():string()
+    return
+  end
+  local message = service .. " " .. kinds[kind] .. " " .. read_int(body(0, 4))
   local parts = messages[message] or {"unknown"}
-  local info = parts[1] .. " " .. ways[way]
+  local info = parts[1] .. " " .. kinds[kind]
   top:add(fields.message, info)
-  if way == 1 then
-    local error = number(body(16, 4))
+  if kind == RESPONSE then
+    local error = read_int(body(16, 4))
     top:add(fields.error, body(16, 4), error)
-    if error ~= 1 then
+    if error ~= CS_OK then
       packet.cols.info = info .. ": " .. (errors[error] or error)
       return
     end

@@ -1,6 +1,10 @@
-"""What programs say to corosync and what it answers, seen from outside.
+"""Passive tracing of the messages between corosync and its clients.
 
-Strategy: each client of corosync has three rings in /dev/shm, which root can read. `arrivals` opens them as
-soon as corosync makes them, and `programs` knows whose they are. `ring` reads one of them, `connection` pairs
-calls and answers, and `following` does so for all. What was seen is in `messages`; `recording` keeps it.
+Each client has three ring buffers in /dev/shm, which root can read. The modules, from the bottom up:
+
+- `discovery` opens the ring files as soon as corosync creates them, and `programs` identifies the client.
+- `ring` reads one ring buffer.
+- `connection` matches the requests of one connection with their responses.
+- `tracer` polls all connections and returns the records defined in `messages`.
+- `recording` writes those records to a pcap file and reads them back.
 """

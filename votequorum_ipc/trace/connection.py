@@ -1,168 +1,214 @@
-"""Follows one connection: finds the call for each answer, and notices troubles that no message shows.
+"""Traces one connection: matches responses with requests, and detects stalls.
 
-Strategy: answers have no numbers, but they come in the order of the requests. The ring of answers is read
-before that of requests, so that every new answer has its request. This must begin at a moment when no request
-was open, which `_quiet_moment` finds: corosync had taken the last request, and then answered. If messages
-were overwritten, the next such moment is needed. The last answers before it belong to the last requests.
-Calls whose answers are gone are reported as lost.
+Responses carry no request id, but they arrive in request order. The response ring is read before the request
+ring, so the request for every new response has already been seen.
+
+Matching by order must start at a moment when no request is in flight; `_find_idle_point` looks for one. The
+same is needed to resynchronize after messages were overwritten. The last responses before that point belong
+to the last requests before it, and requests whose responses were overwritten are reported as lost.
 """
 
 from __future__ import annotations
 
 import collections
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from ..wire import Kind
 from .messages import Client, Seen, SeenCall, SeenEvent, Trouble, message_name
 from .ring import WatchedRing
 
-_LOOKS: Final = 200
-"""How many times `_quiet_moment` looks. This takes about as long as ten calls of a fast client."""
+_IDLE_POINT_SAMPLES: Final = 200
+"""Number of samples in `_find_idle_point`. They take about as long as ten calls of a fast client."""
 
-_MOST_OPEN: Final = 10_000
-"""The most calls that may wait for an answer. Only a client that writes nonsense has more."""
+_MAX_PENDING: Final = 10_000
+"""Maximum number of requests without a response. Only a misbehaving client exceeds it."""
 
-_PATIENCE: Final = 0.5
-"""Seconds that an answer, or the reading of an event, may take before a trouble is reported."""
+_STALL_THRESHOLD: Final = 0.5
+"""Seconds after which a missing response or an unread event is reported."""
 
-_TELL_AGAIN: Final = 10
-"""A trouble that goes on is reported again when it has lasted ten times as long."""
+_STALL_REPORT_FACTOR: Final = 10
+"""An ongoing stall is reported again each time its duration has grown by this factor."""
 
-_DEFERRED: Final = {"qdevice_register", "tryshutdown", "reload_config"}
-"""Calls that corosync answers only after the cluster has agreed. Until then, the rings look as if the call
-were already answered."""
+_NEARLY_FULL: Final = 0.9
+
+_DEFERRED_CALLS: Final = {"qdevice_register", "tryshutdown", "reload_config"}
+"""Calls whose response waits for the cluster. While one is in flight, the rings look idle."""
+
+
+class _PendingRequest(NamedTuple):
+    seen_at: float
+    data: bytes
+
+
+class _IdlePoint(NamedTuple):
+    """The write pointers at a moment when no request was in flight."""
+
+    requests: int
+    responses: int
 
 
 class WatchedConnection:
-    """A connection whose rings can be read."""
+    """A traced connection.
 
-    def __init__(self, client: Client, descriptors: Sequence[int], *, is_new: bool) -> None:
-        """Take over the descriptors: header and data of the rings for requests, answers and events.
+    Args:
+        client: The program and service.
+        fds: The header and data file descriptors of the request, response and event rings. `close` closes
+            them.
+        is_new: Whether the connection was opened after the trace started. If not, the first `poll` also
+            yields the earlier messages that are still in the rings.
+    """
 
-        If the connection `is_new`, it is followed from its first message on. Otherwise, the first look also
-        returns older messages that are still in the rings.
-        """
+    def __init__(self, client: Client, fds: Sequence[int], *, is_new: bool) -> None:
         self.client = client
-        pairs = zip(descriptors[::2], descriptors[1::2], strict=True)
-        self._rings = [WatchedRing(*pair, 0 if is_new else None) for pair in pairs]
-        self._requests, self._answers, self._events = self._rings
-        self._open: collections.deque[tuple[float, bytes]] = collections.deque()
-        """The requests without an answer, each with the time when it was first seen."""
-        self._in_step = True
-        """Whether the next answer belongs to the first request in `_open`."""
-        self._read = (-1, 0.0)
-        """The word up to which the client has read its events, and the time when it got there."""
-        self._told: dict[str, float] = {}
-        """How long each trouble had lasted when it was last reported."""
+        position = 0 if is_new else None
+        self._requests = WatchedRing(fds[0], fds[1], position)
+        self._responses = WatchedRing(fds[2], fds[3], position)
+        self._events = WatchedRing(fds[4], fds[5], position)
+        self._pending: collections.deque[_PendingRequest] = collections.deque()
+        self._in_sync = True
+        """Whether the next response belongs to the first pending request."""
+        self._event_read_pointer = -1
+        self._event_progress_at = 0.0
+        """When the client last read an event or had none to read."""
+        self._reported_stalls: dict[str, float] = {}
+        """The duration of each ongoing stall when it was last reported."""
 
     def close(self) -> None:
-        for ring in self._rings:
-            ring.close()
+        self._requests.close()
+        self._responses.close()
+        self._events.close()
 
-    def look(self, now: float) -> Iterator[Seen]:
-        """Yield what is new. Raises `MessageError` if the content of the rings is invalid."""
-        if self._in_step:
-            answers, requests = self._answers.take(), self._requests.take()
-            self._open.extend((now, request) for request in requests or ())
-            if answers is None or requests is None or len(self._open) > _MOST_OPEN:
-                self._in_step = False
-            else:
-                yield from self._answered(now, answers)
-        if not self._in_step:
-            yield from self._fall_into_step(now)
-        is_first = self._events.place is None
-        events = self._events.take()
-        if events is None:
-            events = self._events.past(self._events.pointers()[0])
-            if not is_first:
-                yield Trouble(now, self.client, "got events that were overwritten before they could be read")
-        for data in events:
-            yield SeenEvent(0 if is_first else now, self.client, data)
+    def poll(self, now: float) -> Iterator[Seen]:
+        """Yield the new calls and events. Raises `MessageError` if a ring is corrupt."""
+        if self._in_sync:
+            yield from self._poll_calls(now)
+        if not self._in_sync:
+            yield from self._resynchronize(now)
+        yield from self._poll_events(now)
 
     def unanswered(self, now: float) -> Iterator[SeenCall]:
-        """Return the calls that had no answer when the connection ended."""
-        return (SeenCall(now, self.client, request, b"", now - asked) for asked, request in self._open)
+        """Yield the calls that are still pending. Call this after the connection has closed."""
+        for request in self._pending:
+            yield SeenCall(now, self.client, request.data, b"", now - request.seen_at)
 
-    def _answered(self, now: float, answers: list[bytes]) -> Iterator[SeenCall]:
-        """Yield the calls that these answers complete."""
-        waiting = collections.deque(answers)
-        while self._open and (waiting or self._is_one_way(self._open[0][1])):
-            asked, request = self._open.popleft()
-            answer = b"" if self._is_one_way(request) else waiting.popleft()
-            yield SeenCall(now, self.client, request, answer, now - asked)
-        self._in_step = not waiting
+    def is_flow_controlled(self) -> bool:
+        return self._requests.is_flow_controlled()
+
+    def _poll_calls(self, now: float) -> Iterator[SeenCall]:
+        new_responses = self._responses.take()
+        new_requests = self._requests.take()
+        for data in new_requests or ():
+            self._pending.append(_PendingRequest(now, data))
+        if new_responses is None or new_requests is None or len(self._pending) > _MAX_PENDING:
+            self._in_sync = False
+            return
+
+        responses = collections.deque(new_responses)
+        while self._pending:
+            if self._is_one_way(self._pending[0].data):
+                response = b""
+            elif responses:
+                response = responses.popleft()
+            else:
+                break
+            request = self._pending.popleft()
+            yield SeenCall(now, self.client, request.data, response, now - request.seen_at)
+        if responses:
+            self._in_sync = False
+
+    def _poll_events(self, now: float) -> Iterator[Seen]:
+        is_first_poll = self._events.position is None
+        events = self._events.take()
+        if events is None:
+            events = self._events.history(self._events.write_pointer())
+            if not is_first_poll:
+                yield Trouble(now, self.client, "events were overwritten before they could be traced")
+        at = 0 if is_first_poll else now
+        for data in events:
+            yield SeenEvent(at, self.client, data)
 
     def _is_one_way(self, request: bytes) -> bool:
         layout = self.client.layout(Kind.REQUEST, request)
         return layout is not None and not layout.is_answered
 
-    # --- when it is not known which answer belongs to which request ---
+    def _request_name(self, request: bytes) -> str:
+        return message_name(self.client.layout(Kind.REQUEST, request))
 
-    def _fall_into_step(self, now: float) -> Iterator[Seen]:
-        """Find a quiet moment, and yield the calls before it that are still in the rings."""
-        moment = self._quiet_moment()
-        if moment is None:
+    def _resynchronize(self, now: float) -> Iterator[Seen]:
+        """Find an idle point, and yield the calls before it that are still in the rings."""
+        idle_point = self._find_idle_point()
+        if idle_point is None:
             return
-        is_first = self._requests.place is None
-        new = self._requests.take(moment[0])
-        requests = self._requests.past(moment[0]) if new is None else [r for _, r in self._open] + new
+        is_first_poll = self._requests.position is None
+        new_requests = self._requests.take(idle_point.requests)
+        if new_requests is None:
+            requests = self._requests.history(idle_point.requests)
+        else:
+            requests = [request.data for request in self._pending] + new_requests
         requests = [request for request in requests if not self._is_one_way(request)]
-        answers = self._answers.past(moment[1])
-        is_open = requests and message_name(self.client.layout(Kind.REQUEST, requests[-1])) in _DEFERRED
-        found = 0 if is_open else min(len(requests), len(answers))
-        lost = len(requests) - found
-        if not is_first and (lost or new is None):
-            # There are more if the ring was overwritten several times.
-            text = f"made {max(lost, 1)} or more calls that were overwritten before they could be read"
-            yield Trouble(now, self.client, text)
-        for request, answer in zip(requests[lost:], answers[len(answers) - found :], strict=True):
-            yield SeenCall(0 if is_first else now, self.client, request, answer)
-        self._open.clear()
-        self._in_step = True
+        responses = self._responses.history(idle_point.responses)
 
-    def _quiet_moment(self) -> tuple[int, int] | None:
-        """Find a moment when every request was answered. Return where both rings ended then, or None."""
-        looks = set()
-        taken: tuple[int, int] | None = None
-        for _ in range(_LOOKS):
+        matched = min(len(requests), len(responses))
+        if requests and self._request_name(requests[-1]) in _DEFERRED_CALLS:
+            matched = 0  # The last request may still be in flight, so the alignment is unknown.
+        lost = len(requests) - matched
+        if not is_first_poll and (lost or new_requests is None):
+            # This is a lower bound, because the ring may have wrapped several times.
+            text = f"{max(lost, 1)} or more calls were overwritten before they could be traced"
+            yield Trouble(now, self.client, text)
+        at = 0 if is_first_poll else now
+        for request, response in zip(requests[lost:], responses[len(responses) - matched :], strict=True):
+            yield SeenCall(at, self.client, request, response)
+        self._pending.clear()
+        self._in_sync = True
+
+    def _find_idle_point(self) -> _IdlePoint | None:
+        """Sample the pointers until every request has a response. Return None if the client stays busy."""
+        samples = set()
+        previous: _IdlePoint | None = None
+        for _ in range(_IDLE_POINT_SAMPLES):
             written, read = self._requests.pointers()
-            answered, _ = self._answers.pointers()
-            # An answer has come since corosync took the last request, unless there is another request by now.
-            is_last = taken and taken[0] == written and taken[1] != answered
-            if is_last and self._requests.pointers()[0] == written:
-                return written, answered
-            taken = (written, answered) if written == read else None
-            looks.add(taken)
-        return taken if len(looks) == 1 else None
+            current = _IdlePoint(written, self._responses.write_pointer())
+            # corosync had consumed the last request, and has since written a response.
+            has_responded = (
+                previous is not None
+                and previous.requests == current.requests
+                and previous.responses != current.responses
+            )
+            if has_responded and self._requests.write_pointer() == written:
+                return current
+            previous = current if written == read else None
+            samples.add(previous)
+        if len(samples) == 1:  # Nothing has moved.
+            return previous
+        return None
 
-    # --- troubles ---
+    def stalls(self, now: float) -> Iterator[Trouble]:
+        """Report a response that is overdue, and events that the client is not reading."""
+        waited = 0.0
+        if self._pending:
+            waited = now - self._pending[0].seen_at
+        if self._should_report("response", waited):
+            name = self._request_name(self._pending[0].data)
+            yield Trouble(now, self.client, f"no response to {name} after {waited:.1f} s")
 
-    def troubles(self, now: float) -> Iterator[Trouble]:
-        """Yield the troubles that are worth a report."""
-        asked, request = self._open[0] if self._open else (now, b"")
-        if self._is_worth_telling("answer", now - asked):
-            name = message_name(self.client.layout(Kind.REQUEST, request))
-            yield Trouble(now, self.client, f"has waited {now - asked:.1f} s for the answer to {name}")
         written, read = self._events.pointers()
-        if written == read or read != self._read[0]:
-            self._read = read, now
-        if self._is_worth_telling("events", now - self._read[1]):
-            is_full = (written - read) % self._events.words > 0.9 * self._events.words
-            more = ". There is no room for more, so corosync's memory grows" if is_full else ""
-            text = f"does not read its events: {self._events.waiting()} unread{more}"
+        if written == read or read != self._event_read_pointer:
+            self._event_read_pointer = read
+            self._event_progress_at = now
+        if self._should_report("events", now - self._event_progress_at):
+            text = f"does not read its events: {self._events.unread_count()} unread"
+            used_words = (written - read) % self._events.words
+            if used_words > _NEARLY_FULL * self._events.words:
+                text += "; the ring is full, so corosync queues further events in memory"
             yield Trouble(now, self.client, text)
 
-    def _is_worth_telling(self, trouble: str, seconds: float) -> bool:
-        """Whether to report a trouble: the first time, and when it has lasted ten times as long."""
-        if seconds < _PATIENCE:
-            self._told.pop(trouble, None)
+    def _should_report(self, stall: str, seconds: float) -> bool:
+        if seconds < _STALL_THRESHOLD:
+            self._reported_stalls.pop(stall, None)
             return False
-        if seconds < _TELL_AGAIN * self._told.get(trouble, 0):
+        if seconds < _STALL_REPORT_FACTOR * self._reported_stalls.get(stall, 0):
             return False
-        self._told[trouble] = seconds
+        self._reported_stalls[stall] = seconds
         return True
-
-    def is_held(self) -> bool:
-        """Whether corosync accepts no requests of this client at the moment."""
-        return self._requests.is_held()

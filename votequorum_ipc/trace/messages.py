@@ -1,4 +1,4 @@
-"""What a trace shows: calls with their answers, events, and troubles that no message shows."""
+"""The records of a trace: calls, events and problems."""
 
 from __future__ import annotations
 
@@ -9,22 +9,30 @@ from ..dissect import error_name
 from ..errors import CsErrorCode, MessageError
 from ..wire import SERVICES, Kind, Layout, message_id, reply_error
 
-_LAYOUTS: Final = {
-    (service, layout.kind, layout.id): layout for service, layouts in SERVICES.items() for layout in layouts
-}
-_ENDS: Final = {("iter_next", CsErrorCode.NO_SECTIONS), ("iteration_next", CsErrorCode.NO_SECTIONS)}
-"""Errors that only mark the end of a list."""
+_ITERATOR_CALLS: Final = {"iter_next", "iteration_next"}
+"""Calls for which NO_SECTIONS means the end of the iteration rather than a failure."""
+
+
+def _index_layouts() -> dict[tuple[str, Kind, int], Layout]:
+    index = {}
+    for service, layouts in SERVICES.items():
+        for layout in layouts:
+            index[service, layout.kind, layout.id] = layout
+    return index
+
+
+_LAYOUTS: Final = _index_layouts()
 
 
 @dataclass(frozen=True)
 class Program:
-    """A process that speaks to corosync."""
+    """A client process."""
 
     pid: int
     name: str
     command: str = ""
     origin: str = ""
-    """The processes that started it, and the user who logged in, such as "bash < sshd, login alice"."""
+    """The parent processes and the login user, such as "bash < sshd, login alice"."""
 
     def __str__(self) -> str:
         return f"{self.name}[{self.pid}]"
@@ -39,49 +47,66 @@ class Client:
     """Empty if corosync refused the connection."""
 
     def layout(self, kind: Kind, message: bytes) -> Layout | None:
-        """Return the layout of a message; None if the message is empty or unknown."""
-        return _LAYOUTS.get((self.service, kind, message_id(message))) if message else None
+        """Return the layout of a message, or None if the message is empty or unknown."""
+        if not message:
+            return None
+        return _LAYOUTS.get((self.service, kind, message_id(message)))
 
 
 @dataclass(slots=True)
 class SeenCall:
-    """A request and its answer, if there is one."""
+    """A request and its response."""
 
     at: float
-    """When the answer was seen, in seconds since the Epoch; 0 if that was before the trace."""
+    """The Unix time at which the response was seen, or 0 if the call predates the trace."""
     client: Client
     request: bytes
+    """Empty if the request was filtered out of a recording."""
     answer: bytes = b""
+    """The response, or empty if there is none."""
     seconds: float = 0.0
-    """The time from the request to the answer."""
+    """The time between the request and the response."""
+    answer_omitted: bool = False
+    """Whether there was a response, but it was filtered out of a recording."""
 
     @property
     def layout(self) -> Layout | None:
         return self.client.layout(Kind.REQUEST, self.request)
 
     @property
+    def name(self) -> str:
+        if not self.request:
+            return message_name(self.client.layout(Kind.RESPONSE, self.answer))
+        return message_name(self.layout)
+
+    @property
     def error(self) -> str:
-        """Why the call failed, such as "ACCESS"; "" if it succeeded."""
-        layout = self.layout
+        """The reason why the call failed, such as "ACCESS", or "" if it did not."""
         if not self.answer:
-            return "" if layout and not layout.is_answered else "no answer"
+            layout = self.layout
+            is_one_way = layout is not None and not layout.is_answered
+            if is_one_way or self.answer_omitted:
+                return ""
+            return "no answer"
         try:
             code = reply_error(self.answer)
         except MessageError as error:
             return str(error)
-        if code == CsErrorCode.OK or (layout and (layout.name, code) in _ENDS):
+        if code == CsErrorCode.OK or (code == CsErrorCode.NO_SECTIONS and self.name in _ITERATOR_CALLS):
             return ""
         return error_name(code)
 
     @property
     def answer_layout(self) -> Layout | None:
-        """The layout of the answer; None if the answer is an error."""
-        return None if self.error else self.client.layout(Kind.RESPONSE, self.answer)
+        """The layout of the response, or None if the call failed."""
+        if self.error:
+            return None
+        return self.client.layout(Kind.RESPONSE, self.answer)
 
 
 @dataclass(slots=True)
 class SeenEvent:
-    """An event that corosync has sent to a client."""
+    """An event that corosync sent to a client."""
 
     at: float
     client: Client
@@ -91,10 +116,14 @@ class SeenEvent:
     def layout(self) -> Layout | None:
         return self.client.layout(Kind.EVENT, self.data)
 
+    @property
+    def name(self) -> str:
+        return message_name(self.layout)
+
 
 @dataclass(slots=True)
 class Trouble:
-    """A problem that no message shows. `text` follows the name of the program."""
+    """A problem that is not visible in any message, such as a refused connection."""
 
     at: float
     client: Client
@@ -106,4 +135,6 @@ Seen = SeenCall | SeenEvent | Trouble
 
 def message_name(layout: Layout | None) -> str:
     """Return the name of a message, such as "getinfo"."""
-    return layout.name if layout else "unknown message"
+    if layout is None:
+        return "unknown message"
+    return layout.name

@@ -1,125 +1,241 @@
-"""Recordings: what was seen, in a file that Wireshark opens too.
+"""Recordings of a trace, as capture files that Wireshark can also open.
 
-Strategy: the file is in the format of libpcap (pcap-savefile(5)). Each packet is a message behind a header
-that says whose it is and which way it went. A call is two packets, one behind the other. A packet of the way
-PROGRAM introduces a program. `dissect/wireshark.py` tells Wireshark all this.
+Each packet consists of `HEADER` and a payload. A call is stored as a request packet that is directly followed
+by its response packet. A PROGRAM packet describes the process that the next packets with its pid belong to.
+`dissect/wireshark.lua` decodes the same format.
 
-A recording has everything that the programs say, passwords too. So only its owner may read it.
+Version 2 of the format added the flags and the call number, in bytes that are zero in version 1.
+
+A user may save any subset of the packets with Wireshark, so the reader must not rely on a packet being there.
 """
 
 from __future__ import annotations
 
-import gzip
+import enum
 import json
 import os
 import stat
 import struct
-import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from ..errors import MessageError
+from .capture_files import MAX_PACKET_SIZE, MAX_READ_SIZE, file_header, packet_record, read_packets
 from .messages import Client, Program, Seen, SeenCall, SeenEvent, Trouble
 
-VERSION: Final = 1
+VERSION: Final = 2
 
-REQUEST, ANSWER, EVENT, TROUBLE, PROGRAM = range(5)
-"""What a packet holds. A trouble is text, and a program is JSON."""
+HEADER: Final = struct.Struct("=BBBBI12s32s")
+"""The format version, `PacketKind`, `PacketFlags`, call number, pid, service and program name."""
 
-HEADER: Final = struct.Struct("=BB2xI12s32s")
-"""The version of the format, the kind of packet, the process id, the service, and the program's name."""
+_MAX_NAME_BYTES: Final = 31
+_MAX_FRAGMENT_SIZE: Final = MAX_PACKET_SIZE - HEADER.size
+_CALL_NUMBERS: Final = 256
 
-_FILE: Final = struct.Struct("=IHHiIII")
-_PACKET: Final = struct.Struct("=IIII")
-_MAGIC: Final = 0xA1B2C3D4
-_LINK_TYPE: Final = 147
-"""LINKTYPE_USER0. Wireshark learns its meaning from the dissector."""
-_MOST_BYTES: Final = 1 << 25
-"""The size of the largest packet."""
+
+class PacketKind(enum.IntEnum):
+    REQUEST = 0
+    RESPONSE = 1
+    EVENT = 2
+    TROUBLE = 3
+    """The payload is UTF-8 text."""
+    PROGRAM = 4
+    """The payload is a `Program` as JSON."""
+
+
+class PacketFlags(enum.IntFlag):
+    NONE = 0
+    MORE_FRAGMENTS = 1
+    """The payload continues in the next packet."""
+    CONTINUATION = 2
+    """The payload continues that of the previous packet."""
+    ANSWERED = 4
+    """A response to this request was recorded."""
 
 
 class Recorder:
-    """Writes a recording; `close` ends it."""
+    """Writes a recording.
+
+    Recordings may contain passwords, so the file is made readable by its owner only.
+
+    Raises:
+        OSError: If the file cannot be written.
+    """
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError if the file cannot be written."""
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        if stat.S_ISREG(os.fstat(descriptor).st_mode):  # the file may have existed with another mode
-            os.fchmod(descriptor, 0o600)
-        self._file = os.fdopen(descriptor, "wb")
-        self._file.write(_FILE.pack(_MAGIC, 2, 4, 0, 0, _MOST_BYTES, _LINK_TYPE))
-        self._programs: set[Program] = set()
+        fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+        if stat.S_ISREG(os.fstat(fd).st_mode):
+            os.fchmod(fd, 0o600)  # An existing file keeps its mode otherwise.
+        self._file = os.fdopen(fd, "wb")
+        self._file.write(file_header())
+        self._programs: dict[int, Program] = {}
+        self._call_number = 0
 
-    def add(self, *look: Seen) -> None:
-        """Write messages and troubles, so that others can read them at once."""
-        for seen in look:
-            who = seen.client.program
-            if who not in self._programs:
-                self._programs.add(who)
-                self._packet(seen, PROGRAM, json.dumps(asdict(who)).encode())
+    def add(self, *records: Seen) -> None:
+        """Append records and flush the file."""
+        for seen in records:
+            program = seen.client.program
+            if self._programs.get(program.pid) != program:
+                self._programs[program.pid] = program
+                self._write(seen.at, seen.client, PacketKind.PROGRAM, json.dumps(asdict(program)).encode())
             if isinstance(seen, SeenCall):
-                self._packet(seen, REQUEST, seen.request, seen.at - seen.seconds)
-                if seen.answer:
-                    self._packet(seen, ANSWER, seen.answer)
+                self._write_call(seen)
             elif isinstance(seen, SeenEvent):
-                self._packet(seen, EVENT, seen.data)
+                self._write(seen.at, seen.client, PacketKind.EVENT, seen.data)
             else:
-                self._packet(seen, TROUBLE, seen.text.encode())
+                self._write(seen.at, seen.client, PacketKind.TROUBLE, seen.text.encode())
         self._file.flush()
 
     def close(self) -> None:
         self._file.close()
 
-    def _packet(self, seen: Seen, way: int, data: bytes, at: float | None = None) -> None:
-        who, service = seen.client.program, seen.client.service
-        data = HEADER.pack(VERSION, way, who.pid, service.encode(), who.name.encode()[:31]) + data
-        seconds, rest = divmod(seen.at if at is None else at, 1)
-        self._file.write(_PACKET.pack(int(seconds), int(rest * 1_000_000), len(data), len(data)) + data)
+    def _write_call(self, call: SeenCall) -> None:
+        self._call_number = (self._call_number + 1) % _CALL_NUMBERS
+        flags = PacketFlags.NONE
+        if call.answer or call.answer_omitted:
+            flags = PacketFlags.ANSWERED
+        self._write(call.at - call.seconds, call.client, PacketKind.REQUEST, call.request, flags)
+        self._write(call.at, call.client, PacketKind.RESPONSE, call.answer)
+
+    def _write(
+        self,
+        at: float,
+        client: Client,
+        kind: PacketKind,
+        payload: bytes,
+        flags: PacketFlags = PacketFlags.NONE,
+    ) -> None:
+        """Write a payload as one packet, or as several if it is large. An empty payload is skipped."""
+        pid = client.program.pid
+        service = client.service.encode()
+        name = _truncated_name(client.program)
+        for start in range(0, len(payload), _MAX_FRAGMENT_SIZE):
+            end = start + _MAX_FRAGMENT_SIZE
+            fragment_flags = flags
+            if start > 0:
+                fragment_flags |= PacketFlags.CONTINUATION
+            if end < len(payload):
+                fragment_flags |= PacketFlags.MORE_FRAGMENTS
+            header = HEADER.pack(VERSION, kind, fragment_flags, self._call_number, pid, service, name)
+            self._file.write(packet_record(at, header + payload[start:end]))
+
+
+def _truncated_name(program: Program) -> bytes:
+    return program.name.encode(errors="replace")[:_MAX_NAME_BYTES]
+
+
+class _Packet(NamedTuple):
+    at: float
+    kind: PacketKind
+    flags: PacketFlags
+    call_number: int
+    client: Client
+    payload: bytes
 
 
 def read(path: Path) -> Iterator[Seen]:
-    """Yield what a recording holds, in order. Raises OSError if the file cannot be read, and `MessageError`
-    if it is no valid recording."""
-    call: SeenCall | None = None
+    """Yield the records of a recording, in order.
+
+    Args:
+        path: A file written by `Recorder`, or converted or filtered by Wireshark or editcap.
+
+    Raises:
+        OSError: If the file cannot be read.
+        MessageError: If it is not a valid recording.
+        NotSupported: If dpkt is not installed.
+    """
     try:
-        for at, way, client, data in _packets(path):
-            if call and way == ANSWER:
-                call = SeenCall(at, client, call.request, data, at - call.at)
-                continue
-            if call:
-                yield call
-            call = SeenCall(at, client, data) if way == REQUEST else None
-            if way == EVENT:
-                yield SeenEvent(at, client, data)
-            elif way == TROUBLE:
-                yield Trouble(at, client, data.decode())
-        if call:
-            yield call
-    except (struct.error, ValueError, TypeError, KeyError, EOFError, gzip.BadGzipFile, zlib.error) as error:
-        raise MessageError("damaged, or not written by trace", field=str(path)) from error
+        yield from _to_records(_reassemble(_parse_packets(path)))
+    except MessageError as error:
+        raise MessageError(str(error), field=str(path)) from error
 
 
-def _packets(path: Path) -> Iterator[tuple[float, int, Client, bytes]]:
-    """Yield the time, kind, client and message of each packet. Packets about programs are not included."""
-    programs: dict[int, Program] = {}
-    clients: dict[tuple[int, bytes], Client] = {}
-    with path.open("rb") as raw, gzip.open(raw) if raw.peek().startswith(b"\x1f\x8b") else raw as file:
-        magic, *_, link_type = _FILE.unpack(file.read(_FILE.size))
-        if (magic, link_type) != (_MAGIC, _LINK_TYPE):
-            raise ValueError
-        while head := file.read(_PACKET.size):
-            seconds, microseconds, size, _ = _PACKET.unpack(head)
-            packet = file.read(min(size, _MOST_BYTES))
-            version, way, pid, service, _ = HEADER.unpack_from(packet)
+def _parse_packets(path: Path) -> Iterator[_Packet]:
+    """Yield all packets except PROGRAM packets, which are used to identify the clients."""
+    programs: dict[tuple[int, bytes], Program] = {}
+    clients: dict[tuple[Program, bytes], Client] = {}
+    for number, (at, data) in enumerate(read_packets(path), 1):
+        try:
+            version, kind, flags, call_number, pid, service, name = HEADER.unpack_from(data)
             if version > VERSION:
-                raise MessageError(f"format {version} is newer than this program", field=str(path))
-            if len(packet) < size:
-                raise MessageError("it ends within a message", field=str(path))
-            data = packet[HEADER.size :]
-            if way == PROGRAM:
-                programs[pid] = Program(**json.loads(data))
+                raise MessageError(f"unsupported format version {version}; upgrade votequorum-ipc")
+            name = name.rstrip(b"\0")
+            payload = data[HEADER.size :]
+            if kind == PacketKind.PROGRAM:
+                programs[pid, name] = _parse_program(payload)
                 continue
-            client = Client(programs[pid], service.rstrip(b"\0").decode())
-            yield seconds + microseconds / 1_000_000, way, clients.setdefault((pid, service), client), data
+            program = programs.get((pid, name)) or Program(pid, name.decode(errors="replace"))
+            if (program, service) not in clients:
+                clients[program, service] = Client(program, service.rstrip(b"\0").decode())
+            client = clients[program, service]
+            packet = _Packet(at, PacketKind(kind), PacketFlags(flags), call_number, client, payload)
+        except (struct.error, ValueError, TypeError, KeyError) as error:
+            raise MessageError(f"packet {number} is truncated or corrupt") from error
+        yield packet
+
+
+def _parse_program(payload: bytes) -> Program:
+    fields = json.loads(payload)
+    return Program(int(fields["pid"]), str(fields["name"]), str(fields["command"]), str(fields["origin"]))
+
+
+def _reassemble(packets: Iterable[_Packet]) -> Iterator[_Packet]:
+    """Join the fragments of large payloads. Incomplete payloads are replaced by TROUBLE packets."""
+    partial: _Packet | None = None
+    for packet in packets:
+        is_continuation = PacketFlags.CONTINUATION in packet.flags
+        if partial and is_continuation and _is_same_call(partial, packet) and partial.kind is packet.kind:
+            if len(partial.payload) > MAX_READ_SIZE:
+                raise MessageError(f"a message exceeds {MAX_READ_SIZE >> 20} MiB")
+            flags = partial.flags
+            if PacketFlags.MORE_FRAGMENTS not in packet.flags:
+                flags &= ~PacketFlags.MORE_FRAGMENTS
+            packet = partial._replace(flags=flags, payload=partial.payload + packet.payload)
+        elif partial:
+            yield _incomplete(partial)
+        partial = None
+        if PacketFlags.MORE_FRAGMENTS in packet.flags:
+            partial = packet
+        elif PacketFlags.CONTINUATION in packet.flags:
+            yield _incomplete(packet)
+        else:
+            yield packet
+    if partial:
+        yield _incomplete(partial)
+
+
+def _incomplete(packet: _Packet) -> _Packet:
+    return packet._replace(kind=PacketKind.TROUBLE, payload=b"part of a large message is not in this file")
+
+
+def _is_same_call(first: _Packet, second: _Packet) -> bool:
+    return first.client is second.client and first.call_number == second.call_number
+
+
+def _to_records(packets: Iterable[_Packet]) -> Iterator[Seen]:
+    request: _Packet | None = None
+    for packet in packets:
+        if request and packet.kind is PacketKind.RESPONSE and _is_same_call(request, packet):
+            yield SeenCall(packet.at, packet.client, request.payload, packet.payload, packet.at - request.at)
+            request = None
+            continue
+        if request:
+            yield _call_without_response(request)
+            request = None
+        if packet.kind is PacketKind.REQUEST:
+            request = packet
+        elif packet.kind is PacketKind.RESPONSE:
+            yield SeenCall(packet.at, packet.client, b"", packet.payload)
+        elif packet.kind is PacketKind.EVENT:
+            yield SeenEvent(packet.at, packet.client, packet.payload)
+        else:
+            yield Trouble(packet.at, packet.client, packet.payload.decode(errors="replace"))
+    if request:
+        yield _call_without_response(request)
+
+
+def _call_without_response(request: _Packet) -> SeenCall:
+    was_answered = PacketFlags.ANSWERED in request.flags
+    return SeenCall(request.at, request.client, request.payload, answer_omitted=was_answered)

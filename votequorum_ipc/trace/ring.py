@@ -1,11 +1,11 @@
-"""One ring, read from outside while two other processes use it.
+"""Reads a libqb ring buffer passively, while two other processes use it.
 
-Strategy: `pread` copies what is new, and a second look at the write pointer tells whether the writer may have
-come round to it meanwhile. Nothing is mapped, counted or written, so the two processes notice nothing.
-Whatever they do to their files is at worst a `MessageError` here.
+New data is copied with `pread`. The write pointer is then read again to check whether the writer may have
+wrapped around and overwritten that data in the meantime. Nothing is mapped or written, so the two processes
+are not affected, and corrupt or truncated files cause at worst a `MessageError` here.
 
-A message stays in the ring after it was read, until it is overwritten. Its reader clears the size in front of
-it, but the message has its size, too. Source: libqb's lib/ringbuffer.c.
+A message stays in the ring until it is overwritten. The consumer clears the size in the chunk header, but the
+message header also contains the size. See lib/ringbuffer.c in libqb.
 """
 
 from __future__ import annotations
@@ -20,117 +20,163 @@ from ..ring.memory import WORD
 from ..ring.semaphore import place_of_value
 from ..wire.fields import struct_format
 from ..wire.parts import offset_of
-from ..wire.setup import (
-    CHUNK_ALLOCATED,
-    CHUNK_COMMITTED,
-    CHUNK_HEADER,
-    CHUNK_RECLAIMED,
-    RESPONSE,
-    RING_HEADER,
+from ..wire.setup import CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_HEADER, CHUNK_RECLAIMED, RING_HEADER
+
+_CHUNK_HEADER: Final = struct.Struct(struct_format(CHUNK_HEADER))
+_POINTERS: Final = struct.Struct("=II")
+_INT32: Final = struct.Struct("=i")
+
+_MAGIC_OFFSET: Final = offset_of(CHUNK_HEADER, "magic")
+_POINTERS_OFFSET: Final = offset_of(RING_HEADER, "write_pt")
+_SEMAPHORE_OFFSET: Final = offset_of(RING_HEADER, "posted_sem")
+_FLOW_CONTROL_OFFSET: Final = offset_of(RING_HEADER, "flow_control")
+_MESSAGE_SIZE_OFFSET: Final = 8
+
+_ALLOCATED_MAGIC: Final = CHUNK_ALLOCATED.to_bytes(WORD, sys.byteorder)
+_COMPLETE_MAGICS: Final = (
+    CHUNK_COMMITTED.to_bytes(WORD, sys.byteorder),
+    CHUNK_RECLAIMED.to_bytes(WORD, sys.byteorder),
 )
 
-_SIZE_AND_MAGIC: Final = struct.Struct(struct_format(CHUNK_HEADER))
-_MAGIC: Final = offset_of(CHUNK_HEADER, "magic")
-_POINTERS: Final = struct.Struct("=II")
-_INT: Final = struct.Struct("=i")
-_ALLOCATED, *_COMPLETE = (
-    mark.to_bytes(WORD, sys.byteorder) for mark in (CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_RECLAIMED)
-)
-"""The marks of a chunk that is being written, of a complete one, and of one that was read."""
-_LEAST_MESSAGE: Final = 16
-_MOST_BYTES: Final = 1 << 24
-"""The size of the largest ring to read. corosync's rings have little more than 1 MiB."""
-_MOST_ATTEMPTS: Final = 1000
-"""The most places that `past` tries as the beginning of a message, since data may look like one."""
+_MIN_MESSAGE_SIZE: Final = 16
+
+_MAX_RING_SIZE: Final = 1 << 24
+"""Larger rings are rejected. Those of corosync are slightly larger than 1 MiB."""
+
+_MAX_RESYNC_ATTEMPTS: Final = 1000
+"""Maximum number of chunk boundaries that `history` tries. Payload data can look like a chunk header."""
 
 
 class WatchedRing:
-    """Reads a ring. It owns the descriptors of the ring's two files."""
+    """A passive reader of one ring buffer. Positions are measured in 32-bit words, as in libqb.
+
+    Args:
+        header: The file descriptor of the header file. `close` closes it.
+        data: The file descriptor of the data file. `close` closes it.
+        place: The position of the first message to read, or None if it is unknown.
+    """
 
     def __init__(self, header: int, data: int, place: int | None) -> None:
-        self._header, self._data = header, data
+        self._header = header
+        self._data = data
         self._size = os.fstat(data).st_size
         self.words = self._size // WORD
-        self.place = place
-        """The word up to which messages were taken; None if it is not known."""
-        self._longest = 1024
-        """The size of the longest message so far. Another one of this size may be half written."""
+        self.position = place
+        """The position of the next message to read, or None if it is unknown."""
+        self._largest_message = 1024
+        """Used as an estimate of how much the writer may have written beyond the write pointer."""
 
     def close(self) -> None:
         os.close(self._header)
         os.close(self._data)
 
     def pointers(self) -> tuple[int, int]:
-        """Return the words where the next message is written, and where the next one is read."""
-        raw = os.pread(self._header, _POINTERS.size, offset_of(RING_HEADER, "write_pt"))
-        if len(raw) == _POINTERS.size and self._size <= _MOST_BYTES:
-            written, read = _POINTERS.unpack(raw)
-            if written < self.words and read < self.words:
-                return written, read
-        raise MessageError("it makes no sense", field="ring header")
+        """Return the write pointer and the read pointer. Raises `MessageError` if they are invalid."""
+        raw = os.pread(self._header, _POINTERS.size, _POINTERS_OFFSET)
+        if len(raw) == _POINTERS.size and self._size <= _MAX_RING_SIZE:
+            write_pointer, read_pointer = _POINTERS.unpack(raw)
+            if write_pointer < self.words and read_pointer < self.words:
+                return write_pointer, read_pointer
+        raise MessageError("invalid size or pointers", field="ring header")
 
-    def waiting(self) -> int:
-        """Return how many messages are unread."""
-        return self._number(offset_of(RING_HEADER, "posted_sem") + place_of_value())
+    def write_pointer(self) -> int:
+        return self.pointers()[0]
 
-    def is_held(self) -> bool:
-        """Whether corosync accepts no requests from this ring at the moment."""
-        return self._number(offset_of(RING_HEADER, "flow_control")) != 0
+    def unread_count(self) -> int:
+        """Return the number of messages that the consumer has not read."""
+        return self._read_int(_SEMAPHORE_OFFSET + place_of_value())
 
-    def _number(self, place: int) -> int:
-        raw = os.pread(self._header, _INT.size, place)
-        return int(_INT.unpack(raw)[0]) if len(raw) == _INT.size else 0
+    def is_flow_controlled(self) -> bool:
+        """Return whether corosync has told the client to stop sending requests."""
+        return self._read_int(_FLOW_CONTROL_OFFSET) != 0
+
+    def _read_int(self, offset: int) -> int:
+        raw = os.pread(self._header, _INT32.size, offset)
+        if len(raw) < _INT32.size:
+            return 0
+        return int(_INT32.unpack(raw)[0])
 
     def take(self, end: int | None = None) -> list[bytes] | None:
-        """Return the messages since the last call, up to the word `end` if it is given. Returns None if some
-        of them were overwritten, or if `place` is not known. Then call `past` to begin again."""
-        end = self.pointers()[0] if end is None else end
-        if end == self.place or self.place is None:
-            return None if self.place is None else []
-        raw = self._copy(self.place, end)
-        messages, complete = _messages(raw, 0)
-        self._longest = max([self._longest, *map(len, messages)])
-        # libqb moves the pointer shortly before it marks a message as complete.
-        is_broken = raw[complete + _MAGIC :][:WORD] not in (b"", _ALLOCATED)
-        if is_broken or len(raw) + self._endangered(end) > self._size:
+        """Return the messages written since the last call.
+
+        Args:
+            end: The position to stop at. Defaults to the write pointer.
+
+        Returns:
+            The messages, or None if the position is unknown or messages were overwritten. In that case, call
+            `history` to resynchronize.
+        """
+        if end is None:
+            end = self.write_pointer()
+        if self.position is None:
             return None
-        self.place = (self.place + complete // WORD) % self.words
+        if end == self.position:
+            return []
+        raw = self._copy(self.position, end)
+        messages, parsed = _parse_chunks(raw, 0)
+        self._largest_message = max([self._largest_message, *map(len, messages)])
+        # libqb advances the write pointer before it commits a chunk, so an allocated chunk may follow.
+        next_magic = raw[parsed + _MAGIC_OFFSET : parsed + _MAGIC_OFFSET + WORD]
+        if next_magic not in (b"", _ALLOCATED_MAGIC):
+            return None
+        if len(raw) + self._possibly_overwritten(end) > self._size:
+            return None
+        self.position = (self.position + parsed // WORD) % self.words
         return messages
 
-    def past(self, end: int) -> list[bytes]:
-        """Return the messages before the word `end` that were not overwritten yet. Set `place` to `end`."""
-        self.place = end
+    def history(self, end: int) -> list[bytes]:
+        """Return the intact messages before position `end`, and continue reading from there."""
+        self.position = end
         raw = self._copy(end, end)
-        start = -(-self._endangered(end) // WORD) * WORD
-        for _ in range(_MOST_ATTEMPTS):
-            marks = (raw.find(mark, start + _MAGIC) - _MAGIC for mark in _COMPLETE)
-            start = min((mark for mark in marks if mark >= 0), default=len(raw))
-            messages, end = _messages(raw, start)
-            if end == len(raw):
+        start = _align(self._possibly_overwritten(end))
+        for _ in range(_MAX_RESYNC_ATTEMPTS):
+            start = _find_chunk(raw, start)
+            messages, parsed = _parse_chunks(raw, start)
+            if parsed == len(raw):
                 return messages
-            start = max(end, start + WORD)
+            start = max(parsed, start + WORD)
         return []
 
     def _copy(self, start: int, end: int) -> bytes:
-        """Return the words from `start` up to `end`, which may continue at the ring's beginning."""
+        """Copy the data from `start` to `end`, wrapping around. If they are equal, copy the whole ring."""
         if start < end:
             return os.pread(self._data, (end - start) * WORD, start * WORD)
         return os.pread(self._data, self._size, start * WORD) + os.pread(self._data, end * WORD, 0)
 
-    def _endangered(self, end: int) -> int:
-        """Return how many bytes after the word `end` may be overwritten by now, or half written."""
-        return (self.pointers()[0] - end) % self.words * WORD + self._longest + 2 * _LEAST_MESSAGE
+    def _possibly_overwritten(self, end: int) -> int:
+        """Return how many bytes after position `end` the writer may have modified by now."""
+        committed = (self.write_pointer() - end) % self.words * WORD
+        return committed + self._largest_message + 2 * _MIN_MESSAGE_SIZE
 
 
-def _messages(raw: bytes, start: int) -> tuple[list[bytes], int]:
-    """Return the complete messages in a sequence of chunks, and where the sequence ends."""
+def _align(size: int) -> int:
+    """Round up to a multiple of the word size."""
+    return (size + WORD - 1) // WORD * WORD
+
+
+def _find_chunk(raw: bytes, start: int) -> int:
+    """Return the first offset from `start` that looks like a complete chunk, or `len(raw)`."""
+    first = len(raw)
+    for magic in _COMPLETE_MAGICS:
+        index = raw.find(magic, start + _MAGIC_OFFSET)
+        if index >= 0:
+            first = min(first, index - _MAGIC_OFFSET)
+    return first
+
+
+def _parse_chunks(raw: bytes, offset: int) -> tuple[list[bytes], int]:
+    """Parse consecutive complete chunks. Return their messages and the offset after the last one."""
     messages = []
-    while start + _SIZE_AND_MAGIC.size + _LEAST_MESSAGE <= len(raw):
-        size, magic = _SIZE_AND_MAGIC.unpack_from(raw, start)
-        begin = start + _SIZE_AND_MAGIC.size
-        size = size or _INT.unpack_from(raw, begin + RESPONSE.offsets["size"])[0]
-        if magic not in (CHUNK_COMMITTED, CHUNK_RECLAIMED) or not _LEAST_MESSAGE <= size <= len(raw) - begin:
+    while offset + _CHUNK_HEADER.size + _MIN_MESSAGE_SIZE <= len(raw):
+        size, magic = _CHUNK_HEADER.unpack_from(raw, offset)
+        start = offset + _CHUNK_HEADER.size
+        if size == 0:  # cleared by the consumer
+            (size,) = _INT32.unpack_from(raw, start + _MESSAGE_SIZE_OFFSET)
+        if (
+            magic not in (CHUNK_COMMITTED, CHUNK_RECLAIMED)
+            or not _MIN_MESSAGE_SIZE <= size <= len(raw) - start
+        ):
             break
-        messages.append(raw[begin : begin + size])
-        start = begin + -(-size // WORD) * WORD
-    return messages, start
+        messages.append(raw[start : start + size])
+        offset = start + _align(size)
+    return messages, offset

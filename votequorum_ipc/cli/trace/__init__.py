@@ -1,13 +1,12 @@
-"""`votequorum-ipc trace`: what the programs on this machine say to corosync, and what it answers."""
+"""`votequorum-ipc trace`: show the messages between corosync and the programs on this machine."""
 
 from __future__ import annotations
 
 import contextlib
-import math
 import os
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -15,68 +14,80 @@ from typing import Final
 import click
 
 from ...addresses import KNOWN_SERVICES, sibling
-from ...dissect import changes
+from ...dissect import changes, wireshark
 from ...errors import Access, CsError, NotSupported
 from ...ipc import connect
-from ...trace.following import Following
+from ...trace import recording
 from ...trace.messages import Client, Seen, SeenCall, Trouble
-from ...trace.recording import HEADER, Recorder
-from ...trace.recording import read as recorded
-from ..common import DEFAULT_TIMEOUT, Seconds, complain, fail, options, run_without_loop
-from .report import TraceLines, TraceObjects, TraceSummary
+from ...trace.tracer import Tracer
+from ..common import DEFAULT_TIMEOUT, Seconds, fail, options, print_error, run_without_loop
+from .report import Report, TraceLines, TraceObjects, TraceSummary
 
 _NICENESS: Final = -10
-"""Fast clients overwrite their messages within a tenth of a second, so trace must not wait for a busy CPU."""
+"""A fast client overwrites its messages within 0.1 s, so the tracer cannot afford to wait for the CPU."""
 
-_READABLE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
+Batch = tuple[float, list[Seen]]
+"""The time of one poll and the records that it found."""
 
 
 @dataclass(frozen=True)
 class Filter:
-    service: tuple[str, ...]
-    client: tuple[str, ...]
-    """Names or process ids."""
-    changes: bool
-    errors: bool
-    slow: float | None
+    """The options that select what to show."""
+
+    services: tuple[str, ...]
+    clients: tuple[str, ...]
+    """Program names or process ids."""
+    only_changes: bool
+    only_errors: bool
+    min_seconds: float | None
 
     def wants(self, client: Client) -> bool:
-        """Return whether to follow a client. A client that was refused has no service."""
-        who = client.program
-        is_service = not self.service or client.service in ("", *self.service)
-        return is_service and (not self.client or who.name in self.client or str(who.pid) in self.client)
+        """Return whether to trace a client."""
+        # The service of a refused connection is unknown, so --service does not exclude it.
+        if self.services and client.service and client.service not in self.services:
+            return False
+        if not self.clients:
+            return True
+        return client.program.name in self.clients or str(client.program.pid) in self.clients
 
     def shows(self, seen: Seen) -> bool:
-        """Return whether the options --changes, --errors and --slow let this appear."""
-        if not isinstance(seen, SeenCall):
-            is_trouble = isinstance(seen, Trouble)
-            return not self.changes and self.slow is None and (is_trouble or not self.errors)
-        return (
-            (not self.changes or bool(seen.layout and changes(seen.layout)))
-            and (not self.errors or bool(seen.error))
-            and (self.slow is None or seen.seconds >= self.slow)
-        )
+        """Return whether a record passes --changes, --errors and --slow."""
+        if isinstance(seen, SeenCall):
+            return self._shows_call(seen)
+        if self.only_changes or self.min_seconds is not None:
+            return False
+        return isinstance(seen, Trouble) or not self.only_errors
+
+    def _shows_call(self, call: SeenCall) -> bool:
+        if self.only_changes and not (call.layout and changes(call.layout)):
+            return False
+        if self.only_errors and not call.error:
+            return False
+        return self.min_seconds is None or call.seconds >= self.min_seconds
 
 
 @click.command("trace")
-@click.option("--changes", is_flag=True, help="Show only calls that change something.")
-@click.option("--errors", is_flag=True, help="Show only failures and troubles.")
-@click.option("--slow", metavar="SECONDS", type=Seconds(0), help="Show only calls that take SECONDS or more.")
+@click.option("--changes", "only_changes", is_flag=True, help="Show only calls that modify state.")
+@click.option("--errors", "only_errors", is_flag=True, help="Show only failed calls and other problems.")
+@click.option(
+    "--slow", metavar="SECONDS", type=Seconds(0), help="Show only calls that take at least SECONDS."
+)
 @click.option("--service", multiple=True, type=click.Choice(KNOWN_SERVICES), help="Show only this service.")
 @click.option("--client", multiple=True, metavar="NAME|PID", help="Show only this program.")
-@click.option("--past", is_flag=True, help="Begin with what corosync's memory still holds from before.")
-@click.option("--summary", is_flag=True, help="Print only a table, at the end.")
+@click.option("--past", is_flag=True, help="Also show earlier messages that are still in the ring buffers.")
+@click.option("--summary", is_flag=True, help="Print only a table of message counts, on exit.")
+@click.option("--write", metavar="FILE", type=click.Path(path_type=Path), help="Also record to a pcap file.")
 @click.option(
-    "--write", metavar="FILE", type=click.Path(path_type=Path), help="Also keep everything in FILE."
+    "--read",
+    metavar="FILE",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="Replay a recording (pcap or pcapng) instead of tracing.",
 )
-@click.option("--read", metavar="FILE", type=_READABLE, help="Show what FILE has kept.")
-@click.option(
-    "--dissector", is_flag=True, help="Print the script that names the fields of FILE in Wireshark."
-)
+@click.option("--dissector", is_flag=True, help="Print a Wireshark dissector for recordings, and exit.")
 @options
 def command(
-    changes: bool,
-    errors: bool,
+    only_changes: bool,
+    only_errors: bool,
     slow: float | None,
     service: tuple[str, ...],
     client: tuple[str, ...],
@@ -88,73 +99,101 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Show what programs say to corosync, and what it answers, until Ctrl-C.
+    """Trace the messages between corosync and its clients, until interrupted.
 
-    It needs root. It only reads, so neither corosync nor the programs notice it.
+    Requires root. Tracing is read-only and does not affect corosync or its clients.
     """
     if dissector:
-        from ...dissect import wireshark
-
-        click.echo("\n".join(wireshark.dissector(HEADER.size)))
+        click.echo("\n".join(wireshark.dissector(recording.HEADER.size)))
         return
     if summary and as_json:
-        raise click.UsageError("--summary is a table for people: leave out --json")
+        raise click.UsageError("--summary cannot be combined with --json")
     if write and read and write.exists() and write.samefile(read):
-        raise click.UsageError("--write would empty the file that --read shows")
-    wanted = Filter(service, client, changes, errors, slow)
-    report = TraceSummary() if summary else TraceObjects() if as_json else TraceLines()
-    recorder = None  # until there is something to write: a trace that cannot begin leaves FILE as it was
+        raise click.UsageError("--write and --read must not be the same file")
+
+    selection = Filter(service, client, only_changes, only_errors, slow)
+    report: Report
+    if summary:
+        report = TraceSummary()
+    elif as_json:
+        report = TraceObjects()
+    else:
+        report = TraceLines()
+    batches = _replay(read, selection) if read else _trace_live(address, selection, as_json=as_json)
     try:
-        for now, look in _recorded(read, wanted) if read else _live(address, wanted, as_json):
-            kept = [seen for seen in look if seen.at or past]
-            if write:
-                recorder = recorder or Recorder(write)
-                recorder.add(*kept)
-            for seen in filter(wanted.shows, kept):
-                report.show(seen)
-            report.pause(now)
-        report.pause(math.inf)
+        _process(batches, selection, report, write, include_past=past)
     except CsError as error:
         fail(error, as_json=as_json)
 
 
-Looks = Iterator[tuple[float, list[Seen]]]
-"""The time of each look, and what was seen."""
+def _process(
+    batches: Iterable[Batch], selection: Filter, report: Report, output: Path | None, *, include_past: bool
+) -> None:
+    recorder = None
+    for now, records in batches:
+        if not include_past:
+            records = [seen for seen in records if seen.at]
+        if output:
+            # Open the file only now, so that it is not truncated if the trace fails to start.
+            if recorder is None:
+                recorder = recording.Recorder(output)
+            recorder.add(*records)
+        for seen in records:
+            if selection.shows(seen):
+                report.show(seen)
+        report.tick(now)
+    report.finish()
+    if recorder is not None:
+        recorder.close()
 
 
-def _live(address: str | None, wanted: Filter, as_json: bool) -> Looks:
-    server = run_without_loop(_server(address, wanted.service), as_json=as_json, timeout=DEFAULT_TIMEOUT)
-    with contextlib.suppress(PermissionError):
+def _replay(path: Path, selection: Filter) -> Iterator[Batch]:
+    for seen in recording.read(path):
+        if selection.wants(seen.client):
+            yield seen.at, [seen]
+
+
+def _trace_live(address: str | None, selection: Filter, *, as_json: bool) -> Iterator[Batch]:
+    lookup = _server_pid(address, selection.services)
+    server_pid = run_without_loop(lookup, as_json=as_json, timeout=DEFAULT_TIMEOUT)
+    with contextlib.suppress(OSError):
         os.nice(_NICENESS)
-    ending: list[int] = []
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda received, _: ending.append(received))
-    with Following(server, wanted.wants) as following:
-        look = following.look()
-        complain(f"{len(following)} connections to process {server}; Ctrl-C ends this", "trace")
-        while not ending and not following.is_over:
-            yield time.time(), look
-            look = following.look()
-        yield time.time(), look + following.look()
-        if following.is_over:
-            complain("corosync has ended", "trace")
+
+    interrupted = False
+
+    def on_signal(_number: int, _frame: object) -> None:
+        nonlocal interrupted
+        interrupted = True
+
+    signal.signal(signal.SIGINT, on_signal)
+    signal.signal(signal.SIGTERM, on_signal)
+    with Tracer(server_pid, selection.wants) as tracer:
+        records = tracer.poll()
+        print_error(
+            f"attached to process {server_pid} (connections: {len(tracer)}); press Ctrl-C to stop", "trace"
+        )
+        if not tracer.uses_inotify:
+            print_error("inotify is unavailable, so short connections may be missed", "trace")
+        while not interrupted and not tracer.server_exited:
+            yield time.time(), records
+            records = tracer.poll()
+        records += tracer.poll()
+        yield time.time(), records
+        if tracer.server_exited:
+            print_error("corosync has exited", "trace")
 
 
-async def _server(address: str | None, services: tuple[str, ...]) -> int:
-    """Return the daemon's process id. Raises `CsError` if its clients cannot be watched."""
+async def _server_pid(address: str | None, services: tuple[str, ...]) -> int:
+    """Return the daemon's process id. Raises `CsError` if its clients cannot be traced."""
     service = services[0] if services else "quorum"
     async with connect(service, address=sibling(address, service)) as connection:
         if connection.transport == "socket":
             raise NotSupported(
-                "corosync speaks over sockets (qb_ipc_type in corosync.conf), which only strace shows, one "
-                "program at a time: strace -xx -s 1048576 -p PID 2>&1 | votequorum-ipc decode"
+                "cannot trace the socket transport (qb_ipc_type in corosync.conf); trace a single program "
+                "with: strace -xx -s 1048576 -p PID 2>&1 | votequorum-ipc decode"
             )
         if os.geteuid() not in (0, connection.server_uid):
-            raise Access("only root can see what other programs say: run this with sudo")
+            raise Access("tracing other programs requires root")
         if not connection.server_pid:
-            raise NotSupported("corosync's processes are not visible in this container: run this on its host")
+            raise NotSupported("corosync is not visible in this pid namespace; run trace on the host")
         return connection.server_pid
-
-
-def _recorded(path: Path, wanted: Filter) -> Looks:
-    return ((seen.at, [seen]) for seen in recorded(path) if wanted.wants(seen.client))

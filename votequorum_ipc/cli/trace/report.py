@@ -1,13 +1,9 @@
-"""What `trace` prints: lines for people, JSON for programs, or a table at the end.
-
-`show` of each class gets everything that is to be shown. `pause` is called after each look at corosync's
-memory with its time, which is infinite at the end.
-"""
+"""The output formats of `trace`: text lines, JSON lines and a summary table."""
 
 from __future__ import annotations
 
+import abc
 import collections
-import math
 import time
 from typing import Any, Final
 
@@ -19,137 +15,194 @@ from ...trace.messages import Client, Program, Seen, SeenCall, SeenEvent, Troubl
 from ...wire import Layout
 from ..common import json_text, printable, utc_text
 
-_COUNTS_AFTER: Final = 10.0
-"""Seconds until the numbers of repeated messages are printed."""
+_REPEAT_INTERVAL: Final = 10.0
+"""How often the counts of repeated messages are printed, in seconds."""
 
-_SLOW: Final = 0.1
-"""Calls that take this many seconds have a line of their own."""
+_SLOW_CALL_SECONDS: Final = 0.1
 
-_BULK: Final = {"deliver_callback", "partial_deliver_callback"}
-"""Events that may come by the thousand: messages of cpg."""
+_BULK_EVENTS: Final = {"deliver_callback", "partial_deliver_callback"}
+"""cpg deliveries. These can arrive by the thousand, so they are counted like repeated calls."""
 
-_MOST_PROGRAMS: Final = 1000
-"""The most programs to remember. A program that was forgotten is introduced again."""
+_MAX_PROGRAMS: Final = 1000
+"""Maximum number of programs to remember. An evicted program is announced again when it reappears."""
 
-_COLOURS: Final = {"!": "red", "<": "cyan", "+": "blue"}
+_MARK_CALL: Final = " "
+_MARK_ERROR: Final = "!"
+_MARK_EVENT: Final = "<"
+_MARK_PROGRAM: Final = "+"
+_COLORS: Final = {_MARK_ERROR: "red", _MARK_EVENT: "cyan", _MARK_PROGRAM: "blue"}
 
 
-class TraceLines:
-    """Prints lines for people. Calls that change something, fail or are slow always have a line. Any other
-    message has a line when a client first sends it. After that, it is only counted for ten seconds."""
+class Report(abc.ABC):
+    @abc.abstractmethod
+    def show(self, seen: Seen) -> None:
+        """Handle one record."""
+
+    def tick(self, now: float) -> None:  # noqa: B027 - optional
+        """Advance the clock. When replaying, `now` is the recorded time."""
+
+    def finish(self) -> None:  # noqa: B027 - optional
+        """Print any remaining output."""
+
+
+class TraceLines(Report):
+    """Prints one line per record, but collapses repetitions.
+
+    A routine message is printed the first time that a client sends it, and then only counted for ten seconds.
+    Calls that modify state, fail or are slow are always printed.
+    """
 
     def __init__(self) -> None:
-        self._introduced: dict[Program, None] = {}
-        self._repeated: dict[tuple[Client, str], int] = {}
-        self._counts_at = 0.0
+        self._announced: collections.OrderedDict[Program, None] = collections.OrderedDict()
+        self._repeats: dict[tuple[Client, str], int] = {}
+        self._now = 0.0
+        self._last_flush = 0.0
 
     def show(self, seen: Seen) -> None:
-        client, service = seen.client, seen.client.service
+        client = seen.client
         if isinstance(seen, Trouble):
-            self._print(seen.at, client, "!", f"{service}: {seen.text}" if service else seen.text)
+            prefix = f"{client.service}: " if client.service else ""
+            self._print(seen.at, client, _MARK_ERROR, prefix + seen.text)
             return
-        layout, name = seen.layout, message_name(seen.layout)
-        if isinstance(seen, SeenEvent):
-            is_plain = name in _BULK
-        else:
-            is_plain = not (seen.error or seen.seconds > _SLOW or (layout and changes(layout)))
-        if is_plain and (client, name) in self._repeated:
-            self._repeated[client, name] += 1
+        key = (client, seen.name)
+        if key in self._repeats and _is_routine(seen):
+            self._repeats[key] += 1
             return
-        self._repeated[client, name] = 0
+        self._repeats.setdefault(key, 0)
         if isinstance(seen, SeenEvent):
-            self._print(seen.at, client, "<", f"{service}.{_words(layout, seen.data)}")
+            self._print(seen.at, client, _MARK_EVENT, f"{client.service}.{_describe(seen.layout, seen.data)}")
         else:
-            answer = seen.error or _words(seen.answer_layout, seen.answer)
-            took = f", after {seen.seconds:.1f} s" if seen.seconds > _SLOW else ""
-            text = f"{service}.{_words(layout, seen.request)} = {answer}{took}"
-            self._print(seen.at, client, "!" if seen.error else " ", text)
+            mark = _MARK_ERROR if seen.error else _MARK_CALL
+            self._print(seen.at, client, mark, f"{client.service}.{_describe_call(seen)}")
 
-    def pause(self, now: float) -> None:
-        if now - self._counts_at < _COUNTS_AFTER:
-            return
-        self._counts_at = now
-        for (client, name), count in self._repeated.items():
+    def tick(self, now: float) -> None:
+        self._now = now
+        if now - self._last_flush >= _REPEAT_INTERVAL:
+            self._flush_repeats()
+
+    def finish(self) -> None:
+        self._flush_repeats()
+
+    def _flush_repeats(self) -> None:
+        self._last_flush = self._now
+        for (client, name), count in self._repeats.items():
             if count:
-                self._print(min(now, time.time()), client, " ", f"{client.service}.{name}: {count} more")
-        self._repeated.clear()
+                self._print(self._now, client, _MARK_CALL, f"{client.service}.{name}: {count} more")
+        self._repeats.clear()
 
     def _print(self, at: float, client: Client, mark: str, text: str) -> None:
-        who = client.program
-        if who not in self._introduced:
-            self._introduced[who] = None
-            if len(self._introduced) > _MOST_PROGRAMS:
-                del self._introduced[next(iter(self._introduced))]
-            origin = f"   (from {who.origin})" if who.origin else ""
-            if who.command:
-                self._print(at, client, "+", who.command + origin)
-        stamp = time.strftime("%H:%M:%S", time.localtime(at)) + f".{int(at % 1 * 1000):03}"
-        line = printable(f"{stamp if at else 'earlier':12} {who!s:26} {mark} {text}")
-        click.secho(line, fg=_COLOURS.get(mark))
+        if client.program not in self._announced:
+            self._announce(at, client.program)
+        _print_line(at, client.program, mark, text)
+
+    def _announce(self, at: float, program: Program) -> None:
+        self._announced[program] = None
+        if len(self._announced) > _MAX_PROGRAMS:
+            self._announced.popitem(last=False)
+        if not program.command:
+            return
+        text = program.command
+        if program.origin:
+            text += f"   (from {program.origin})"
+        _print_line(at, program, _MARK_PROGRAM, text)
 
 
-class TraceObjects:
-    """Prints JSON, an object on each line."""
+def _print_line(at: float, program: Program, mark: str, text: str) -> None:
+    timestamp = "earlier"
+    if at:
+        milliseconds = int(at % 1 * 1000)
+        timestamp = f"{time.strftime('%H:%M:%S', time.localtime(at))}.{milliseconds:03}"
+    click.secho(printable(f"{timestamp:12} {program!s:26} {mark} {text}"), fg=_COLORS.get(mark))
+
+
+def _is_routine(seen: SeenCall | SeenEvent) -> bool:
+    if isinstance(seen, SeenEvent):
+        return seen.name in _BULK_EVENTS
+    if seen.error or seen.seconds > _SLOW_CALL_SECONDS:
+        return False
+    layout = seen.layout
+    return layout is None or not changes(layout)
+
+
+def _describe_call(call: SeenCall) -> str:
+    request = f"{call.name}(not in this file)"
+    if call.request:
+        request = _describe(call.layout, call.request)
+
+    if call.error:
+        result = call.error
+    elif call.answer:
+        result = _describe(call.answer_layout, call.answer)
+    elif call.answer_omitted:
+        result = "(not in this file)"
+    else:
+        result = "sent"  # a one-way request
+    if call.seconds > _SLOW_CALL_SECONDS:
+        result += f", after {call.seconds:.1f} s"
+    return f"{request} = {result}"
+
+
+def _describe(layout: Layout | None, message: bytes) -> str:
+    if layout is None:
+        return message_name(layout)
+    return describe(layout, message)
+
+
+class TraceObjects(Report):
+    """Prints one JSON object per record."""
 
     def show(self, seen: Seen) -> None:
-        who = seen.client.program
-        shape: dict[str, Any] = {
+        program = seen.client.program
+        values: dict[str, Any] = {
             "time": utc_text(seen.at) if seen.at else None,
-            "program": who.name,
-            "pid": who.pid,
-            "command": who.command,
-            "origin": who.origin,
+            "program": program.name,
+            "pid": program.pid,
+            "command": program.command,
+            "origin": program.origin,
             "service": seen.client.service or None,
         }
         if isinstance(seen, Trouble):
-            shape |= {"trouble": seen.text}
+            values["trouble"] = seen.text
         elif isinstance(seen, SeenEvent):
-            shape |= {"event": message_name(seen.layout), "fields": _fields(seen.layout, seen.data)}
+            values["event"] = seen.name
+            values["fields"] = _fields(seen.layout, seen.data)
         else:
-            shape |= {
-                "call": message_name(seen.layout),
-                "request": _fields(seen.layout, seen.request),
-                "error": seen.error or None,
-                "answer": _fields(seen.answer_layout, seen.answer),
-                "seconds": round(seen.seconds, 3),
-            }
-        click.echo(json_text(shape, default=bytes.hex))
-
-    def pause(self, now: float) -> None:
-        """Do nothing: every line is printed at once."""
+            values["call"] = seen.name
+            values["request"] = _fields(seen.layout, seen.request)
+            values["error"] = seen.error or None
+            values["answer"] = _fields(seen.answer_layout, seen.answer)
+            values["seconds"] = round(seen.seconds, 3)
+        click.echo(json_text(values, default=bytes.hex))
 
 
-class TraceSummary:
-    """Prints a table at the end: how often each program sent each message, and how often that failed."""
+def _fields(layout: Layout | None, message: bytes) -> dict[str, Any] | None:
+    """Return the fields of a message, or None if it is missing, unknown or malformed."""
+    if layout is None:
+        return None
+    try:
+        return dict(layout.decode(message)._asdict())
+    except MessageError:
+        return None
+
+
+class TraceSummary(Report):
+    """Prints a table of message and error counts per program when the trace finishes."""
 
     def __init__(self) -> None:
         self._counts: collections.Counter[tuple[str, str]] = collections.Counter()
         self._errors: collections.Counter[tuple[str, str]] = collections.Counter()
 
     def show(self, seen: Seen) -> None:
-        said = "trouble" if isinstance(seen, Trouble) else message_name(seen.layout)
-        key = seen.client.program.name, f"{seen.client.service}.{said}".lstrip(".")
+        message = "trouble" if isinstance(seen, Trouble) else seen.name
+        if seen.client.service:
+            message = f"{seen.client.service}.{message}"
+        key = (seen.client.program.name, message)
         self._counts[key] += 1
-        self._errors[key] += isinstance(seen, SeenCall) and bool(seen.error)
+        if isinstance(seen, SeenCall) and seen.error:
+            self._errors[key] += 1
 
-    def pause(self, now: float) -> None:
-        if now == math.inf:
-            click.echo(f"{'Count':>8} {'Errors':>7}  {'Program':24} Message")
-            for key, count in self._counts.most_common():
-                program, message = map(printable, key)
-                click.echo(f"{count:8} {self._errors[key]:7}  {program:24} {message}")
-
-
-def _words(layout: Layout | None, message: bytes) -> str:
-    """Describe a request or an answer. If there is no answer, the request was only sent."""
-    if not message:
-        return "sent"
-    return describe(layout, message) if layout else message_name(layout)
-
-
-def _fields(layout: Layout | None, message: bytes) -> dict[str, Any] | None:
-    """Return a message's fields; None if it is empty, unknown or malformed."""
-    try:
-        return layout.decode(message)._asdict() if layout else None
-    except MessageError:
-        return None
+    def finish(self) -> None:
+        click.echo(f"{'Count':>8} {'Errors':>7}  {'Program':24} Message")
+        for key, count in self._counts.most_common():
+            program, message = key
+            click.echo(f"{count:8} {self._errors[key]:7}  {printable(program):24} {printable(message)}")

@@ -1,0 +1,163 @@
+"""Who says what to a real corosync is seen, however short the connection, and troubles are told."""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.conftest import cannot
+from tests.real.config import Config
+from tests.real.cref import CVotequorum
+from tests.real.waiting import eventually
+from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
+from votequorum_ipc.trace.tracer import Tracer
+from votequorum_ipc.wire.votequorum import GETINFO, QUORUM_NOTIFICATION, SETEXPECTED
+
+from .talk import Talk, of, until
+
+NOBODY = 65534
+
+
+def troubles(seen, words: str) -> list[Trouble]:
+    return [each for each in seen if isinstance(each, Trouble) and words in each.text]
+
+
+def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon):
+    with Tracer(shm_daemon.pid) as tracer:
+        tracer.poll()
+        seen = []
+        for _ in range(5):
+            shm_daemon.host.run(["corosync-quorumtool", "-e", "1"], check=True)
+            # Few connections may wait to be read.
+            seen += until(tracer, lambda seen: of(seen, SETEXPECTED))
+    assert {each.client.program.command for each in seen} == {"corosync-quorumtool -e 1"}
+    assert not any(each.error for each in seen if isinstance(each, SeenCall))
+
+
+def test_a_refused_client_is_named_with_its_user(shm_daemon):
+    with Tracer(shm_daemon.pid) as tracer:
+        tracer.poll()
+        shm_daemon.host.run(["corosync-quorumtool", "-s"], uid=NOBODY, gid=NOBODY)
+        seen = until(tracer, lambda seen: troubles(seen, "was refused"))
+    [refused] = troubles(seen, "was refused")
+    assert refused.client.program.name.startswith("corosync-quorum")
+    assert f"uid {NOBODY}" in refused.text
+
+
+def test_a_program_that_never_reads_its_events_is_told(shm_daemon):
+    with Tracer(shm_daemon.pid) as tracer, CVotequorum() as votequorum:
+        votequorum.trackstart(1, 1)
+        seen = until(tracer, lambda seen: troubles(seen, "does not read its events"))
+    assert of(seen, QUORUM_NOTIFICATION)
+
+
+def test_a_lost_node_is_seen_in_what_corosync_tells(cluster3):
+    with cluster3[1].namespace(), CVotequorum() as votequorum, Tracer(cluster3[1].pid) as tracer:
+        votequorum.trackstart(1, 2)
+        cluster3.isolate(3)
+        until(tracer, lambda seen: [e for e in of(seen, QUORUM_NOTIFICATION) if 3 not in members(e)])
+
+
+def members(event: SeenEvent) -> set[int]:
+    """The nodes that an event calls members."""
+    return {nodeid for nodeid, state in QUORUM_NOTIFICATION.decode(event.data).node_list if state == 1}
+
+
+def test_it_ends_with_corosync_and_closes_everything(start_daemon):
+    daemon = start_daemon(Config())
+    with daemon.namespace(), CVotequorum():
+        before = [*Path("/proc/self/fd").iterdir()]
+        with Tracer(daemon.pid) as tracer:
+            tracer.poll()
+            assert len(tracer) == 1
+            daemon.kill()
+            eventually(lambda: [tracer.poll()] and tracer.server_exited)
+        assert len([*Path("/proc/self/fd").iterdir()]) <= len(before)
+
+
+def test_requests_that_corosync_does_not_take_are_told_with_their_time():
+    with Talk() as talk, Tracer(os.getpid()) as tracer:
+        talk.requests.flow_control = 1
+        until(tracer, lambda seen: troubles(seen, "does not accept requests to votequorum"))
+        talk.requests.flow_control = 0
+        until(tracer, lambda seen: troubles(seen, "accepts requests again after "))
+
+
+def replace_by_link(path: Path) -> None:
+    path.rename(f"{path}-moved")
+    path.symlink_to(f"{path}-moved")
+
+
+def replace_by_fifo(path: Path) -> None:
+    path.unlink()
+    os.mkfifo(path)
+
+
+def make_huge(path: Path) -> None:
+    os.truncate(path, 1 << 40)
+
+
+@pytest.mark.parametrize("damage", [replace_by_link, replace_by_fifo, make_huge])
+def test_files_that_are_no_rings_end_in_a_line(damage):
+    with Talk() as talk:
+        damage(Path(talk.requests.paths[1]))
+        with Tracer(os.getpid()) as tracer:
+            until(tracer, lambda seen: troubles(seen, "cannot be traced"))
+            assert len(tracer) == 0
+
+
+def test_nobody_can_make_up_what_another_user_says():
+    if os.geteuid():
+        cannot("only root can give a directory to another user")
+    with Talk() as invented, Talk("cmap") as real:
+        os.chown(invented.directory, NOBODY, NOBODY)
+        with Tracer(os.getpid()) as tracer:
+            tracer.poll()
+            assert len(tracer) == 1
+            real.requests.flow_control = 1
+            until(tracer, lambda seen: troubles(seen, "does not accept requests to cmap"))
+
+
+def without_inotify(monkeypatch):
+    # The kernel rejects an empty mask, as a seccomp filter would reject the call.
+    monkeypatch.setattr("votequorum_ipc.trace.directory_watch._IN_CREATE", 0)
+    monkeypatch.setattr("votequorum_ipc.trace.directory_watch._IN_DELETE", 0)
+
+
+def without_scheduler_functions(monkeypatch):
+    for name in ("sched_setscheduler", "sched_param", "SCHED_RR"):
+        monkeypatch.delattr(os, name, raising=False)
+
+
+def without_noatime(monkeypatch):
+    real_open = os.open
+
+    def restricted_open(path, flags, *args, **kwargs):
+        if flags & os.O_NOATIME:
+            raise PermissionError(errno.EPERM, "Operation not permitted")
+        return real_open(path, flags, *args, **kwargs)
+
+    monkeypatch.setattr(os, "open", restricted_open)
+
+
+@pytest.mark.parametrize("restrict", [without_inotify, without_scheduler_functions, without_noatime])
+def test_connections_are_traced_without_optional_system_calls(monkeypatch, restrict):
+    restrict(monkeypatch)
+    with Tracer(os.getpid()) as tracer:
+        tracer.poll()
+        assert tracer.uses_inotify == (restrict is not without_inotify)
+        with Talk() as talk:
+            talk.call(7)
+            [call] = of(until(tracer, lambda seen: of(seen, GETINFO)), GETINFO)
+        until(tracer, lambda _: len(tracer) == 0)
+    assert GETINFO.decode(call.request).nodeid == 7
+
+
+def test_a_limited_number_of_connections_is_followed(monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.trace.tracer.MAX_CONNECTIONS", 1)
+    with Talk(), Talk(), Tracer(os.getpid()) as tracer:
+        until(tracer, lambda seen: troubles(seen, "the limit of 1 connections is reached"))
+        assert len(tracer) == 1

@@ -1,0 +1,50 @@
+"""The result type, limits and helpers shared by the parsers of pasted text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from ..errors import MessageError
+
+MAX_BYTES: Final = 16 << 20
+"""Maximum size of the input, and of the data that its repeat counts expand to."""
+
+GDB_TRUNCATED: Final = "gdb truncated the output; run 'set print elements 0' and print the value again"
+
+_LINE: Final = re.compile(r"(?!\Z)([^\r\n]*)(?:\r\n?|\n|\Z)")
+
+
+class Pasted(NamedTuple):
+    """A contiguous sequence of bytes found in the text."""
+
+    line: int
+    """The number of the line on which it starts."""
+    data: bytes
+    from_server: bool | None = None
+    """Whether the server sent the bytes, or None if the text does not show the direction."""
+
+
+class RepeatBudget:
+    """Expands repeat counts, and limits the total size so that a short text cannot exhaust memory."""
+
+    def __init__(self) -> None:
+        self.remaining = MAX_BYTES
+
+    def repeat(self, data: bytes, count: int, line: int) -> bytes:
+        """Return `data * count`, or raise `MessageError` if that exceeds the budget."""
+        self.remaining -= len(data) * count
+        if self.remaining < 0:
+            raise line_error(line, f"the repeated bytes exceed the limit of {MAX_BYTES >> 20} MiB")
+        return data * count
+
+
+def iter_lines(text: str) -> Iterator[str]:
+    """Yield the lines of `text` without building a list of them."""
+    for match in _LINE.finditer(text):
+        yield match[1]
+
+
+def line_error(line: int, message: str) -> MessageError:
+    return MessageError(message, field=f"line {line}")

@@ -1,0 +1,281 @@
+"""Parses plain hex and hex dumps.
+
+Each line is recognized on its own. Offsets show where a new dump starts and how many rows a `*` replaces.
+"""
+
+from __future__ import annotations
+
+import re
+import string
+from typing import Final, NamedTuple
+
+from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, iter_lines, line_error
+
+_BYTES_PER_ROW: Final = 16
+_MAX_ROW_LENGTH: Final = 2048
+"""Maximum length of a line with an offset and a text column. xxd prints at most 256 bytes per row."""
+
+_QUOTE_MARKS: Final = re.compile(r"(?:[\s>\ufeff]+|\| ){0,100}")
+_ARRAY_START: Final = re.compile(r"[^|:]*\{\s*(?=0x)")
+
+# xxd, tcpdump and gdb's x command: "00000010: 0300 0000" or "0x4030 <buf+16>: 0x03 0x00".
+_OFFSET_WITH_COLON: Final = re.compile(r"(?:0x)?([0-9a-f]+)(?: <.{1,500}>)?:\s+", re.IGNORECASE)
+# hexdump -C, Wireshark and Layout.dump: "00000010  03 00 00 00".
+_CANONICAL_ROW: Final = re.compile(
+    r"([0-9a-f]{4,16})(?:\s{20}|\s{2,}(\S{1,3}(?:\s{1,3}\S{1,4}){0,15})(?!\S))", re.IGNORECASE
+)
+# od, and hexdump without -C: "0000020 0003 0000".
+_OD_ROW: Final = re.compile(r"([0-9a-f]{6,7})\s(\S{1,5}(?:\s\S{1,5}){0,1000})(?!\S)", re.IGNORECASE)
+# Any of the above with a text column, after a web page has collapsed its whitespace.
+_COLLAPSED_ROW: Final = re.compile(r"(?:0x)?([0-9a-f]{4,16}):?\s(\S+(?:\s\S+)+)", re.IGNORECASE)
+# The last line of hexdump and od, which holds the total size.
+_FINAL_OFFSET: Final = re.compile(r"([0-9a-f]{6,8})(?:\s|$)", re.IGNORECASE)
+# Layout.dump: "0018  … 247 unused bytes".
+_OMITTED_BYTES: Final = re.compile(r"([0-9a-f]{4,})\s+… (\d{1,8}) ")
+# "02:00:00:00:...". Eight bytes are required, so that times and MAC addresses do not match.
+_DELIMITED_START: Final = re.compile(r"(?:\w{1,3}[:-]){7}\w")
+_DELIMITED_REST: Final = re.compile(r":?[0-9a-f]{2}(?:[:-][0-9a-f]{2}){0,6}:?", re.IGNORECASE)
+
+_COLUMN: Final = re.compile(r"(.*?)(?:\s{2,}|[|>]|$)")
+_WORD: Final = re.compile(r"([^\s,]+)(?: <repeats (\d{1,10}) times>)?")
+
+_DELIMITERS_TO_SPACES: Final = str.maketrans(":-", "  ")
+_DELETE_DIGITS: Final = str.maketrans("", "", string.digits)
+_DELETE_HEX_SYNTAX: Final = str.maketrans("", "", string.hexdigits + string.whitespace + "xX,;}")
+
+
+class _Row(NamedTuple):
+    offset: str
+    """The digits of the offset, or "" if the line has none. A "0x" prefix forces base 16."""
+    data: bytes
+
+
+def parse_dumps(text: str) -> list[Pasted]:
+    """Return the bytes of each hex dump in `text`."""
+    parser = _DumpParser()
+    for number, line in enumerate(iter_lines(text), 1):
+        if line:
+            parser.feed(line, number)
+    return [Pasted(number, bytes(data)) for number, data in parser.dumps.items()]
+
+
+class _DumpParser:
+    def __init__(self) -> None:
+        self.dumps: dict[int, bytearray] = {}
+        """The data of each dump, by the number of its first line."""
+        self._data = bytearray()
+        self._first_offset = 0
+        self._base: int | None = None
+        """The number base of the offsets, or None outside of a dump with offsets."""
+        self._repeated_row = b""
+        """The row to repeat, if the previous line was `*`."""
+        self._is_delimited = False
+        """Whether the previous line had colons or dashes between its bytes."""
+        self._number = 0
+        self._budget = RepeatBudget()
+
+    def feed(self, line: str, number: int) -> None:
+        self._number = number
+        line = _strip_prefixes(line)
+        if line == "*":
+            self._repeated_row = bytes(self._data[-_BYTES_PER_ROW:])
+            return
+        row = self._parse_row(line)
+        is_final_offset = bool(row.offset) and row.offset == line
+        if row.offset:
+            self._seek(row.offset, is_final=is_final_offset)
+        if row.data and not self._data:
+            self.dumps[number] = self._data
+        self._data += row.data
+        self._repeated_row = b""
+        if is_final_offset:
+            self._start_dump(0)
+            self._base = None
+
+    def _start_dump(self, offset: int) -> None:
+        self._data = bytearray()
+        self._first_offset = offset
+
+    def _seek(self, digits: str, *, is_final: bool) -> None:
+        """Handle the offset of a row: expand a preceding `*`, or start a new dump if the offset jumps."""
+        expected = self._first_offset + len(self._data)
+        if not self._repeated_row or self._base is None:
+            self._base = _guess_base(digits, expected)
+        gap = _parse_offset(digits, self._base) - expected
+        if gap == 0:
+            return
+        if self._repeated_row and 0 < gap <= self._budget.remaining and gap % _BYTES_PER_ROW == 0:
+            self._data += self._budget.repeat(self._repeated_row, gap // _BYTES_PER_ROW, self._number)
+        elif is_final:
+            raise line_error(self._number, f"the final offset {digits!r} does not match the size of the dump")
+        else:
+            self._start_dump(expected + gap)
+
+    def _parse_row(self, line: str) -> _Row:
+        continues_delimited = self._is_delimited and _DELIMITED_REST.fullmatch(line)
+        self._is_delimited = bool(continues_delimited or _DELIMITED_START.match(line))
+        if self._is_delimited:
+            return _Row("", self._parse_words(line.translate(_DELIMITERS_TO_SPACES), must_be_hex=True))
+
+        omitted = _OMITTED_BYTES.match(line)
+        if omitted:
+            return _Row(omitted[1], self._budget.repeat(b"\0", int(omitted[2]), self._number))
+        row = _parse_collapsed_row(line) or self._parse_hex_offset_row(line) or self._parse_od_row(line)
+        if row:
+            return row
+        final_offset = _FINAL_OFFSET.match(line)
+        if final_offset and self._base is not None:
+            if final_offset[1] != line:
+                raise line_error(self._number, f"the row at {final_offset[1]!r} has an unexpected format")
+            return _Row(line, b"")
+        return _Row("", self._parse_plain_hex(line))
+
+    def _parse_hex_offset_row(self, line: str) -> _Row | None:
+        in_dump = self._base is not None
+        if match := _OFFSET_WITH_COLON.match(line):
+            rest = line[match.end() :]
+            if rest.startswith("0x"):
+                data = self._parse_words(rest, must_be_hex=in_dump, little_endian=True)
+            else:
+                hex_column = re.split(r"\s{2}", rest, maxsplit=1)[0]
+                data = self._parse_words(hex_column, must_be_hex=in_dump or len(match[1]) == len("00000000"))
+        elif match := _CANONICAL_ROW.match(line):
+            data = self._parse_words(match[2] or "", must_be_hex=in_dump)
+        else:
+            return None
+        if not data and not in_dump:
+            return _Row("", b"")
+        return _Row(f"0x{match[1]}", data)
+
+    def _parse_od_row(self, line: str) -> _Row | None:
+        match = _OD_ROW.match(line)
+        if not match:
+            return None
+        offset, words = match.groups()
+        data = self._parse_words(words, must_be_hex=self._base is not None, little_endian=True)
+        if not data:
+            return _Row("", b"")
+        if len({len(word) for word in words.split()}) > 1:
+            raise line_error(self._number, f"the words in {words!r} have different lengths")
+        return _Row(offset, data)
+
+    def _parse_plain_hex(self, line: str) -> bytes:
+        """Parse hex without an offset, up to the first column that holds other text."""
+        if line.startswith("0x") and "<repeats" in line:
+            return self._parse_words(line, must_be_hex=True)
+        data = bytearray()
+        for column in _COLUMN.finditer(line):
+            column_data = self._parse_words(column[1])
+            if not column_data:
+                break
+            data += column_data
+        return bytes(data)
+
+    def _parse_words(self, text: str, *, must_be_hex: bool = False, little_endian: bool = False) -> bytes:
+        """Parse hex words that are separated by whitespace or commas. Return b"" if `text` is not hex.
+
+        Args:
+            text: The words.
+            must_be_hex: Raise `MessageError` for any invalid word. Otherwise, raise only if the text is
+                mostly digits, which suggests a typo.
+            little_endian: Treat each word as a little-endian number rather than as a sequence of bytes.
+        """
+        if not little_endian:
+            data = _from_hex(text)
+            if data is not None:
+                return data
+        result = bytearray()
+        for match in _WORD.finditer(text):
+            word, repeats = match.groups()
+            data = _parse_word(word)
+            if data is None:
+                if word.endswith("...}"):
+                    raise line_error(self._number, GDB_TRUNCATED)
+                if must_be_hex or _is_mostly_digits(text):
+                    raise line_error(self._number, f"invalid hex {word[:40]!r}; expected two digits per byte")
+                return b""
+            if little_endian:
+                data = data[::-1]
+            if repeats:
+                data = self._budget.repeat(data, int(repeats), self._number)
+            result += data
+        return bytes(result)
+
+
+def _strip_prefixes(line: str) -> str:
+    """Remove email quoting, indentation and the start of an array, such as `char m[] = {` or `$1 = {`."""
+    for pattern in (_QUOTE_MARKS, _ARRAY_START):
+        prefix = pattern.match(line)
+        if prefix:
+            line = line[prefix.end() :]
+    return line.rstrip()
+
+
+def _parse_collapsed_row(line: str) -> _Row | None:
+    """Parse a row in which only a single space separates the hex column from the text column.
+
+    The text may itself look like hex, so the boundary is found by comparing the text with the bytes.
+    """
+    if len(line) > _MAX_ROW_LENGTH:
+        return None
+    match = _COLLAPSED_ROW.fullmatch(line.replace("…", "..."))
+    if not match:
+        return None
+    words = match[2].split()
+    data = b""
+    for count, word in enumerate(words[:-1], 1):
+        word_data = _from_hex(word)
+        if word_data is None:
+            break
+        data += word_data
+        if _is_text_column(words[count:], data):
+            return _Row(f"0x{match[1]}", data)
+    return None
+
+
+def _is_text_column(words: list[str], data: bytes) -> bool:
+    text = "".join(words)
+    expected = re.sub(rb"[^ -~]", b".", data).decode().replace(" ", "")
+    if text in (expected, f"|{expected}|"):
+        return True
+    # Also accept a column of the right width, in case the bytes were edited after the dump was made.
+    return len(words) == 1 and len(text) == len(data) and "." in text
+
+
+def _parse_word(word: str) -> bytes | None:
+    digits = word.rstrip("};")
+    if len(digits) > 2 and digits.startswith(("0x", "0X")):
+        digits = digits[2:].zfill(2)  # gdb omits leading zeros.
+    return _from_hex(digits)
+
+
+def _from_hex(text: str) -> bytes | None:
+    try:
+        return bytes.fromhex(text)
+    except ValueError:
+        return None
+
+
+def _is_mostly_digits(text: str) -> bool:
+    """Return whether the first word contains a digit, and digits outnumber non-hex characters four to one."""
+    if not re.match(r"[^\s\d]*\d", text):
+        return False
+    digit_count = len(text) - len(text.translate(_DELETE_DIGITS))
+    other_count = len(text.translate(_DELETE_HEX_SYNTAX))
+    return digit_count > 4 * other_count
+
+
+def _guess_base(digits: str, expected: int) -> int:
+    """Return the base in which `digits` is the expected offset, or 16. od also prints octal and decimal."""
+    for base in (16, 8, 10):
+        if _parse_offset(digits, base) == expected:
+            return base
+    return 16
+
+
+def _parse_offset(digits: str, base: int) -> int:
+    """Return the offset, or -1 if it is not a number in this base."""
+    try:
+        return int(digits, base)
+    except ValueError:
+        return -1
