@@ -358,3 +358,28 @@ async def test_a_call_cancelled_just_after_its_answer_is_undone_while_another_ta
         assert made.cancelled()
         await eventually_async(lambda: (AT_ONCE, 77) in elsewhere.service.came)
         io_task.cancel()
+
+
+@pytest.mark.parametrize("cancel_all", [True, False], ids=["shutdown handler", "end of asyncio.run"])
+def test_shielded_work_survives_the_cancellation_of_all_tasks_but_not_its_own_timeout(cancel_all):
+    steps = []
+
+    async def work(started):
+        started.set()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(0.01):
+                await asyncio.Event().wait()
+        steps.append("finished")
+
+    async def main():
+        started = asyncio.Event()
+        task = asyncio.create_task(shielded(DEADLINE, work, started))
+        await started.wait()
+        if cancel_all:
+            for each in asyncio.all_tasks() - {asyncio.current_task()}:
+                each.cancel()
+            await asyncio.wait([task])
+        return task
+
+    assert asyncio.run(main()).cancelled()
+    assert steps == ["finished"]

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import logging
+import re
 
 import pytest
 
-from votequorum_ipc.blocking import Votequorum
+from tests.ipc.served import AT_ONCE, request, served_elsewhere
+from votequorum_ipc import CpgMessage, TrackType
+from votequorum_ipc.blocking import Cmap, Cpg, Votequorum
+from votequorum_ipc.ipc import connect
 from votequorum_ipc.testing import simulated_cluster_in_process
 
 
@@ -27,3 +31,39 @@ def test_each_message_is_logged_in_words_if_the_log_was_on(
         "votequorum -> setexpected(expected votes 4)",
         "votequorum <- OK",
     ] * (level == logging.DEBUG)
+
+
+def test_values_and_payloads_are_redacted(caplog):
+    secret = "correct horse battery staple"
+    with (
+        simulated_cluster_in_process(nodes=1) as cluster,
+        caplog.at_level(logging.DEBUG, "votequorum_ipc"),
+        Cmap.initialize(address=cluster.address(1)) as cmap,
+        Cpg.initialize(address=cluster.address(1)) as cpg,
+    ):
+        cmap.track_add("my.key", TrackType.ADD)
+        cmap.set("my.key", secret)
+        assert cmap.get("my.key") == cmap.next_event().new == secret
+        assert cmap.get_or_none("my.other") is None
+        cpg.join("group")
+        cpg.mcast(secret.encode())
+        while not isinstance(cpg.next_event(), CpgMessage):
+            pass
+    assert "horse" not in caplog.text
+    redacted = [re.sub(r" \(\d+ bytes\)", "", line) for line in caplog.messages if "redacted" in line]
+    assert sorted(redacted) == [
+        "cmap -> set request: 'my.key', value redacted",
+        "cmap <- get response: value redacted",
+        "cmap <- notify_callback event: 'my.key', old_value redacted, new_value redacted",
+        "cpg -> mcast request: message redacted",
+        "cpg <- deliver_callback event: 'group', message redacted",
+    ]
+    assert "cmap <- NOT_EXIST" in caplog.messages
+
+
+async def test_only_the_header_of_an_unknown_message_is_logged(caplog):
+    with served_elsewhere("shm") as server, caplog.at_level(logging.DEBUG, "votequorum_ipc"):
+        async with connect("held", address=server.address) as connection:
+            await connection.request(request(AT_ONCE, 0x77777777))
+    assert [line.partition(", header")[0] for line in caplog.messages] == ["held -> 24 bytes", "held <- 32 bytes"]
+    assert "77" not in "".join(caplog.messages)

@@ -1,6 +1,6 @@
 """A signal handler that raises, as for Ctrl-C, may end a blocking call anywhere; no other call suffers.
 
-Strategy: Python runs signal handlers where a Python function begins and where a C function has returned. A
+Python runs signal handlers where a Python function begins and where a C function has returned. A
 profile function is called at the same places. It raises at the first of them, then at the second, and so on
 until the call completes.
 """
@@ -10,16 +10,20 @@ from __future__ import annotations
 import contextlib
 import gc
 import itertools
+import signal
 import sys
+import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
 
 import pytest
 
 from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE
-from votequorum_ipc import Library, NodelistNotification, NotExist, QuorumState, Timeout, TrackFlags
-from votequorum_ipc.blocking import Votequorum, watch_quorum
+from tests.real.waiting import DEADLINE, eventually
+from tests.support import nothing_left
+from votequorum_ipc import BadHandle, Busy, DispatchFlags, Library, QuorumNotification, NodelistNotification, NotExist, QuorumState, Timeout, TrackFlags
+from votequorum_ipc.blocking import Cpg, Votequorum, watch_quorum
 from votequorum_ipc.ipc import lifetime
 from votequorum_ipc.testing import simulated_cluster_in_process
 
@@ -40,8 +44,8 @@ def _is_finalizing(frame: FrameType | None) -> bool:
 
 
 @contextlib.contextmanager
-def signal_at(place: int) -> Iterator[None]:
-    """Raise `Raised` at the library's nth place, counted from 1, where a signal handler could run."""
+def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterator[None]:
+    """Call `handler`, or raise `Raised`, at the library's nth place where a signal handler could run."""
     count = 0
 
     def at(frame: FrameType, event: str, _: object) -> None:
@@ -51,7 +55,9 @@ def signal_at(place: int) -> Iterator[None]:
                 return  # Python ignores exceptions raised there
             count += 1
             if count == place:
-                raise Raised
+                if handler is None:
+                    raise Raised
+                handler()
 
     sys.setprofile(at)
     try:
@@ -140,3 +146,95 @@ def test_a_watcher_whose_question_was_interrupted_knows_quorum_when_it_is_asked_
             if not was_raised:
                 break
     assert place > 300
+
+
+def test_a_handler_that_makes_a_call_gets_its_own_response_or_busy(daemon):
+    def handler():
+        with pytest.raises((NotExist, Busy)) as raised:
+            vq.getinfo(UNKNOWN, timeout=DEADLINE)
+        outcomes.append(raised.type)
+
+    outcomes = []
+    with Votequorum.initialize() as vq:
+        for place in range(1, 300):
+            with signal_at(place, handler):
+                assert vq.getinfo(timeout=DEADLINE).node_id == 1
+    assert {*outcomes} == {NotExist, Busy}
+
+
+@pytest.mark.parametrize(("client", "call"), [(Votequorum, "getinfo"), (Cpg, "local_get")])
+def test_a_handler_may_finalize_at_any_point_of_a_call(daemon, client, call):
+    with nothing_left():
+        for place in itertools.count(1, 2):
+            handled = []
+            with client.initialize() as handle:
+                with (
+                    contextlib.suppress(BadHandle),
+                    signal_at(place, lambda: handled.append(handle.finalize())),  # noqa: B023
+                ):
+                    getattr(handle, call)(timeout=DEADLINE)
+                if not handled:
+                    break
+                assert "closed" in repr(handle)
+    assert place > 30
+
+
+@pytest.mark.parametrize("client", [Votequorum, Cpg])
+def test_a_real_handler_that_finalizes_makes_dispatch_return(daemon, client):
+    def send_signal():
+        eventually(lambda: handle._lock.sleepers)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    states = []
+    before = signal.signal(signal.SIGUSR1, lambda *_: states.append(handle.finalize()))
+    try:
+        with nothing_left(), client.initialize() as handle, ThreadPoolExecutor(1) as pool:
+            pool.submit(send_signal)
+            handle.dispatch(timeout=DEADLINE)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert states == [None]
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("method", ["next_event", "next_event_nowait", "events", "dispatch"])
+def test_an_interrupt_only_loses_an_event_in_the_last_step(shm_daemon, method):
+    events, lost = [], 0
+    with Votequorum.initialize(nodelist_notify=events.append) as vq:
+        take = {
+            "next_event": lambda: events.append(vq.next_event(timeout=DEADLINE)),
+            "next_event_nowait": lambda: events.append(vq.next_event_nowait()),
+            "events": lambda: events.append(next(vq.events())),
+            "dispatch": lambda: vq.dispatch(DispatchFlags.ONE),
+        }[method]
+        for place in itertools.count(1):
+            events.clear()
+            vq.trackstart(flags=TrackFlags.CURRENT)
+            eventually(lambda: vq._handle.connection.queued_events() == 2)
+            was_raised = raises(take, place)
+            events.extend(iter(vq.next_event_nowait, None))
+            if [type(event) for event in events] != [NodelistNotification, QuorumNotification]:
+                assert [type(event) for event in events] == [QuorumNotification]
+                lost += 1
+            if not was_raised:
+                break
+    assert place > 20
+    assert lost <= 1  # the return from deque.popleft()
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_an_interrupted_thread_does_not_strand_the_others(daemon):
+    with ThreadPoolExecutor(2) as pool:
+        for place in itertools.count(1):
+            with Votequorum.initialize() as vq:
+                waiting = pool.submit(vq.next_event, timeout=DEADLINE)
+                eventually(lambda: vq._lock.sleepers)
+                was_raised = raises(lambda: vq.getinfo(timeout=DEADLINE), place)
+                error = pool.submit(vq.trackstart, timeout=DEADLINE).exception()
+                if error is None:
+                    assert isinstance(waiting.result(), NodelistNotification)
+                else:
+                    assert (type(error), type(waiting.exception())) == (Library, Library)
+            if not was_raised:
+                break
+    assert place > 30

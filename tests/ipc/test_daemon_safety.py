@@ -1,0 +1,88 @@
+"""Guards that keep a valid client from confusing or stalling the daemon."""
+
+from __future__ import annotations
+
+import threading
+
+import pytest
+
+from tests.ipc.served import AT_ONCE, LATER, request, served_elsewhere
+from tests.real.waiting import DEADLINE, eventually
+from tests.ways import every_way
+from votequorum_ipc import Votequorum
+from votequorum_ipc.ipc import connect, lifetime
+from votequorum_ipc.ipc.backend import move_on_after
+from votequorum_ipc.wire import votequorum as wire
+
+ROLLBACK = 77
+
+
+@every_way()
+async def test_no_request_is_published_while_an_earlier_one_can_wake_the_daemon(shm_daemon):
+    async with connect("votequorum") as connection:
+        ring = connection._transport._request
+        with shm_daemon.frozen():
+            for _ in range(3):
+                connection.post(wire.GETINFO.encode(nodeid=99), response_size=512)
+            assert ring.queued() == 1
+        with move_on_after(DEADLINE):
+            response = await connection.request(wire.GETINFO.encode(nodeid=1))
+        assert wire.GETINFO_RESPONSE.decode(response).nodeid == 1
+
+
+async def abandon_deferred_request(server):
+    connection = await connect("held", address=server.address)
+    with move_on_after(0.01):
+        await connection.request(request(LATER, 1), rollback=lambda _: request(AT_ONCE, ROLLBACK))
+    eventually(lambda: server.service.held)
+    return connection
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+@every_way()
+async def test_closing_waits_for_a_deferred_response_and_rolls_it_back(transport):
+    def answer_once_closing_waits():
+        eventually(lambda: connection._exchange.unanswered[0].undo)
+        clients.append(len(server.service.clients))
+        server.do(server.service.answer)
+
+    clients = []
+    with served_elsewhere(transport) as server:
+        connection = await abandon_deferred_request(server)
+        thread = threading.Thread(target=answer_once_closing_waits)
+        thread.start()
+        with move_on_after(0):
+            await connection.aclose()
+        thread.join()
+        assert clients == [1]
+        assert server.service.came == [(LATER, 1), (AT_ONCE, ROLLBACK)]
+
+
+@every_way()
+async def test_a_response_that_arrives_before_closing_is_not_rolled_back():
+    with served_elsewhere("shm") as server:
+        connection = await abandon_deferred_request(server)
+        server.do(server.service.answer)
+        await connection.aclose()
+        assert server.service.came == [(LATER, 1)]
+
+
+@every_way()
+async def test_closing_gives_up_on_a_response_that_never_arrives(monkeypatch):
+    monkeypatch.setattr(lifetime, "MAX_LINGER", 0.03)
+    with served_elsewhere("shm") as server:
+        connection = await abandon_deferred_request(server)
+        await connection.aclose()
+        eventually(lambda: not server.service.clients)
+        assert server.service.came == [(LATER, 1)]
+
+
+async def test_closing_does_not_wait_for_a_daemon_that_has_not_read_the_registration(daemon, monkeypatch):
+    monkeypatch.setattr(lifetime, "MAX_LINGER", float("inf"))
+    vq = await Votequorum.initialize()
+    with daemon.frozen():
+        with move_on_after(0.01):
+            await vq.qdevice_register("unread")
+        await vq.finalize()
+    async with Votequorum.initialize() as other:
+        assert (await other.getinfo()).qdevice_name != "unread"
