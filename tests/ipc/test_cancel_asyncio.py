@@ -29,6 +29,7 @@ from tests.support import holdings, nothing_left
 from tests.ways import Recipe, every_way, settled
 from votequorum_ipc import CsError, DispatchFlags, ExpectedVotesNotification, NotExist, TrackFlags, Votequorum
 from votequorum_ipc.ipc import Connection, connect
+from votequorum_ipc.ipc.backend import shielded
 
 ASYNCIO_ONLY = {
     "trio": "tests/ipc/test_cancel_everywhere.py does it",
