@@ -121,21 +121,22 @@ async def test_a_device_that_is_cancelled_while_it_registers_is_not_left_registe
     """The registration stays pending while the token is lost, and completes in the next ring."""
     device = Device(model="votequorum-ipc", votes=1)
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=device, totem={"token": 1000}))
+    cancelled = QuorumDevice("device")
     register = Votequorum.qdevice_register
 
     async def register_and_cancel(handle: Votequorum, name: str) -> None:
-        if not scope.cancel_called:
-            pair[2].kill()
-            scope.deadline = trio.current_time() + 0.1
+        pair[2].kill()
+        scope.deadline = trio.current_time() + 0.1
         await register(handle, name)
 
     async with watch(pair[1]) as (one,):
         with pytest.MonkeyPatch.context() as patch, pair[1].namespace(), trio.CancelScope() as scope:
             patch.setattr(Votequorum, "qdevice_register", register_and_cancel)
-            async with QuorumDevice("device"):
+            async with cancelled:
                 pytest.fail("the registration did not wait for the next ring")
+        assert cancelled.left_behind == ()
         await one.settled(1)
-        # A later request through the ring is delivered after the registration.
+        # This would raise Exist if the first device were registered.
         with pair[1].namespace():
             handle = await Votequorum.initialize()
         async with handle:

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from .._process.session import Outcome, SessionCommand
-from ..ipc.tasks import run_together
+from ..ipc.tasks import run_concurrently
 from .device import View
 
 _TIME_FRACTION: Final = 0.5
@@ -72,7 +72,7 @@ class Commands:
             outcomes.append(await command.run(view))
 
         self.outcomes = ()
-        await run_together([partial(run, command) for command in self._commands])
+        await run_concurrently([partial(run, command) for command in self._commands])
         self.outcomes = tuple(outcomes)
         return sum(outcome.succeeded for outcome in outcomes) >= self._require
 

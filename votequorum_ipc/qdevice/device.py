@@ -58,8 +58,8 @@ class QuorumDevice:
     """An async context manager that registers this node's quorum device, and unregisters it on exit.
 
     Exiting normally takes at most two seconds, even if corosync is not responding. If the task is cancelled
-    while the registration is pending, exiting first waits up to 20 seconds for it to complete. `left_behind`
-    lists any state that could not be removed.
+    while the registration is pending, exiting first waits for it to complete, for up to 80 seconds.
+    `left_behind` lists any state that could not be removed.
 
     If the daemon exits, every method raises `Library`. Enter the device again to register it again.
 

@@ -27,7 +27,7 @@ from ..errors import Access, CsError, Library, MessageError, QueueFull, Timeout,
 from ..ipc import Address
 from ..ipc.backend import current_time, move_on_after
 from ..ipc.preload import survive_upgrades
-from ..ipc.tasks import run_beside
+from ..ipc.tasks import run_with_background_task
 from ..node.services import REFUSALS, Patience
 from .device import QuorumDevice, View
 from .record import Ballot, recording
@@ -171,7 +171,7 @@ class _VotingLoop:
                 cancel_reason = CHANGED
             cancel_decision()
 
-        decision = await run_beside(decide, watch_membership)
+        decision = await run_with_background_task(decide, watch_membership)
         if connection_error is not None:
             raise connection_error
         if decision is None:

@@ -29,7 +29,6 @@ REGISTRATION_TIMEOUT: Final = 20.0
 
 _MASTER_WINS_REMAINS: Final = "master_wins remains enabled on this node, and applies to the next device"
 _VOTE_REMAINS: Final = "corosync counts its vote until quorum.device.timeout expires"
-_REGISTRATION_REMAINS: Final = "its registration is still pending, and may complete later"
 
 _log = logging.getLogger(__name__)
 
@@ -52,8 +51,8 @@ async def withdraw(
         A message for each piece of state that remains in corosync.
     """
     problems = []
-    if registering and not await _wait_for_registration(votequorum, name):
-        problems.append(f"{_REGISTRATION_REMAINS}: no response within {REGISTRATION_TIMEOUT:g} s")
+    if registering:
+        await _wait_for_registration(votequorum)
     # This must come first: votequorum rejects the call once the device is unregistered.
     if master_wins:
         error = await _run_step(lambda handle: handle.qdevice_master_wins(name, False), votequorum, connect)
@@ -68,17 +67,11 @@ async def withdraw(
     return tuple(problems)
 
 
-async def _wait_for_registration(votequorum: Votequorum, name: str) -> bool:
-    """Wait until a cancelled registration has completed or failed. Return False on timeout.
-
-    Unregistering any earlier would fail with `NotExist`, and the device would be registered afterwards.
-    """
-    with move_on_after(REGISTRATION_TIMEOUT):
-        # Repeating the request is harmless, and corosync responds with TryAgain while the first is pending.
-        with contextlib.suppress(CsError):
-            await retry(votequorum.qdevice_register, name)
-        return True
-    return False
+async def _wait_for_registration(votequorum: Votequorum) -> None:
+    """Wait until a cancelled registration has completed or failed."""
+    # Any request works as a barrier: the connection holds it back until the registration has its response.
+    with move_on_after(REGISTRATION_TIMEOUT), contextlib.suppress(CsError):
+        await votequorum.getinfo()
 
 
 async def _run_step(

@@ -16,7 +16,7 @@ from typing import Final, TypeVar, cast
 
 from .._util.kernel import boottime
 from ..ipc.backend import move_on_after, shielded
-from ..ipc.tasks import run_beside
+from ..ipc.tasks import run_with_background_task
 from .permit import Permission, Permit
 
 T = TypeVar("T")
@@ -77,7 +77,7 @@ async def run_permitted(
             await tracker.wait_until_permitted()
             try:
                 try:
-                    result = await run_beside(work, tracker.track)
+                    result = await run_with_background_task(work, tracker.track)
                 finally:
                     set_deadline(math.inf)
             except Interrupted as error:
@@ -89,7 +89,7 @@ async def run_permitted(
                 raise
             if not tracker.interrupted:
                 await _release_finally(permit)
-                return cast("T", result)  # `run_beside` returns None only for cancelled work.
+                return cast("T", result)  # `run_with_background_task` returns None only for cancelled work.
             await permit.release(final=False)
 
 

@@ -18,7 +18,7 @@ import trio
 
 from ..._process.session import Outcome, SessionCommand
 from ...node.explain import why
-from ...node.notices import Gravity, Notice, notice
+from ...node.notices import Notice, Severity, notice
 from ...types import QuorumView
 from ..common import json_text, printable, utc_now
 from .watching import state_now
@@ -118,9 +118,9 @@ class Hook:
             outcome = Outcome(self._command.text, False, f"cannot be started: {error}")
 
         values = {"command": outcome.command, "for": change.event, "succeeded": outcome.succeeded}
-        gravity = Gravity.NOTE if outcome.succeeded else Gravity.BAD
+        severity = Severity.NOTE if outcome.succeeded else Severity.BAD
         text = f"{outcome.command}: {outcome.detail} (for {change.event})"
-        self._report(notice("exec", text, gravity, **values, detail=outcome.detail))
+        self._report(notice("exec", text, severity, **values, detail=outcome.detail))
 
 
 def _open_anonymous_file() -> IO[bytes]:
