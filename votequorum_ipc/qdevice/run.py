@@ -28,7 +28,7 @@ from ..ipc import Address
 from ..ipc.backend import current_time, move_on_after
 from ..ipc.preload import survive_upgrades
 from ..ipc.tasks import run_with_background_task
-from ..node.services import REFUSALS, Patience
+from ..node.services import REFUSALS, ReconnectBackoff
 from .device import QuorumDevice, View
 from .record import Ballot, recording
 from .schedule import MAX_VOTE_AGE
@@ -126,7 +126,7 @@ class _VotingLoop:
         """Whether corosync has ever accepted a poll from this device."""
 
     async def run(self, task_status: trio.TaskStatus[QuorumDevice] | None) -> NoReturn:
-        backoff = Patience()
+        backoff = ReconnectBackoff()
         has_registered = False
         while True:
             try:

@@ -95,5 +95,5 @@ class Settings:
     async def _query(self, call: Callable[[Cmap], Awaitable[T]]) -> T | None:
         """Return the result of a cmap call, or None if it fails or times out."""
         with move_on_after(_READ_TIMEOUT), contextlib.suppress(CsError):
-            return await self._services.configuration.ask(call)
+            return await self._services.configuration.call(call)
         return None

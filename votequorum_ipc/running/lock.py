@@ -17,7 +17,7 @@ from ..errors import Access, CsError, InvalidParam, Security, TryAgain
 from ..ipc.backend import checkpoint, move_on_after
 from ..ipc.preload import survive_upgrades
 from ..node.failover import FailoverTimes
-from ..node.services import Patience, Reconnecting
+from ..node.services import ReconnectBackoff, Reconnecting
 from .group import LockGroup
 from .permit import Permission
 from .rules import HEARTBEAT, Contender, MessageKind, Terms
@@ -108,7 +108,7 @@ class LockPermit:
     def _reset_connection(self) -> None:
         group = LockGroup(self._name, self._address)
         self._contender.names = group.names
-        self._backoff = Patience()
+        self._backoff = ReconnectBackoff()
 
         def on_lost(_: CsError) -> None:
             self._contender.on_disconnect(boottime())
@@ -135,7 +135,7 @@ class LockPermit:
         """Run `_exchange`. Return an error message if it failed, otherwise an empty string."""
         with move_on_after(_RESPONSE_TIMEOUT):
             try:
-                await self._group.ask(self._exchange)
+                await self._group.call(self._exchange)
             except CsError as error:
                 if isinstance(error, Access | Security) and not self._has_read_terms:
                     raise
