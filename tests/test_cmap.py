@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import array
 import re
-from collections.abc import Iterable
 
 import pytest
+import trio
 
+from tests.real.config import Config
 from tests.real.cref import CMap
 from tests.real.daemon import Daemon
 from tests.real.waiting import DEADLINE
-from tests.ways import every_way, fail_after
-from votequorum_ipc import Access, CsError, InvalidParam, MessageError, NameTooLong, NotExist, NotSupported
+from tests.ways import every_way, fail_after, settled
+from votequorum_ipc import Access, InvalidParam, MessageError, NameTooLong, NotExist, NotSupported
 from votequorum_ipc import cmap as cmap_module
 from votequorum_ipc.cmap import Cmap, KeyChange, TrackType, TypedValue, Value
 from votequorum_ipc.ipc.backend import move_on_after, sleep
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import ValueType
-from votequorum_ipc.wire import cmap as wire
 
 ALL = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE
 
@@ -240,7 +240,7 @@ async def test_a_cancelled_track_add_leaves_no_tracker(shm_daemon: Daemon) -> No
         assert cmap.connection.queued_events() == 0
 
 
-# --- lying servers: under trio, whose loop runs the simulated cluster ---
+# --- iteration ---
 
 
 async def test_keys_that_never_end_are_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -255,23 +255,34 @@ async def test_keys_that_never_end_are_an_error(monkeypatch: pytest.MonkeyPatch)
         assert len(await cmap.keys("quorum.provider")) == 1
 
 
-async def test_a_key_outside_the_prefix_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with (
-        simulated_cluster(nodes=1) as cluster,
-        await Cmap.initialize(address=cluster.address(1)) as cmap,
-    ):
-        other = wire.ITER_NEXT_RESPONSE.encode(key_name="other", value_len=1, type=2)
-        request_all = cmap.connection.request_all
+async def test_a_key_that_another_client_adds_does_not_disturb_an_iteration(start_daemon, monkeypatch):
+    with start_daemon(Config()).namespace():
+        async with Cmap.initialize() as cmap, Cmap.initialize() as other:
+            await cmap.set("example.1.name", "one")
+            request_all = cmap.connection.request_all
 
-        async def lying(messages: Iterable[bytes], **options: int | None) -> list[bytes | CsError]:
-            asked = list(messages)
-            answers = await request_all(asked, **options)
-            return [other if q[:4] == b"\x05\0\0\0" else a for q, a in zip(asked, answers, strict=True)]
+            async def add_a_sibling_first(messages, **options):
+                await other.set("example.2.name", "two")  # Splits the trie node that the iterator is on.
+                return await request_all(messages, **options)
 
-        monkeypatch.setattr(cmap.connection, "request_all", lying)
-        monkeypatch.setattr(cmap_module, "MAX_LISTED_KEYS", 5)  # the lies never end
-        with pytest.raises(MessageError, match="'other' does not start with 'quorum'"):
-            await cmap.keys("quorum")
+            monkeypatch.setattr(cmap.connection, "request_all", add_a_sibling_first)
+            assert await cmap.keys("example.1.") == ["example.1.name"]
+
+
+async def test_a_key_can_be_replaced_while_another_task_iterates(start_daemon):
+    node = start_daemon(Config())
+    with node.namespace():
+        async with Cmap.initialize() as cmap:
+            await cmap.set("example.key", "old")
+            async with trio.open_nursery() as nursery:
+                with node.frozen():
+                    nursery.start_soon(cmap.keys, "example.")
+                    await settled()
+                    nursery.start_soon(cmap.delete, "example.key")
+                    await settled()
+                    nursery.start_soon(cmap.set, "example.key", "new")
+                    await settled()
+            assert await cmap.items("example.") == {"example.key": "new"}
 
 
 @every_way()

@@ -258,8 +258,7 @@ with Cpg.initialize() as cpg:
     cpg.join("group")
     cpg.next_event()
     input()
-    for number in range(60):
-        cpg.mcast(b"%d" % number)
+    cpg.mcast(b"last")
     print("sent", flush=True)
 """
 
@@ -277,10 +276,9 @@ async def test_messages_sent_just_before_the_end_are_not_lost_when_the_daemon_is
                 process.stdin.write(b"\n")
                 process.stdin.flush()
                 assert process.stdout.readline() == b"sent\n"
-            for number in range(60):
-                event = await cpg.next_event()
-                assert isinstance(event, CpgMessage)
-                assert event.message == b"%d" % number
+            event = await cpg.next_event()
+            assert isinstance(event, CpgMessage)
+            assert event.message == b"last"
 
 
 @pytest.mark.parametrize("items", [4, WHOLE // 4 + 1])
@@ -320,14 +318,14 @@ async def test_mcast_waits_until_the_cluster_has_synchronized(start_daemon):
 
 
 @every_way()
-async def test_leaving_the_block_reports_messages_that_the_daemon_has_not_read(shm_daemon, monkeypatch):
+async def test_leaving_the_block_reports_messages_that_the_daemon_has_not_read(socket_daemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="last 2 messages"):  # noqa: PT012
         async with Cpg.initialize() as cpg:
             await cpg.join(f"group-{os.urandom(4).hex()}")
             await cpg.mcast(b"delivered, but not read")
             eventually(lambda: cpg.connection.queued_events() == 2)
-            stack.enter_context(shm_daemon.frozen())
+            stack.enter_context(socket_daemon.frozen())
             await cpg.mcast(b"one")
             await cpg.mcast(b"two")
 

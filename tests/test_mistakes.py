@@ -29,7 +29,7 @@ from votequorum_ipc.retry import Backoff
 def test_a_client_that_is_called_says_how_to_open_it(cls: type) -> None:
     with pytest.raises(TypeError, match=rf"with {cls.__name__}\.initialize\(\).*votequorum_ipc\.blocking"):
         cls()
-    with pytest.raises(TypeError, match=r"opens nothing"):
+    with pytest.raises(TypeError, match=r"cannot be instantiated directly"):
         cls(address="@votequorum")
 
 
@@ -63,7 +63,7 @@ async def test_arguments_in_the_wrong_place_are_named(shm_daemon: Daemon) -> Non
 async def test_waiting_for_events_before_trackstart_warns_and_waits(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with (
-            pytest.warns(UserWarning, match="no event comes before trackstart"),
+            pytest.warns(UserWarning, match="no events are sent before trackstart"),
             move_on_after(0.01) as scope,
         ):
             await anext(handle.events())

@@ -117,7 +117,7 @@ def test_the_exporter_has_metrics_again(tmp_path: Path) -> None:
                 cluster.up(1)
 
 
-def test_a_guardian_tells_the_other_nodes(tmp_path: Path) -> None:
+def test_a_supervisor_tells_the_other_nodes(tmp_path: Path) -> None:
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         hurry(cluster)

@@ -51,6 +51,7 @@ from .errors import (
     Version,
 )
 from .node.follow import cluster_status
+from .node.serialize import as_dict
 from .node.watch import QuorumWatcher, watch_quorum
 from .quorum import Quorum
 from .retry import retry
@@ -201,6 +202,7 @@ __all__ = [
     "Version",
     "Votequorum",
     "VotesChanged",
+    "as_dict",
     "cluster_status",
     "retry",
     "run_while_quorate",

@@ -81,7 +81,7 @@ class Cfg(Handle[ShutdownNotification]):
         shutdown_callback: Callable[[ShutdownNotification], Awaitable[None] | None] | None,
     ) -> None:
         """Use `initialize` instead of calling this directly."""
-        super().__init__(connection, EVENT_DECODERS, {"ShutdownNotification": shutdown_callback}, _HINTS)
+        super().__init__(connection, EVENT_DECODERS, {ShutdownNotification: shutdown_callback}, _HINTS)
         self._probe = probe
 
     @classmethod

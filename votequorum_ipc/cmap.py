@@ -17,6 +17,7 @@ from typing import Any, Final, cast
 from .errors import CsError, InvalidParam, MessageError, NotExist, NotSupported, TryAgain
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
+from .ipc.backend import current
 from .ipc.connecting import connecting
 from .types import ALL_TRACK_TYPES, KeyChange, MapName, TrackType, TypedValue, Value, ValueType
 from .types.buffers import Buffer
@@ -94,9 +95,12 @@ class Cmap(Handle[KeyChange]):
         self, connection: Connection, notify: Callable[[KeyChange], Awaitable[None] | None] | None
     ) -> None:
         """Use `initialize` instead of calling this directly."""
-        super().__init__(connection, EVENT_DECODERS, {"KeyChange": notify}, _HINTS)
+        super().__init__(connection, EVENT_DECODERS, {KeyChange: notify}, _HINTS)
         self._track_numbers = itertools.count(1)
         self._track_handles: dict[int, int] = {}
+        self._iteration_lock = current().lock()
+        self._iterations = 0
+        """The number of `keys` calls that hold or are waiting for the lock."""
 
     @classmethod
     @connecting
@@ -171,24 +175,24 @@ class Cmap(Handle[KeyChange]):
     async def keys(self, prefix: str = "") -> list[str]:
         """Return the names of all keys that start with `prefix`, in cmap's order (cmap_iter_init(3)).
 
+        Keys that other clients add or delete during the call may or may not be included.
+
         Raises:
-            MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys, or a key without the prefix.
+            MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys.
         """
-        items = await self._iteration(
-            Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=_key_name(prefix, 0)),
-            _iter_next,
-            _iter_finalize,
-            most=MAX_LISTED_KEYS,
-        )
-        names = [item.key_name for item in items]
-        for name in names:
-            if not name.startswith(prefix):
-                text = f"key {name!r} does not start with {prefix!r}"
-                raise MessageError(text, field="iter_next response.key_name")
-        if len(names) > MAX_LISTED_KEYS:
+        begin = Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=_key_name(prefix, 0))
+        self._iterations += 1
+        try:
+            async with self._iteration_lock:
+                items = await self._iteration(begin, _iter_next, _iter_finalize, most=MAX_LISTED_KEYS)
+        finally:
+            self._iterations -= 1
+        if len(items) > MAX_LISTED_KEYS:
             text = f"more than {MAX_LISTED_KEYS} keys start with {prefix!r}"
             raise MessageError(text, field="iter_next response")
-        return names
+        # If a key is added meanwhile, corosync's iterator can repeat keys and return some without the prefix.
+        names = [item.key_name for item in items if item.key_name.startswith(prefix)]
+        return list(dict.fromkeys(names))
 
     async def items(self, prefix: str = "") -> dict[str, Value]:
         """Return all keys that start with `prefix`, with their values.
@@ -252,7 +256,7 @@ class Cmap(Handle[KeyChange]):
         raw = encode_value(kind, cast(Value, value))
         if len(raw) > VALUE_MAXLEN:
             raise InvalidParam(f"value must be at most {VALUE_MAXLEN} bytes, got {len(raw)}")
-        await self._call(
+        await self._write(
             Call(wire.SET, wire.SET_RESPONSE, key_name=_key_name(key), type=int(kind), value=raw)
         )
 
@@ -263,7 +267,16 @@ class Cmap(Handle[KeyChange]):
             NotExist: The key does not exist.
             Access: The key is read-only.
         """
-        await self._call(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
+        await self._write(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
+
+    async def _write(self, call: Call[Any]) -> None:
+        """Make a call that can add or remove a key, after any iterations in progress have finished."""
+        # An iterator holds a reference to its current key. Deleting that key would only take effect when the
+        # iterator advances, and would then discard a value that was set in between.
+        if self._iterations:
+            async with self._iteration_lock:
+                pass
+        await self._call(call)
 
     async def adjust_int(self, key: str, step: int) -> None:
         """Add `step` to an integer value, wrapping around on overflow. This generalizes cmap_inc(3).

@@ -95,7 +95,7 @@ class Cpg(Handle[CpgEvent]):
     """This handle's address in its group, or None if it has not joined one."""
 
     def __init__(
-        self, connection: Connection, callbacks: dict[str, Callable[[Any], Any] | None], flags: int
+        self, connection: Connection, callbacks: dict[type, Callable[[Any], Any] | None], flags: int
     ) -> None:
         """Use `initialize` instead of calling this directly."""
         events: dict[int, Callable[[bytes], CpgEvent | None]] = {
@@ -151,7 +151,7 @@ class Cpg(Handle[CpgEvent]):
             SERVICE, max_msg_size=wire.MAX_MSG_SIZE, address=address, server_uids=server_uids
         )
         connection.leave_events()
-        callbacks = {"CpgMessage": deliver, "CpgConfchg": confchg, "CpgTotemConfchg": totem_confchg}
+        callbacks = {CpgMessage: deliver, CpgConfchg: confchg, CpgTotemConfchg: totem_confchg}
         flags = wire.DELIVER_INITIAL_TOTEM_CONF if deliver_initial_totem_conf else 0
         return cls(connection, callbacks, flags)
 
@@ -166,7 +166,7 @@ class Cpg(Handle[CpgEvent]):
                 `finalize` is not an error.
             Library: The connection was lost with messages still pending, and no earlier call has noticed.
         """
-        if self._finalized:
+        if self._finalized or self._connection.has_failed:
             await super().finalize()
             return
         self._closing = True
@@ -364,7 +364,7 @@ class Cpg(Handle[CpgEvent]):
         self._check_can_send()
         self._pending_messages += 1
         try:
-            await self._connection.send(request)
+            await self._connection.send(request, refuse_if_paused=True)
         except CsError:
             self._pending_messages -= 1
             raise

@@ -86,9 +86,9 @@ class Quorum(Handle[QuorumEvent]):
             raise InvalidParam(f"model must be 0 or 1, got {model!r}")
         connection = await connect(SERVICE, address=address, server_uids=server_uids)
         callbacks = {
-            "QuorumV0Notification": quorum_notify,
-            "QuorumV1Notification": quorum_notify,
-            "QuorumNodelistNotification": nodelist_notify,
+            QuorumV0Notification: quorum_notify,
+            QuorumV1Notification: quorum_notify,
+            QuorumNodelistNotification: nodelist_notify,
         }
         quorum = cls(connection, EVENT_DECODERS, callbacks, _HINTS)
         try:

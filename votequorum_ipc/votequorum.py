@@ -127,10 +127,10 @@ class Votequorum(Handle[VotequorumEvent]):
         """
         connection = await connect(SERVICE, address=address, server_uids=server_uids)
         callbacks = {
-            "QuorumNotification": quorum_notify,
-            "NodelistNotification": nodelist_notify,
-            "ExpectedVotesNotification": expectedvotes_notify,
-            "QdeviceExtraInfoNotification": extra_info_notify,
+            QuorumNotification: quorum_notify,
+            NodelistNotification: nodelist_notify,
+            ExpectedVotesNotification: expectedvotes_notify,
+            QdeviceExtraInfoNotification: extra_info_notify,
         }
         handle = cls(connection, EVENT_DECODERS, callbacks, _HINTS)
         handle._probe = DaemonProbe(connection, address, server_uids)
@@ -237,8 +237,11 @@ class Votequorum(Handle[VotequorumEvent]):
             Access: The configuration does not allow a quorum device.
             TryAgain: Another registration is in progress.
         """
+        # corosync sends the response even if this connection is closed by then, possibly to another client.
         await self._call(
-            Call(wire.QDEVICE_REGISTER, wire.STATUS_RESPONSE, name=_device_name(name)), deferred=True
+            Call(wire.QDEVICE_REGISTER, wire.STATUS_RESPONSE, name=_device_name(name)),
+            deferred=True,
+            rollback=lambda _: Call(wire.QDEVICE_UNREGISTER, wire.STATUS_RESPONSE, name=name),
         )
 
     async def qdevice_unregister(self, name: str) -> None:

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from . import (
         attack,
         changes,
+        commands,
         explain,
         follow,
         links,

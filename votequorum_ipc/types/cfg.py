@@ -1,4 +1,4 @@
-"""What cfg reports about links, nodes and requested shutdowns."""
+"""Link status, node status and shutdown requests, as reported by the cfg service."""
 
 from __future__ import annotations
 
@@ -8,62 +8,62 @@ from typing import NamedTuple
 
 
 class ShutdownFlags(enum.IntEnum):
-    """How `Cfg.try_shutdown` asks (COROSYNC_CFG_SHUTDOWN_FLAG_* in cfg.h)."""
+    """How `Cfg.try_shutdown` treats clients that track shutdowns (COROSYNC_CFG_SHUTDOWN_FLAG_* in cfg.h)."""
 
     REQUEST = 0
-    """The clients that track shutdowns are asked; any of them can refuse."""
+    """Ask the clients; any of them can refuse."""
     REGARDLESS = 1
-    """The clients that track shutdowns are asked and given time to answer, but cannot refuse."""
+    """Ask the clients and wait for their replies, but ignore refusals."""
     IMMEDIATE = 2
-    """No client is asked."""
+    """Shut down without asking."""
 
 
 class LinkStatus(NamedTuple):
-    """One of a node's links as this node sees it (`struct corosync_knet_link_status_v1`)."""
+    """The local node's view of one link to a node (`struct corosync_knet_link_status_v1`)."""
 
     enabled: bool
-    """It is configured."""
+    """Whether the link is configured."""
     connected: bool
-    """It carries data."""
+    """Whether the link can carry traffic."""
     dynconnected: bool
-    """It was activated by the other side, whose address is dynamic."""
+    """Whether the link was activated by a peer with a dynamic address."""
     mtu: int
-    """The largest packet in bytes, as knet has measured it; 0 if unknown."""
+    """The path MTU that knet has discovered, in bytes, or 0 if it is unknown."""
     src_ipaddr: str
     dst_ipaddr: str
 
 
 class NodeStatus(NamedTuple):
-    """What this node sees of another one, or of itself (`struct corosync_cfg_node_status_v1`)."""
+    """The local node's view of a node, possibly itself (`struct corosync_cfg_node_status_v1`)."""
 
     version: int
     nodeid: int
     reachable: bool
-    """At least one link to it is connected."""
+    """Whether at least one link to the node is connected."""
     remote: bool
     external: bool
     onwire_min: int
     onwire_max: int
     onwire_ver: int
     link_status: tuple[LinkStatus, ...]
-    """Always eight; the index is the link's number. Links that are not configured are not `enabled`."""
+    """Eight entries, indexed by link number. `enabled` is false for links that are not configured."""
 
 
 class RingStatus(NamedTuple):
-    """One of this node's links as text (`corosync_cfg_ring_status_get`)."""
+    """A human-readable description of a local link (`corosync_cfg_ring_status_get`)."""
 
     interface_name: str
-    """Such as "LINK ID 0 udp\\n\\taddr\\t= 192.0.2.1"."""
+    """The link number and address, such as "0 192.0.2.1"."""
     status: str
-    """"OK"; with knet, a digit or letter for each node."""
+    """With knet, one status character per node. Otherwise "OK"."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShutdownNotification:
-    """cfg: a client asks to shut this node down; answer with `Cfg.replyto_shutdown` (message 10)."""
+    """A client has requested a shutdown of this node. Reply with `Cfg.replyto_shutdown` (cfg event 10)."""
 
     flags: int
-    """Which of `ShutdownFlags` the request had."""
+    """The `ShutdownFlags` value of the request."""
     timed_out: bool
-    """The shutdown was called off because not every client answered in time; no answer is needed. corosync
-    tells this only to clients that have asked for a shutdown themselves."""
+    """True if the shutdown was aborted because a client did not reply in time, so no reply is needed.
+    corosync reports this only to clients that have requested a shutdown themselves."""

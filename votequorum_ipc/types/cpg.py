@@ -1,4 +1,4 @@
-"""Groups of processes: their members, and what happens to them, as `Cpg.events` yields it."""
+"""Members and events of closed process groups."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ class CpgReason(enum.IntEnum):
     JOIN = 1
     """The process joined."""
     LEAVE = 2
-    """The process left in order."""
+    """The process called `leave`."""
     NODEDOWN = 3
-    """Its node left this partition."""
+    """The process's node left the partition."""
     NODEUP = 4
-    """Its node came into this partition."""
+    """The process's node joined the partition."""
     PROCDOWN = 5
-    """The process ended, or closed its connection without leaving; or its corosync was stopped in order."""
+    """The process exited or disconnected without leaving, or its corosync shut down cleanly."""
 
 
 class CpgAddress(NamedTuple):
@@ -35,7 +35,7 @@ class CpgAddress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class CpgMessage:
-    """A message to the group, at its place in the order that all members see (`cpg_deliver_fn_t`)."""
+    """A message to the group. All members receive messages in the same order (`cpg_deliver_fn_t`)."""
 
     group: str
     sender: CpgAddress
@@ -48,19 +48,19 @@ class CpgConfchg:
 
     group: str
     members: tuple[CpgAddress, ...]
-    """The members from now on, in the order of their node ids and pids."""
+    """The members after the change, sorted by node id and pid."""
     joined: Mapping[CpgAddress, CpgReason]
     left: Mapping[CpgAddress, CpgReason]
 
 
 @dataclass(frozen=True, slots=True)
 class CpgTotemConfchg:
-    """The nodes of this partition changed (`cpg_totem_confchg_fn_t`)."""
+    """The cluster's membership changed (`cpg_totem_confchg_fn_t`)."""
 
     ring_id: RingId
     members: tuple[int, ...]
-    """Their node ids."""
+    """The node ids in this partition."""
 
 
 CpgEvent = CpgMessage | CpgConfchg | CpgTotemConfchg
-"""What `Cpg.events` yields."""
+"""Any event that `Cpg.events` can yield."""

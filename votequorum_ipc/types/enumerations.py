@@ -1,7 +1,7 @@
-"""The enumerations and flags of calls and events, with the C API's names.
+"""Enumerations and flags, named as in the C API.
 
-An enumeration accepts numbers without a name, because a newer daemon may send one (and corosync 3.1.7 does
-send a node state of 0 for a quorum device).
+`NodeState` and the flags accept unknown values, because a newer daemon may send them. corosync 3.1.7 already
+reports a node state of 0 for a quorum device.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final
 
 
 class NodeState(enum.IntEnum):
-    """What votequorum knows of a node (VOTEQUORUM_NODESTATE_* in votequorum.h)."""
+    """The state of a node in votequorum (VOTEQUORUM_NODESTATE_* in votequorum.h)."""
 
     MEMBER = 1
     DEAD = 2
@@ -27,15 +27,15 @@ class NodeState(enum.IntEnum):
         return member
 
     def __reduce_ex__(self, protocol: object) -> tuple[type[NodeState], tuple[int]]:
-        # By value: some releases of Python 3.11 look members up by name, and only known states have one.
+        # Pickle by value. Some Python 3.11 releases pickle by name, which fails for unknown states.
         return NodeState, (int(self),)
 
 
 class OpenFlag(enum.IntFlag):
     """Flags that keep unknown bits without caching them.
 
-    `enum` caches every combination that it has ever seen. With known bits their number is bounded. With
-    unknown bits the other end could choose among 4 billion combinations, each of which would take 400 bytes.
+    `enum` caches every combination of bits that it sees, at about 400 bytes each. With unknown bits, a peer
+    could grow that cache to 4 billion entries.
     """
 
     @classmethod
@@ -61,7 +61,7 @@ class InfoFlags(OpenFlag):
     QDEVICE_CAST_VOTE = 256
     QDEVICE_MASTER_WINS = 512
     QDEVICE_HAS_EXTRA_INFO = 1024
-    """Newer than corosync 3.1.10."""
+    """Added after corosync 3.1.10."""
 
 
 DEVICE_FLAGS: Final = (
@@ -75,27 +75,27 @@ DEVICE_FLAGS: Final = (
 
 
 class TrackFlags(OpenFlag):
-    """What `trackstart` asks for (CS_TRACK_* in corotypes.h)."""
+    """Which events `trackstart` subscribes to (CS_TRACK_* in corotypes.h)."""
 
     CURRENT = 1
     """The current state, once."""
     CHANGES = 2
-    """The current state, then each change."""
+    """The current state, then every change."""
     CHANGES_ONLY = 4
-    """Each change from now on."""
+    """Every change, without the current state."""
 
 
 class DispatchFlags(enum.IntEnum):
-    """How `dispatch` waits (CS_DISPATCH_* in corotypes.h)."""
+    """How many events `dispatch` handles, and whether it blocks (CS_DISPATCH_* in corotypes.h)."""
 
     ONE = 1
-    """One event; waits for it."""
+    """Wait for one event and dispatch it."""
     ALL = 2
-    """All events that have arrived; does not wait."""
+    """Dispatch all pending events without waiting."""
     BLOCKING = 3
-    """Every event, until the handle is finalized or the daemon goes."""
+    """Dispatch events until the handle is finalized or the connection is lost."""
     ONE_NONBLOCKING = 4
-    """One event, or `TryAgain` if none has arrived."""
+    """Dispatch one pending event, or raise `TryAgain` if there is none."""
 
 
 class QuorumType(enum.IntEnum):

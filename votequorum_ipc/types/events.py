@@ -1,4 +1,4 @@
-"""The events of votequorum and of the quorum service, as `events` yields them."""
+"""Events of the votequorum and quorum services."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from .nodes import Node, RingId
 
 @dataclass(frozen=True, slots=True)
 class QuorumNotification:
-    """votequorum: the cluster gained or lost quorum, or a membership change ended (message 3).
+    """Quorum was gained or lost, or a membership change has completed (votequorum event 3).
 
-    `context` is the one given to `trackstart`. `nodes` has every node ever seen, with its state, and this
-    node's quorum device if one is registered.
+    `context` is the value passed to `trackstart`. `nodes` lists every node that has ever been a member, with
+    its state, and the local quorum device if one is registered.
     """
 
     context: int
@@ -22,9 +22,9 @@ class QuorumNotification:
 
 @dataclass(frozen=True, slots=True)
 class NodelistNotification:
-    """votequorum: a new membership; the cluster is still synchronising (message 5).
+    """A new membership has formed, and the cluster is still synchronizing (votequorum event 5).
 
-    `qdevice_poll` accepts only this `ring_id` from now on.
+    From now on, `qdevice_poll` accepts only this `ring_id`.
     """
 
     context: int
@@ -34,7 +34,7 @@ class NodelistNotification:
 
 @dataclass(frozen=True, slots=True)
 class ExpectedVotesNotification:
-    """votequorum: the expected votes changed (message 4)."""
+    """The expected votes changed (votequorum event 4)."""
 
     context: int
     expected_votes: int
@@ -42,7 +42,7 @@ class ExpectedVotesNotification:
 
 @dataclass(frozen=True, slots=True)
 class QdeviceExtraInfoNotification:
-    """votequorum newer than corosync 3.1.10: a node's quorum device changed its extra info (message 7)."""
+    """A node's quorum device changed its extra info (votequorum event 7, added after corosync 3.1.10)."""
 
     context: int
     nodeid: int
@@ -51,7 +51,7 @@ class QdeviceExtraInfoNotification:
 
 @dataclass(frozen=True, slots=True)
 class QuorumV0Notification:
-    """quorum, model 0: quorum or membership changed (message 3)."""
+    """Quorum or the membership changed (quorum event 3, model 0)."""
 
     quorate: bool
     ring_seq: int
@@ -60,7 +60,7 @@ class QuorumV0Notification:
 
 @dataclass(frozen=True, slots=True)
 class QuorumV1Notification:
-    """quorum, model 1: quorum or membership changed (message 6)."""
+    """Quorum or the membership changed (quorum event 6, model 1)."""
 
     ring_id: RingId
     quorate: bool
@@ -69,9 +69,9 @@ class QuorumV1Notification:
 
 @dataclass(frozen=True, slots=True)
 class QuorumNodelistNotification:
-    """quorum, model 1: a new membership, and the nodes that joined and left (message 7).
+    """A new membership, with the nodes that joined and left (quorum event 7, model 1).
 
-    In the event that `trackstart` sends for the current state, `joined` and `left` are empty.
+    `joined` and `left` are empty in the initial event that `trackstart` sends.
     """
 
     ring_id: RingId
@@ -83,7 +83,7 @@ class QuorumNodelistNotification:
 VotequorumEvent = (
     QuorumNotification | NodelistNotification | ExpectedVotesNotification | QdeviceExtraInfoNotification
 )
-"""What `Votequorum.events` yields."""
+"""Any event that `Votequorum.events` can yield."""
 
 QuorumEvent = QuorumV0Notification | QuorumV1Notification | QuorumNodelistNotification
-"""What `Quorum.events` yields: the first with model 0, the others with model 1."""
+"""Any event that `Quorum.events` can yield. Model 0 produces only `QuorumV0Notification`."""

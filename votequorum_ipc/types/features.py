@@ -1,6 +1,7 @@
-"""votequorum's special features, in one table: the options of the quorum section that getinfo reports.
+"""votequorum's special features: the options in the quorum section that getinfo reports as flags.
 
-What such an option means, excludes or changes stands only here. Source: votequorum(5).
+This table is the only place that describes what each option does and what it conflicts with. See
+votequorum(5).
 """
 
 from __future__ import annotations
@@ -11,20 +12,20 @@ from .enumerations import InfoFlags
 
 
 class Feature(NamedTuple):
-    """An option that changes how votequorum decides."""
+    """An option that changes how votequorum calculates quorum."""
 
     key: str
-    """In the quorum section of corosync.conf."""
+    """The option's name in the quorum section of corosync.conf."""
     flag: InfoFlags
-    """With which getinfo reports it while it is in force."""
+    """The flag that getinfo reports while the option is in effect."""
     word: str
-    """What corosync-quorumtool calls the flag."""
+    """The flag's name in the output of corosync-quorumtool."""
     meaning: str
-    """What it does. `{window}` and `{tie_breaker}` stand for what the configuration says."""
+    """A format string that describes the option, with `{window}` and `{tie_breaker}` placeholders."""
     excludes_device: bool = True
-    """Whether votequorum refuses a quorum device beside it."""
+    """Whether the option is incompatible with a quorum device."""
     instead: str = ""
-    """If two partitions can be quorate at once with it: what to do about that."""
+    """The suggested remedy, if the option allows two partitions to be quorate simultaneously."""
 
 
 FEATURES: Final = (
@@ -32,43 +33,43 @@ FEATURES: Final = (
         "two_node",
         InfoFlags.TWONODE,
         "2Node",
-        "while at most two nodes are present, one vote is quorum. Each of two nodes that lose sight of each "
-        "other stays quorate: fencing must decide, and this check does not look at fencing.",
+        "while at most two nodes are present, one vote is enough for quorum. If they lose contact, both stay "
+        "quorate and fencing must pick the survivor; this check does not model fencing.",
         instead="add a quorum device or a third node, and remove it",
     ),
     Feature(
         "wait_for_all",
         InfoFlags.WAIT_FOR_ALL,
         "WaitForAll",
-        "after a start, nodes are not quorate before all nodes were up at once.",
+        "after startup, no node is quorate until all nodes have been up at the same time.",
         excludes_device=False,
     ),
     Feature(
         "last_man_standing",
         InfoFlags.LAST_MAN_STANDING,
         "LastManStanding",
-        "{window:g} s after nodes are lost, the ones left are all that is expected. So nodes can fail one "
-        "after another until two are left.",
+        "{window:g} s after nodes are lost, expected votes drop to the votes that remain, so nodes can fail "
+        "one at a time until two are left.",
         instead="remove it",
     ),
     Feature(
         "auto_tie_breaker",
         InfoFlags.AUTO_TIE_BREAKER,
         "AutoTieBreaker",
-        "of two equal halves, {tie_breaker} stays quorate.",
+        "in an even split, {tie_breaker} stays quorate.",
         instead="use a quorum device instead",
     ),
     Feature(
         "allow_downscale",
         InfoFlags.ALLOW_DOWNSCALE,
         "AllowDownscale",
-        "a node that is shut down cleanly takes its vote along.",
+        "expected votes decrease when a node shuts down cleanly.",
         instead="remove it",
     ),
 )
 
 CONFIGURED_FLAGS: Final = InfoFlags(sum(feature.flag for feature in FEATURES))
-"""The flags of all features. With any of them, votes alone do not decide."""
+"""The flags of all features. If any is set, quorum depends on more than the vote count."""
 
 SPLITTING_FLAGS: Final = InfoFlags(sum(feature.flag for feature in FEATURES if feature.instead))
-"""The flags of the features with which two partitions can be quorate at once."""
+"""The flags of the features that allow two partitions to be quorate simultaneously."""

@@ -1,4 +1,4 @@
-"""The values and changes of cmap's keys."""
+"""Values and change notifications of the cmap service."""
 
 from __future__ import annotations
 
@@ -27,30 +27,32 @@ class ValueType(enum.IntEnum):
 
 
 Value = int | float | str | bytes
-"""What a key holds."""
+"""The value of a cmap key."""
 
 MapName = Literal["cmap", "stats"]
-"""The configuration and runtime keys, or corosync's statistics."""
+"""The name of a map: "cmap" has the configuration and runtime keys, and "stats" has the statistics."""
 
 
 class TrackType(OpenFlag):
-    """What `track_add` follows (CMAP_TRACK_* in cmap.h)."""
+    """Which changes `track_add` reports (CMAP_TRACK_* in cmap.h)."""
 
     DELETE = 1
     MODIFY = 2
     ADD = 4
     PREFIX = 8
-    """All keys that begin with the name, instead of one key."""
+    """Treat the name as a prefix instead of a single key."""
 
 
 ALL_TRACK_TYPES: Final = TrackType.DELETE | TrackType.MODIFY | TrackType.ADD | TrackType.PREFIX
-"""Every change of every key with a prefix."""
+"""Track every kind of change to all keys with a prefix."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeyChange:
-    """A key was added, modified or deleted; `old` is None if there was no value, `new` if there is none
-    now."""
+    """A key was added, modified or deleted.
+
+    `old` is None if the key had no value before, and `new` is None if it has none now.
+    """
 
     track: int
     """The number that `track_add` returned."""
@@ -59,7 +61,7 @@ class KeyChange:
     old: Value | None
     new: Value | None
     type: ValueType | None = field(default=None, compare=False)
-    """The type of `new`, or of `old` where the key was deleted."""
+    """The type of `new`, or of `old` if the key was deleted."""
 
 
 class TypedValue(NamedTuple):

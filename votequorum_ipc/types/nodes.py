@@ -1,4 +1,4 @@
-"""votequorum's information about a node, the identity of a membership, and corosync's size limits."""
+"""Node information, ring ids, and corosync's size limits."""
 
 from __future__ import annotations
 
@@ -8,11 +8,10 @@ from .enumerations import InfoFlags, NodeState
 
 
 class RingId(NamedTuple):
-    """One membership of the cluster: the node that leads it, and a sequence number that grows with each
-    membership.
+    """Identifies one membership of the cluster.
 
-    `nodeid` is a uint32, `seq` a uint64. Its text is what corosync prints, both numbers in hexadecimal:
-    "1.a4".
+    `nodeid` (a uint32) is the ring's representative, and `seq` (a uint64) increases with each membership.
+    `str()` formats both in hexadecimal, as corosync does: "1.a4".
     """
 
     nodeid: int
@@ -30,23 +29,23 @@ class Node(NamedTuple):
 
 
 TransportName = Literal["shm", "socket"]
-"""The transports, as `system.qb_ipc_type` in corosync.conf calls them."""
+"""The name of an IPC transport, as used by `system.qb_ipc_type` in corosync.conf."""
 
 PROCESSOR_COUNT_MAX = 384
-"""The most nodes of a cluster (coroapi.h)."""
+"""Maximum number of nodes in a cluster (coroapi.h)."""
 
 QDEVICE_NODEID = 0
-"""The node id under which a quorum device appears (VOTEQUORUM_QDEVICE_NODEID)."""
+"""The node id that represents a quorum device (VOTEQUORUM_QDEVICE_NODEID)."""
 
 QDEVICE_MAX_NAME_LEN = 255
-"""The most bytes of a device's name with its NUL: a name has 1 to 254 (VOTEQUORUM_QDEVICE_MAX_NAME_LEN)."""
+"""Maximum size of a device name in bytes, including the NUL (VOTEQUORUM_QDEVICE_MAX_NAME_LEN)."""
 
 QDEVICE_EXTRA_INFO_MAXSIZE = 4096
-"""The most bytes of extra info (VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE, newer than corosync 3.1.10)."""
+"""Maximum size of a device's extra info, in bytes (VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE)."""
 
 
 class NodeInfo(NamedTuple):
-    """What `Votequorum.getinfo` reports about a node and the cluster (`struct votequorum_info`)."""
+    """The result of `Votequorum.getinfo`: information about a node and the cluster (`struct votequorum_info`)."""
 
     node_id: int
     node_state: NodeState
@@ -61,5 +60,5 @@ class NodeInfo(NamedTuple):
 
     @property
     def quorate(self) -> bool:
-        """Whether the partition of the node that was asked is quorate: `InfoFlags.QUORATE`."""
+        """Whether the responding node's partition is quorate (`InfoFlags.QUORATE`)."""
         return InfoFlags.QUORATE in self.flags

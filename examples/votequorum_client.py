@@ -1,0 +1,58 @@
+"""Query votequorum, track its events, and cast a quorum device's vote.
+
+Usage: python examples/votequorum_client.py [ADDRESS]
+
+The device votes unconditionally, so run this only on a test cluster.
+"""
+
+import sys
+
+import trio
+
+from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotification, RingId, Votequorum
+
+DEVICE_NAME = "example"
+
+
+async def main(address: str | None = None) -> None:
+    ring_id = RingId(0, 0)
+
+    def on_nodelist(event: NodelistNotification) -> None:
+        nonlocal ring_id
+        ring_id = event.ring_id
+        print(f"event: members {event.members}")
+
+    def on_quorum(event: QuorumNotification) -> None:
+        print(f"event: quorate={event.quorate}")
+
+    async with Votequorum.initialize(
+        nodelist_notify=on_nodelist, quorum_notify=on_quorum, address=address
+    ) as vq:
+        info = await vq.getinfo()
+        print(f"node {info.node_id}: total votes {info.total_votes}, quorum {info.quorum}")
+
+        # corosync sends the current state first: a node list, then a quorum notification.
+        await vq.trackstart()
+        await vq.dispatch(DispatchFlags.ONE)
+        await vq.dispatch(DispatchFlags.ONE)
+
+        await vq.qdevice_register(DEVICE_NAME)
+        try:
+            await vq.qdevice_poll(DEVICE_NAME, cast_vote=True, ring_id=ring_id)
+            print("device: vote cast")
+
+            # A notification follows only if the vote has changed quorum.
+            with trio.move_on_after(5):
+                await vq.dispatch(DispatchFlags.ONE)
+
+            info = await vq.getinfo()
+            print(f"node {info.node_id}: total votes {info.total_votes}, quorum {info.quorum}")
+        finally:
+            # A registration outlives the connection, so remove it even after Ctrl-C.
+            with trio.move_on_after(5) as cleanup:
+                cleanup.shield = True
+                await vq.qdevice_unregister(DEVICE_NAME)
+
+
+if __name__ == "__main__":
+    trio.run(main, *sys.argv[1:2])

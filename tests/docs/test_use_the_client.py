@@ -1,0 +1,26 @@
+"""The example client is the program in the manual, and prints what the manual shows."""
+
+import re
+import sys
+
+import pytest
+
+from tests.real.config import Config, Device
+from tests.real.host import ROOT
+
+EXAMPLE = ROOT / "examples" / "votequorum_client.py"
+PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()
+
+
+def test_the_page_shows_the_example():
+    assert f"```python\n{EXAMPLE.read_text()}```" in PAGE
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+def test_the_example_prints_the_documented_output_and_unregisters(start_daemon, transport):
+    node = start_daemon(Config(transport=transport, device=Device(votes=1)))
+    [documented] = re.findall(r"```console\n\$ [^\n]*\n(.*?)```", PAGE, re.DOTALL)
+    result = node.run([sys.executable, str(EXAMPLE)])
+    assert (result.returncode, result.stderr, result.stdout) == (0, "", documented)
+    flags = re.search(r"Flags:.*", node.run(["corosync-quorumtool", "-s"]).stdout)[0]
+    assert "Qdevice" not in flags
