@@ -28,6 +28,7 @@ from votequorum_ipc import (
     InvalidParam,
     Library,
     MessageError,
+    NodelistNotification,
     NotExist,
     RingId,
     Timeout,
@@ -302,9 +303,10 @@ async def test_mcast_waits_until_the_cluster_has_synchronized(start_daemon):
             await vq.qdevice_register("disk")
             await vq.trackstart()
             await vq.qdevice_poll("disk", True, (await vq.next_event()).ring_id)
-            await vq.next_event()
             await cmap.set("runtime.force_gather", "yes")
-            nodelist = await vq.next_event()  # Synchronization now waits for the device.
+            async for nodelist in vq:
+                if isinstance(nodelist, NodelistNotification):
+                    break  # Synchronization now waits for the device.
             with move_on_after(0.1) as scope:
                 await cpg.mcast(b"too early")
             assert scope.cancelled_caught

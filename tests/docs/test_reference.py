@@ -25,8 +25,7 @@ ROWS = re.findall(r"^\| (`[^|]*) \| ([^|]*) \|$", C_API, re.MULTILINE)
 FUNCTION = re.compile(r"\b((?:votequorum|quorum|cmap|corosync_cfg|cpg)_[a-z0-9_]+) *\(")
 CALLBACK = re.compile(r"\(\*\s*(\w+_t)\)")
 CONSTANT = re.compile(
-    r"\b((?:VOTEQUORUM_(?:INFO|NODESTATE|QDEVICE)|QUORUM_(?:FREE|SET|MODEL)|CMAP_(?:VALUETYPE|TRACK|MAP|KEYNAME)"
-    r"|COROSYNC_CFG_SHUTDOWN_FLAG|CFG_MAX_LINKS|CPG_(?:REASON|MODEL_V1_)|CS_TRACK|CS_DISPATCH)\w*[A-Z0-9])\b"
+    r"\b(?!\w+_H_DEFINED)((?:VOTEQUORUM|QUORUM|CMAP|COROSYNC_CFG|CFG|CPG|CS_TRACK|CS_DISPATCH)_\w*[A-Z0-9])\b"
 )
 
 

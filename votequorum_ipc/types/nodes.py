@@ -45,7 +45,7 @@ QDEVICE_EXTRA_INFO_MAXSIZE = 4096
 
 
 class NodeInfo(NamedTuple):
-    """The result of `Votequorum.getinfo`: information about a node and the cluster (`struct votequorum_info`)."""
+    """Information about a node and the cluster, from `Votequorum.getinfo` (`struct votequorum_info`)."""
 
     node_id: int
     node_state: NodeState
