@@ -1,7 +1,7 @@
-"""The pytest plugin: fixtures for simulated clusters, and nothing imported before a test asks for one.
+"""The pytest plugin, which provides fixtures for simulated clusters.
 
-A module outside of the package, because pytest imports it in every run wherever the package is installed, and
-the package brings trio.
+pytest imports this module in every test run of an environment that has the package installed. It therefore
+lives outside the package, and imports the simulator (and with it trio) only when a fixture is requested.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="session")
 def simulated_cluster() -> Callable[..., AbstractAsyncContextManager[SimulatedCluster]]:
-    """For tests under trio: `async with simulated_cluster(nodes=3) as cluster:`."""
+    """For trio tests: `async with simulated_cluster(nodes=3) as cluster:`."""
     from votequorum_ipc import testing
 
     return testing.simulated_cluster
@@ -43,8 +43,7 @@ def simulated_cluster_in_process() -> Callable[..., AbstractContextManager[Simul
 
 @pytest.fixture
 def simulated_corosync() -> Iterator[SimulatedClusterProxy]:
-    """A running cluster of three nodes. A program that is given no address is on node 1: it finds that node
-    where it looks for corosync."""
+    """A running three-node cluster. Clients that are not given an address connect to node 1."""
     from votequorum_ipc import testing
 
     with (

@@ -59,13 +59,13 @@ async def test_both_nodes_report_a_failed_link_and_the_membership_stays(
 async def test_a_link_counts_on_after_more_changes_than_a_node_remembers(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(knet, "_MOST_MOMENTS", 4)
+    monkeypatch.setattr(knet, "_MAX_SNAPSHOTS", 4)
     for _ in range(10):
         cluster.link(1, 2, 1, connected=False)
         cluster.kill(3)
         cluster.link(1, 2, 1, connected=True)
         cluster.up(3)
-    assert len(cluster._local[1].links._moments) <= 6
+    assert len(cluster._local[1].links._history) <= 6
     for peer, number, times in ((2, 1, 11), (2, 0, 1), (3, 0, 11)):
         values = await link(cluster, 1, peer, number)
         assert (values["connected"], values["up_count"], values["down_count"]) == (1, times, times)
@@ -195,7 +195,7 @@ async def test_a_client_reloads_the_file_that_a_test_has_written(cluster: Simula
         assert await cmap.get("quorum.expected_votes") == 5
         assert await cmap.get("config.reload_status") == 1
         cluster.write_config(ClusterConfig(nodes=TWO_LINKS.nodes, expected_votes=-1))
-        with pytest.raises(InvalidParam, match="not reloaded: expected_votes is 0 to"):
+        with pytest.raises(InvalidParam, match="not reloaded: expected_votes must be between 0 and"):
             await cfg.reload_config()
         assert await cmap.get("quorum.expected_votes") == 5
         assert await cmap.get("config.reload_in_progress") == 0

@@ -169,7 +169,7 @@ class SlowConnection(ServerConnection):
     """The longest time in seconds."""
     chance: ClassVar[random.Random]
 
-    async def _give_way(self) -> None:
+    async def _between_batches(self) -> None:
         await trio.sleep(self.pace * self.chance.random())
 
 
@@ -186,9 +186,9 @@ class _Listener(listener_module.Listener):
         await self._hang_over()
         return None if self.closed else await super()._accept()
 
-    async def _shake_hands(self, sock: socket.socket) -> ServerConnection | None:
+    async def _handshake(self, sock: socket.socket) -> ServerConnection | None:
         await self._hang_over()
-        return await super()._shake_hands(sock)
+        return await super()._handshake(sock)
 
     async def _hang_over(self) -> None:
         assert isinstance(self.service, NodeService)
@@ -231,15 +231,15 @@ class _Engine(Engine):
         """Drop what was held back for a node."""
         self._kept.pop(nodeid, None)
 
-    def ask(self, conn: Conn, request: Request) -> None:
+    def submit(self, conn: Conn, request: Request) -> None:
         due = self.model.next_deadline()
         self._reads = isinstance(request, READS) and (due is None or self._caught_up() + 1e-6 < due)
-        super().ask(conn, request)
+        super().submit(conn, request)
         self._reads = False
 
     def _caught_up(self) -> float:
         """The cluster's time once it has caught up with trio's."""
-        passed = 0.0 if self._kept_since is None else trio.current_time() - self._kept_since
+        passed = 0.0 if self._synced_at is None else trio.current_time() - self._synced_at
         return self.model.now + passed
 
     def _deliver(self, outputs: Outputs) -> None:

@@ -1,20 +1,21 @@
-"""libqb's server half, and corosync's services on top of the model of a cluster.
+"""A libqb server, and corosync's services implemented on top of the cluster model.
 
-`open_server` is libqb's half by itself: it serves any `Service`. `open_simulation` serves a whole cluster,
-each node with the services votequorum, quorum, cmap, cfg and cpg, convincing enough for corosync's own
-programs.
+`open_server` runs a generic libqb server for any `Service`. `open_simulation` runs a whole cluster whose
+nodes provide votequorum, quorum, cmap, cfg and cpg, and works with corosync's own command-line tools.
 """
 
 from ..ring.sockets import Credentials
 from ..types import TransportName
 from .admission import AccessRule
-from .admission import AccessRule as Access  # noqa: F401 - its earlier name
 from .connection import ServerConnection
-from .connection import ServerConnection as Client  # noqa: F401 - its earlier name
 from .listener import Listener
 from .server import Server, open_server
 from .service import Route, Service, routes
 from .simulation import AddressOf, Simulation, open_simulation
+
+# Aliases for backward compatibility.
+Access = AccessRule
+Client = ServerConnection
 
 __all__ = [
     "AccessRule",

@@ -1,8 +1,9 @@
-"""Who may connect: the kernel identifies a client, a rule says who is allowed, and a limit says how many.
+"""Access control and the connection limit.
 
-Strategy: all listeners of a server share one `Admission`. It accepts a client, or answers it with an errno.
-corosync accepts root, the group of root, and any user or group listed under `uidgid`. Sources:
-`cs_ipcs_connection_accept` in corosync's exec/ipc_glue.c; `uidgid` in corosync.conf(5).
+The kernel identifies the client, and an `AccessRule` decides whether it may connect. Like corosync, the
+server always accepts uid 0 and gid 0.
+
+Sources: `cs_ipcs_connection_accept` in corosync's exec/ipc_glue.c, and `uidgid` in corosync.conf(5).
 """
 
 from __future__ import annotations
@@ -28,32 +29,37 @@ class AccessRule:
 
     @classmethod
     def of(cls, uids: Iterable[int] = (), gids: Iterable[int] = ()) -> AccessRule:
-        """Allow root, these, and the user who runs this server."""
+        """Create a rule that allows the given users and groups, and the user who runs the server."""
         return cls(frozenset(uids) | {os.geteuid()}, frozenset(gids))
 
     def allows(self, client: Credentials) -> bool:
+        """Return whether a client with these credentials may connect."""
         if client.uid == 0 or client.gid == 0:
             return True
         return client.uid in self.uids or client.gid in self.gids
 
 
 class Admission:
-    """Decides who may connect. All listeners of a server share one."""
+    """Decides whether to accept a client. All listeners of a server share one instance.
+
+    Attributes:
+        rule: Who may connect.
+        ready: While this is False, clients are rejected with EAGAIN, as they are during corosync's startup.
+        connections: The number of clients connected to all services.
+    """
 
     def __init__(self, rule: AccessRule) -> None:
         self.rule = rule
         self.ready = True
-        """While False, clients are told to try again, as when corosync is starting."""
         self.connections = 0
-        """How many clients are connected to all services together."""
 
     def objection(self, client: Credentials, service: str) -> int:
-        """Return the errno for refusing a client; 0 to accept it."""
+        """Return the errno with which to reject a client, or 0 to accept it."""
         if not self.ready:
             return errno.EAGAIN
         if self.connections >= MAX_CONNECTIONS:
             return errno.EMFILE
         if not self.rule.allows(client):
-            _log.warning("%s: denied to uid %d, gid %d", service, client.uid, client.gid)
+            _log.warning("%s: access denied to uid %d, gid %d", service, client.uid, client.gid)
             return errno.EACCES
         return 0

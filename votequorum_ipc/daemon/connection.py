@@ -1,9 +1,12 @@
-"""One client's connection: a task that answers its requests, and a way to send it events at any time.
+"""The server side of one client connection.
 
-Strategy: only `run` waits. It waits for edges of the connection's epoll descriptor, and answers requests, at
-most one batch before other clients have their turn. Events go to the transport as they happen. If there is no
-room, they wait in an outbox until the client has made room. While a response waits for room, no further
-request is read, so no response is ever lost. Whatever a client breaks, only its own connection ends.
+Each connection has a task, `ServerConnection.run`, and nothing else in this module blocks. The task waits for
+an edge on the connection's epoll object and then handles a batch of requests before it yields to the other
+clients.
+
+Events are passed to the transport as they occur. If the transport is full, they are queued in an outbox until
+the client catches up. No further request is read while a response is queued, so responses are never lost. An
+error caused by a client closes only that client's connection.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import logging
+import math
 import select
 import socket
 from collections.abc import Callable
@@ -22,54 +26,66 @@ from ..errors import CsError, Library, MessageError, QueueFull
 from ..ring.sockets import HANG_UP, Credentials
 from ..wire import message_id
 from ..wire.setup import DISCONNECT
+from .gate import Gate
 from .limits import MAX_BATCH, MAX_OUTBOX_BYTES
 from .transport import ServerTransport
 
+# The flow control levels QB_IPCS_RATE_NORMAL and QB_IPCS_RATE_OFF_2. At the latter, clients may still send.
 _FLOW_OPEN: Final = 0
 _FLOW_PAUSED: Final = 2
-"""Flow control levels (QB_IPCS_RATE_NORMAL and QB_IPCS_RATE_OFF_2). With the second one, clients may
-still send."""
 
-_ROOM_FIRST_DELAY: Final = 0.001
-_ROOM_MAX_DELAY: Final = 0.1
-"""Seconds until the next look for room. The delay doubles from the first to the last."""
+# The exponential backoff for retrying a send to a full transport, in seconds.
+_MIN_BACKOFF: Final = 0.001
+_MAX_BACKOFF: Final = 0.1
 
 _log = logging.getLogger(__name__)
 
 
 class Outbox:
-    """A queue for messages that a transport has no room for at the moment."""
+    """A queue for messages that cannot be sent yet.
 
-    def __init__(self, send: Callable[[bytes], bool], most: int) -> None:
-        """`send` returns False if there is no room. `most` is the limit in bytes."""
+    Args:
+        send: Sends one message, and returns False if it has to be retried later.
+        max_bytes: The maximum total size of the queued messages.
+    """
+
+    def __init__(self, send: Callable[[bytes], bool], max_bytes: int) -> None:
         self._send = send
-        self._most = most
-        self._waiting: collections.deque[bytes] = collections.deque()
-        self._bytes = 0
+        self._max_bytes = max_bytes
+        self._queue: collections.deque[bytes] = collections.deque()
+        self._size = 0
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._queue)
 
     def put(self, message: bytes) -> None:
-        """Send now, or as soon as there is room. Raises `QueueFull` beyond the limit."""
-        if not self._waiting and self._send(message):
+        """Send a message, or queue it if that is not possible.
+
+        Raises:
+            QueueFull: If the queue would exceed its limit.
+        """
+        if not self._queue and self._send(message):
             return
-        self._bytes += len(message)
-        if self._bytes > self._most:
-            raise QueueFull(f"a client has left more than {self._most} bytes unread")
-        self._waiting.append(message)
+        self._size += len(message)
+        if self._size > self._max_bytes:
+            raise QueueFull(f"client has more than {self._max_bytes} bytes of unread messages")
+        self._queue.append(message)
 
     def flush(self) -> None:
-        """Send what there is room for."""
-        while self._waiting and self._send(self._waiting[0]):
-            self._bytes -= len(self._waiting.popleft())
+        """Send as many queued messages as possible."""
+        while self._queue and self._send(self._queue[0]):
+            self._size -= len(self._queue.popleft())
 
 
 class ServerConnection:
-    """An accepted client. Only `run` waits. Once the client is gone, the methods do nothing.
+    """An accepted client, as passed to the handlers of a `Service`.
 
-    A service uses `respond`, `notify` and `close`, `credentials` (who the client is) and `max_msg_size` (the
-    size in bytes of the largest response that the client can take).
+    `respond`, `notify` and `close` never block, and do nothing once the connection is closed.
+
+    Attributes:
+        credentials: The client's pid, uid and gid.
+        max_msg_size: The maximum size of a response, in bytes.
+        closed: Whether the connection is closed.
     """
 
     def __init__(
@@ -82,25 +98,37 @@ class ServerConnection:
         is_paused: Callable[[], bool],
         on_close: Callable[[ServerConnection], None],
         max_outbox_bytes: int | None = None,
+        gate: Gate | None = None,
     ) -> None:
-        """Take over the socket and the transport. `process` handles one request, `is_paused` says whether
-        requests stay unread for now, and `on_close` is called at the end."""
+        """Take ownership of a client's setup socket and transport. Only `Listener` creates connections.
+
+        Args:
+            setup: The socket on which the client connected.
+            transport: The transport created for the client.
+            credentials: The client's credentials.
+            process: Handles one request.
+            is_paused: Returns whether flow control currently stops the reading of requests.
+            on_close: Called when the connection has been closed.
+            max_outbox_bytes: The limit for queued events, if not `MAX_OUTBOX_BYTES`.
+            gate: While it is closed, nothing is read or sent.
+        """
         self.credentials = credentials
         self.max_msg_size = transport.max_msg_size
         self.closed = False
         self.counts: collections.Counter[str] = collections.Counter()
-        """How many messages there were: "requests", "responses", and events as "dispatched"."""
+        """The numbers of "requests", "responses" and "dispatched" events."""
         self._setup = setup
         self._transport = transport
         self._process = process
         self._is_paused = is_paused
         self._on_close = on_close
-        self._responses = Outbox(transport.respond, MAX_OUTBOX_BYTES)
-        self._events = Outbox(transport.notify, max_outbox_bytes or MAX_OUTBOX_BYTES)
+        self._gate = gate or Gate()
+        self._responses = Outbox(self._send_response, MAX_OUTBOX_BYTES)
+        self._events = Outbox(self._send_event, max_outbox_bytes or MAX_OUTBOX_BYTES)
         self._flow_control = _FLOW_OPEN
-        self._unsent = 0
-        """How many messages waited for room when the task last began to wait."""
-        self._room_delay = _ROOM_FIRST_DELAY
+        # The number of unsent messages when the task last went to sleep.
+        self._backlog = 0
+        self._backoff = _MIN_BACKOFF
         try:
             self._epoll = select.epoll()
             transport.register(self._epoll)
@@ -112,40 +140,47 @@ class ServerConnection:
         return f"<client, pid {self.credentials.pid}, uid {self.credentials.uid}>"
 
     def respond(self, message: bytes) -> None:
-        """Send the response to the oldest unanswered request, now or when there is room."""
+        """Send the response to the oldest unanswered request. It is queued if the transport is full."""
         self._put(message, self._responses, "responses")
 
     def notify(self, message: bytes) -> None:
-        """Send an event, now or when there is room. A client that leaves too much unread is dropped."""
+        """Send an event. It is queued if the transport is full, and a queue overflow drops the client."""
         self._put(message, self._events, "dispatched")
-        if not (self.closed or self._unsent) and (self._events or self._transport.doorbells_due()):
-            # The task waits for arrivals only, and must now also look for room.
+        if self.closed or self._backlog:
+            return
+        if self._events or self._transport.doorbells_due():
+            # The task is sleeping without a timeout, but now has a send to retry.
             self.wake()
 
-    def _put(self, message: bytes, outbox: Outbox, count: str) -> None:
+    def _put(self, message: bytes, outbox: Outbox, counter: str) -> None:
         if self.closed:
             return
-        self.counts[count] += 1
+        self.counts[counter] += 1
         try:
             outbox.put(message)
         except CsError as error:
-            self._end(error)
+            self._abort(error)
+
+    def _send_response(self, message: bytes) -> bool:
+        return self._gate.is_open and self._transport.respond(message)
+
+    def _send_event(self, message: bytes) -> bool:
+        return self._gate.is_open and self._transport.notify(message)
 
     def wake(self) -> None:
-        """Let the task look again, although nothing has arrived."""
-        with contextlib.suppress(RuntimeError):
-            # Outside a trio run there is no task to wake.
+        """Make the connection's task check for work, even though nothing has arrived."""
+        with contextlib.suppress(RuntimeError):  # Outside of trio.run there is no task to wake.
             trio.lowlevel.notify_closing(self._epoll)
 
     def close(self) -> None:
-        """End the connection and free everything. Closing it again does nothing."""
+        """Close the connection and release its resources. This method is idempotent."""
         if self.closed:
             return
         self.closed = True
         self.wake()
         self._epoll.close()
-        # Close the socket first, as libqb does, so that the client knows before the rings change. Shut it
-        # down too, in case another process has a copy of it.
+        # Like libqb, close the socket first, so that the client notices before the rings go away. The
+        # shutdown takes effect even if another process has inherited the file descriptor.
         with contextlib.suppress(OSError):
             self._setup.shutdown(socket.SHUT_RDWR)
         self._setup.close()
@@ -153,38 +188,39 @@ class ServerConnection:
         self._on_close(self)
 
     def disown(self) -> None:
-        """In a forked child: close the copies, and leave the client and its files to the parent."""
+        """Close the inherited file descriptors in a forked child, without affecting the parent's client."""
         self.closed = True
         self._epoll.close()
         self._setup.close()
 
-    def _end(self, error: CsError) -> None:
-        """End this connection after an error."""
-        _log.debug("%r: %s", self, error)
+    def _abort(self, error: CsError) -> None:
+        _log.debug("closing %r: %s", self, error)
         self.close()
 
     async def run(self) -> None:
-        """Serve the client until it or the connection is gone."""
+        """Serve the client until either side closes the connection."""
         try:
             while not self.closed:
+                if not self._gate.is_open:
+                    await self._gate.wait()
+                    continue
                 try:
-                    again = self._work()
+                    may_have_more = self._serve_batch()
                 except CsError as error:
-                    self._end(error)
+                    self._abort(error)
                     return
-                if again:
-                    await self._give_way()
+                if may_have_more:
+                    await self._between_batches()
                 elif not self.closed:
                     await self._wait()
         finally:
             self.close()
 
-    async def _give_way(self) -> None:
-        """Let others run before the next batch."""
+    async def _between_batches(self) -> None:
         await trio.lowlevel.checkpoint()
 
-    def _work(self) -> bool:
-        """Send what waits, and answer a batch of requests. Return whether there may be more to do at once."""
+    def _serve_batch(self) -> bool:
+        """Flush the outboxes and handle up to `MAX_BATCH` requests. Return whether more may be ready."""
         self._transport.check()
         self._responses.flush()
         self._events.flush()
@@ -192,49 +228,54 @@ class ServerConnection:
         if level != self._flow_control:
             self._transport.set_flow_control(level)
             self._flow_control = level
-        total = 0
-        while True:
-            answered = self._answer(MAX_BATCH - total)
+
+        remaining = MAX_BATCH
+        while remaining > 0:
+            handled = self._handle_requests(remaining)
             if self.closed:
                 return False
-            again = self._transport.settle(answered)
-            total += answered
-            if not answered or total == MAX_BATCH:
-                return again or answered > 0
+            may_have_more = self._transport.settle(handled)
+            if handled == 0:
+                return may_have_more
+            remaining -= handled
+        return True
 
-    def _answer(self, most: int) -> int:
-        answered = 0
-        while answered < most and not (self.closed or self._is_paused() or self._responses):
+    def _handle_requests(self, limit: int) -> int:
+        """Handle up to `limit` requests, and return how many there were."""
+        handled = 0
+        while handled < limit:
+            if self.closed or self._responses or self._is_paused():
+                break
             request = self._transport.receive()
             if request is None:
                 break
-            answered += 1
-            if _is_farewell(request):
-                raise Library("the client says goodbye")
+            handled += 1
+            if _is_disconnect(request):
+                raise Library("client sent a disconnect request")
             self.counts["requests"] += 1
             self._process(self, request)
-        return answered
+        return handled
 
     async def _wait(self) -> None:
-        """Wait for an edge, or until the next look for room."""
-        unsent = len(self._responses) + len(self._events) + self._transport.doorbells_due()
-        if unsent < self._unsent:
-            self._room_delay = _ROOM_FIRST_DELAY
-        self._unsent = unsent
-        try:
-            with trio.move_on_after(self._room_delay if unsent else float("inf")) as scope:
-                await trio.lowlevel.wait_readable(self._epoll)
-            if scope.cancelled_caught:
-                self._room_delay = min(self._room_delay * 2, _ROOM_MAX_DELAY)
-        except trio.ClosedResourceError:
-            pass  # woken by `wake`
-        if not self.closed:
-            setup = self._setup.fileno()
-            if any(descriptor == setup and edges & HANG_UP for descriptor, edges in self._epoll.poll(0)):
-                self.close()
+        """Wait for an epoll edge, for `wake`, or until it is time to retry a send."""
+        backlog = len(self._responses) + len(self._events) + self._transport.doorbells_due()
+        if backlog < self._backlog:
+            self._backoff = _MIN_BACKOFF
+        self._backlog = backlog
+        timeout = self._backoff if backlog else math.inf
+        # `wake` interrupts the wait with ClosedResourceError.
+        with trio.move_on_after(timeout) as scope, contextlib.suppress(trio.ClosedResourceError):
+            await trio.lowlevel.wait_readable(self._epoll)
+        if scope.cancelled_caught:
+            self._backoff = min(self._backoff * 2, _MAX_BACKOFF)
+        if self.closed:
+            return
+        edges = dict(self._epoll.poll(0))
+        if edges.get(self._setup.fileno(), 0) & HANG_UP:
+            self.close()
 
 
-def _is_farewell(request: bytes) -> bool:
+def _is_disconnect(request: bytes) -> bool:
     try:
         return message_id(request) == DISCONNECT
     except MessageError:

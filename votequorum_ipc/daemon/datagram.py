@@ -1,12 +1,11 @@
-"""The server's half of the socket transport: a datagram for each message, and a small control file.
+"""The server side of the socket transport: one datagram per message, plus a small control file.
 
-Strategy: the server binds one socket for requests and responses, and one for events. The client binds the
-other ends when it knows the names, so the server connects to them when it has something to send. The setup
-socket only shows when the client is gone. In the control file, the server uses only the flow control levels.
-Clients ignore the counts beside them.
+The server binds one socket for requests and responses, and another for events. The client binds its ends only
+after it has learned their names, so the server connects lazily, on the first send. The setup socket is only
+used to detect a disconnect. Of the control file, the server only writes the flow control level; clients
+ignore the message counts next to it.
 
-Trust: any user of the machine may send to an abstract address. So for each request, the server asks the
-kernel whether the client's user has sent it.
+Any local user can send to an abstract address, so the server checks the sender's uid on every request.
 
 Source: libqb's lib/ipc_socket.c.
 """
@@ -26,7 +25,7 @@ from ..ring.platform import check_platform
 from ..ring.sockets import Credentials, datagram_socket, receive
 from ..wire.parts import offset_of
 from ..wire.setup import CONTROL_BLOCK, TRANSPORT_SOCKET
-from .directory import hand_over, make_directory
+from .directory import make_directory, transfer_ownership
 from .limits import MAX_BATCH
 from .transport import ARRIVALS
 
@@ -34,32 +33,31 @@ _FLOW_CONTROL: Final = offset_of(CONTROL_BLOCK, "request.flow_control") // WORD
 
 
 class ServerDatagram:
-    """See `ServerTransport`."""
+    """A `ServerTransport` over datagram sockets. Raises `OSError` or `CsError` if it cannot be set up."""
 
     connection_type: Final = TRANSPORT_SOCKET
 
     def __init__(self, setup: socket.socket, service: str, client: Credentials, max_msg_size: int) -> None:
-        """Make the control file and the sockets. Raises OSError or `CsError` if the system refuses."""
         check_platform()
         self.max_msg_size = max_msg_size
         self._setup = setup
         self._client = client
         self._connected: set[socket.socket] = set()
-        self._has_asked = False
+        self._has_received_request = False
+        # Set when `receive` gives up after discarding a full batch of datagrams from other users.
         self._may_have_more = False
-        """Whether messages from other users have used up the client's turn."""
         directory = make_directory(client, setup.fileno())
         self._control_path = f"{directory}/qb-control-{service}"
         self._base = f"{directory}/qb-{service}"
-        with contextlib.ExitStack() as undo:
-            undo.callback(remove_shared, self._control_path)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(remove_shared, self._control_path)
             self._control = create_memory(self._control_path, CONTROL_BLOCK.sizeof())
-            undo.callback(self._control.close)
-            self._requests = undo.enter_context(datagram_socket(max_msg_size, f"{self._base}-request"))
+            cleanup.callback(self._control.close)
+            self._requests = cleanup.enter_context(datagram_socket(max_msg_size, f"{self._base}-request"))
             self._requests.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-            self._events = undo.enter_context(datagram_socket(max_msg_size, f"{self._base}-event-tx"))
-            hand_over(directory, client)
-            self._undo = undo.pop_all()
+            self._events = cleanup.enter_context(datagram_socket(max_msg_size, f"{self._base}-event-tx"))
+            transfer_ownership(directory, client)
+            self._cleanup = cleanup.pop_all()
 
     def names(self) -> dict[str, str]:
         return {"request": self._control_path, "response": self._base, "event": ""}
@@ -76,13 +74,14 @@ class ServerDatagram:
             try:
                 message, sender = receive(self._requests, self.max_msg_size + 1)
             except OSError:
-                # Nothing has arrived, or the client is gone. The setup socket shows which.
+                # Either there is no data or the client has disconnected. The setup socket detects the latter.
                 return None
-            if sender is not None and sender.uid == self._client.uid:
-                self._has_asked = True
-                if not 0 < len(message) <= self.max_msg_size:
-                    raise MessageError(f"not within 1 to {self.max_msg_size} bytes", field="datagram.size")
-                return message
+            if sender is None or sender.uid != self._client.uid:
+                continue
+            self._has_received_request = True
+            if not 0 < len(message) <= self.max_msg_size:
+                raise MessageError(f"must be 1 to {self.max_msg_size} bytes", field="datagram.size")
+            return message
         self._may_have_more = True
         return None
 
@@ -93,32 +92,35 @@ class ServerDatagram:
         self.check()
         return self._send(self._events, "event", message)
 
-    def _send(self, sock: socket.socket, way: str, message: bytes) -> bool:
+    def _send(self, sock: socket.socket, channel: str, message: bytes) -> bool:
         try:
-            if not self._connect(sock, way):
+            if not self._connect(sock, channel):
                 return False
             sock.send(message, socket.MSG_NOSIGNAL)
+        except BlockingIOError:
+            return False
         except OSError as error:
-            if isinstance(error, BlockingIOError):
-                return False
-            raise Library(f"the client is gone: {error.strerror}") from error
+            raise Library(f"client disconnected: {error.strerror}") from error
         return True
 
-    def _connect(self, sock: socket.socket, way: str) -> bool:
-        """Connect to the client's end. Return False if it does not exist yet, as before the first request."""
-        if sock not in self._connected:
-            try:
-                sock.connect(abstract(f"{self._base}-{way}"))
-            except ConnectionRefusedError:
-                if self._has_asked:
-                    raise
-                return False
-            self._connected.add(sock)
+    def _connect(self, sock: socket.socket, channel: str) -> bool:
+        """Connect to the client's end if necessary. Return False if the client has not bound it yet."""
+        if sock in self._connected:
+            return True
+        try:
+            sock.connect(abstract(f"{self._base}-{channel}"))
+        except ConnectionRefusedError:
+            # A client binds its sockets before it sends the first request.
+            if self._has_received_request:
+                raise
+            return False
+        self._connected.add(sock)
         return True
 
     def settle(self, answered: int) -> bool:
-        again, self._may_have_more = self._may_have_more, False
-        return again
+        may_have_more = self._may_have_more
+        self._may_have_more = False
+        return may_have_more
 
     def doorbells_due(self) -> int:
         return 0
@@ -131,4 +133,4 @@ class ServerDatagram:
         self._requests.shutdown(socket.SHUT_RD)
 
     def close(self) -> None:
-        self._undo.close()
+        self._cleanup.close()

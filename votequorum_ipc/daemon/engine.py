@@ -1,16 +1,17 @@
-"""Runs the model of a cluster: takes clients' requests, delivers outputs, and advances time.
+"""Drives the cluster model: feeds it client requests, delivers its outputs, and advances its time.
 
-Strategy: every change of the cluster goes through `apply`, which hands the model's outputs to the clients
-before it returns. Nothing runs by itself: time passes in `advance` or, within `keep_time`, in real time. The
-services of the nodes stand on top of this, and `Simulation` on top of them.
+Every change to the cluster goes through `Engine.apply`, which delivers the model's outputs to the clients
+before it returns. Nothing happens spontaneously: time only passes in `advance`, or while `keep_time` runs.
+The node services are built on the engine, and `Simulation` on those.
 """
 
 from __future__ import annotations
 
 import itertools
+import math
 from collections import deque
 from collections.abc import Callable
-from typing import ParamSpec
+from typing import NamedTuple, ParamSpec
 
 import trio
 
@@ -34,132 +35,162 @@ from ..cluster import (
 P = ParamSpec("P")
 
 _READS = (GetInfo, GetQuorate, GetType, ModelGetType, TrackStart, TrackStop)
-"""Requests that change nothing for other clients."""
+"""The requests that have no effect on other clients."""
+
+
+class _Alarm(NamedTuple):
+    deadline: float
+    action: Callable[[], None]
 
 
 class Engine:
-    """Runs a model, and passes its outputs to the clients."""
+    """Runs a `Cluster` and routes its outputs to the clients.
+
+    Args:
+        config: See `Cluster`.
+        on_change: Called after each change, once the outputs have been delivered.
+        latency: See `Cluster`.
+        detection_delay: See `Cluster`.
+    """
 
     def __init__(
-        self, config: ClusterConfig, on_change: Callable[[], None], latency: Latency | None = None
+        self,
+        config: ClusterConfig,
+        on_change: Callable[[], None],
+        latency: Latency | None = None,
+        *,
+        detection_delay: bool = False,
     ) -> None:
-        """`on_change` is called after each change, when the clients have their outputs."""
-        self.model = Cluster(config, latency)
+        self.model = Cluster(config, latency, detection_delay=detection_delay)
         self._on_change = on_change
         self._receivers: dict[Conn, Callable[[Output], None]] = {}
         self._undelivered: deque[tuple[Conn, Output]] = deque()
-        self._delivers = False
-        self._happened = trio.Event()
-        self._alarms: dict[int, tuple[float, Callable[[], None]]] = {}
-        self._alarms_made = itertools.count()
-        self._kept_since: float | None = None
-        """When the clock was last read. None outside `keep_time`."""
+        self._is_delivering = False
+        self._activity = trio.Event()
+        self._alarms: dict[int, _Alarm] = {}
+        self._alarm_ids = itertools.count()
+        # The trio time up to which the model has been advanced, or None unless `keep_time` is running.
+        self._synced_at: float | None = None
 
     def attach(self, nodeid: int, kind: ServiceKind, receive: Callable[[Output], None]) -> Conn:
-        """Connect a client to a node's service. `receive` gets the model's outputs for the client."""
+        """Connect a client to a node's service. `receive` is called with each output for the client."""
         conn = self.model.connect(nodeid, kind)
         self._receivers[conn] = receive
         return conn
 
     def detach(self, conn: Conn) -> None:
-        if self._receivers.pop(conn, None) is not None:
-            self._deliver(self.model.disconnect(conn))
-            if conn.service is ServiceKind.CPG:
-                # It also leaves its group, and the other members will be told soon.
-                self._happened.set()
+        """Disconnect a client. This method is idempotent."""
+        if self._receivers.pop(conn, None) is None:
+            return
+        self._deliver(self.model.disconnect(conn))
+        if conn.service is ServiceKind.CPG:
+            # Leaving the group sends a multicast, which `keep_time` has to deliver.
+            self._activity.set()
 
-    def ask(self, conn: Conn, request: Request) -> None:
-        """Pass on a client's request. The response goes to the client, now or later."""
-        # Requests to cpg change nothing in the other services, and there may be many.
+    def submit(self, conn: Conn, request: Request) -> None:
+        """Pass a client's request to the model. The response may be delivered now or later."""
+        # cpg requests can be frequent and do not affect the other services, so they skip `on_change` too.
         is_cpg = conn.service is ServiceKind.CPG
-        if not (is_cpg or isinstance(request, _READS)):
+        if not is_cpg and not isinstance(request, _READS):
             self.apply(self.model.request, conn, request)
             return
         self._catch_up()
         self._deliver(self.model.request(conn, request))
         if is_cpg:
-            self._happened.set()
+            self._activity.set()
 
     def apply(self, change: Callable[P, Outputs], *args: P.args, **kwargs: P.kwargs) -> None:
-        """Change the model, and deliver its outputs."""
+        """Call a method of the model and deliver its outputs."""
         self._catch_up()
         self._deliver(change(*args, **kwargs))
         self._on_change()
-        self._happened.set()
+        self._activity.set()
 
     def advance(self, seconds: float) -> None:
-        """Let virtual time pass, and deliver the outputs. Raises ValueError for a negative time."""
+        """Advance virtual time and deliver the outputs. Raises `ValueError` if `seconds` is negative."""
+        if seconds < 0:
+            raise ValueError(f"seconds must not be negative, got {seconds}")
         self._catch_up()
-        self._let_pass(seconds)
+        self._run_for(seconds)
         self._on_change()
-        self._happened.set()
+        self._activity.set()
 
     def now(self) -> float:
-        """The cluster's current time in seconds."""
+        """Return the cluster's current time, in seconds."""
         self._catch_up()
         return self.model.now
 
     def set_alarm(self, seconds: float, action: Callable[[], None]) -> int:
-        """Call `action` after this many seconds of the cluster's time. Return a number for `cancel_alarm`."""
-        number = next(self._alarms_made)
-        self._alarms[number] = self.now() + seconds, action
-        self._happened.set()
-        return number
+        """Schedule `action` after a delay in cluster time, and return an id for `cancel_alarm`."""
+        alarm_id = next(self._alarm_ids)
+        self._alarms[alarm_id] = _Alarm(self.now() + seconds, action)
+        self._activity.set()
+        return alarm_id
 
-    def cancel_alarm(self, number: int) -> None:
-        """Cancel an alarm. Does nothing if the alarm has gone off."""
-        self._alarms.pop(number, None)
+    def cancel_alarm(self, alarm_id: int) -> None:
+        """Cancel an alarm. Does nothing if it has already fired."""
+        self._alarms.pop(alarm_id, None)
 
     async def keep_time(self) -> None:
-        """Let the cluster's time pass in real time, until cancelled."""
-        self._kept_since = trio.current_time()
+        """Advance the cluster's time along with trio's clock, until cancelled."""
+        self._synced_at = trio.current_time()
         try:
             while True:
-                deadlines = [deadline for deadline, _ in self._alarms.values()]
-                if (deadline := self.model.next_deadline()) is not None:
-                    deadlines.append(deadline)
-                self._happened = trio.Event()
-                with trio.move_on_after(min(deadlines, default=float("inf")) - self.model.now):
-                    await self._happened.wait()
+                self._activity = trio.Event()
+                with trio.move_on_after(self._next_deadline() - self.model.now):
+                    await self._activity.wait()
                 self.advance(0)
         finally:
-            self._kept_since = None
+            self._synced_at = None
+
+    def _next_deadline(self) -> float:
+        deadlines = [alarm.deadline for alarm in self._alarms.values()]
+        model_deadline = self.model.next_deadline()
+        if model_deadline is not None:
+            deadlines.append(model_deadline)
+        return min(deadlines, default=math.inf)
 
     async def settled(self) -> None:
-        """Wait until no multicast is under way and no node is shutting down. Needs `keep_time` to run."""
+        """Wait until the model `is_settled`. `keep_time` must be running."""
         await trio.lowlevel.checkpoint()
         while not self.model.is_settled:
-            await self._happened.wait()
+            await self._activity.wait()
 
     async def happened(self) -> None:
-        """Wait until something may have changed. Needs `keep_time` to run."""
-        await self._happened.wait()
+        """Wait until the cluster may have changed. `keep_time` must be running."""
+        await self._activity.wait()
 
     def _catch_up(self) -> None:
-        """Advance the model by the time since the last input, if `keep_time` runs."""
-        if self._kept_since is not None:
-            now = trio.current_time()
-            passed, self._kept_since = now - self._kept_since, now
-            self._let_pass(passed)
+        """Advance the model to trio's current time, if `keep_time` is running."""
+        if self._synced_at is None:
+            return
+        now = trio.current_time()
+        elapsed = now - self._synced_at
+        self._synced_at = now
+        self._run_for(elapsed)
 
-    def _let_pass(self, seconds: float) -> None:
-        """Advance the model. Alarms that are due go off, each at its own time."""
+    def _run_for(self, seconds: float) -> None:
+        """Advance the model, firing each alarm at its deadline."""
         end = self.model.now + seconds
         while self._alarms:
-            number, (deadline, action) = min(self._alarms.items(), key=lambda item: item[1][0])
-            if deadline > end:
+            alarm_id, alarm = min(self._alarms.items(), key=lambda item: item[1].deadline)
+            if alarm.deadline > end:
                 break
-            self._deliver(self.model.advance(max(0.0, deadline - self.model.now)))
-            if self._alarms.pop(number, None):
-                action()
-        self._deliver(self.model.advance(max(0.0, end - self.model.now) if seconds >= 0 else seconds))
+            self._advance_to(alarm.deadline)
+            # An output that was just delivered may have cancelled the alarm.
+            if self._alarms.pop(alarm_id, None) is not None:
+                alarm.action()
+        self._advance_to(end)
+
+    def _advance_to(self, instant: float) -> None:
+        self._deliver(self.model.advance(max(0.0, instant - self.model.now)))
 
     def _deliver(self, outputs: Outputs) -> None:
-        # A client may be dropped while it receives. The outputs that this causes come after these.
+        # Delivery is reentrant: it can drop a client, which causes more outputs. Those are queued behind.
         self._undelivered.extend(outputs)
-        if self._delivers:
+        if self._is_delivering:
             return
-        self._delivers = True
+        self._is_delivering = True
         try:
             while self._undelivered:
                 conn, output = self._undelivered.popleft()
@@ -167,4 +198,4 @@ class Engine:
                 if receive is not None:
                     receive(output)
         finally:
-            self._delivers = False
+            self._is_delivering = False

@@ -1,8 +1,9 @@
-"""The server's half of setting up a connection: one request in, one response out.
+"""The server side of the connection handshake, which consists of one request and one response.
 
-Strategy: the kernel attaches the client's credentials to the request (SO_PASSCRED), and nothing else
-identifies the client. A refusal is a response with a negative errno and no further content. Sources: libqb's
-lib/ipc_setup.c (`process_auth`, `handle_new_connection`).
+The client is identified solely by the credentials that the kernel attaches to its request (SO_PASSCRED). A
+rejection is a response with a negative errno and no other content.
+
+Source: `process_auth` and `handle_new_connection` in libqb's lib/ipc_setup.c.
 """
 
 from __future__ import annotations
@@ -21,28 +22,35 @@ _REQUEST_SIZE = CONNECTION_REQUEST.least_size
 
 
 async def receive_request(sock: socket.socket) -> tuple[Credentials, int]:
-    """Receive a connection request. Return the client's credentials and the message size. Raises `Library` if
-    the client disconnects, `MessageError` if it sends anything else."""
+    """Receive a connection request.
+
+    Returns:
+        The client's credentials, and the maximum message size granted to it.
+
+    Raises:
+        Library: If the client disconnects.
+        MessageError: If the request is malformed.
+    """
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     senders: list[Credentials | None] = []
     raw = await receive_all(sock, _REQUEST_SIZE, trio.lowlevel.wait_readable, senders.append)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 0)
     if len(raw) < _REQUEST_SIZE:
-        raise Library("the client went away during setup")
+        raise Library("client disconnected during the handshake")
     client = senders[-1]
     if client is None:
-        raise MessageError("a request without credentials", field="SCM_CREDENTIALS")
-    asked = CONNECTION_REQUEST.decode(raw).max_msg_size
-    return client, min(max(asked, LEAST_GRANTED_MSG_SIZE), MOST_GRANTED_MSG_SIZE)
+        raise MessageError("connection request has no credentials", field="SCM_CREDENTIALS")
+    requested_size = CONNECTION_REQUEST.decode(raw).max_msg_size
+    granted_size = min(max(requested_size, LEAST_GRANTED_MSG_SIZE), MOST_GRANTED_MSG_SIZE)
+    return client, granted_size
 
 
 def accepted(transport: ServerTransport) -> bytes:
-    """Return the response that accepts a client and says where to connect."""
+    """Build the response that accepts a client and gives it the names of the transport's endpoints."""
     return CONNECTION_RESPONSE.encode(
         error=0,
         connection_type=transport.connection_type,
         max_msg_size=transport.max_msg_size,
-        # libqb sends a pointer here, and clients ignore it.
-        connection=0,
+        connection=0,  # libqb sends a pointer here, which clients ignore.
         **transport.names(),
     )

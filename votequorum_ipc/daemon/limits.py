@@ -1,41 +1,40 @@
-"""Limits for one client and for all clients together. A client that exceeds one is refused or dropped."""
+"""Resource limits of the embedded daemon, per client and in total."""
 
 from __future__ import annotations
 
 from typing import Final
 
 LEAST_GRANTED_MSG_SIZE: Final = 8192
-"""The least message size in bytes that every client is granted (corosync's IPC_MSG_SIZE)."""
+"""The minimum message size granted to a client, in bytes (corosync's IPC_MSG_SIZE)."""
 
 MOST_GRANTED_MSG_SIZE: Final = 1 << 20
-"""The largest message size in bytes that a client is granted. corosync's C libraries ask for this size. With
-shared memory, a connection takes three times as much."""
+"""The maximum message size granted to a client, in bytes. corosync's C libraries request this size. A
+shared-memory connection uses three times as much memory."""
 
 MAX_CONNECTIONS: Final = 512
-"""Most clients of one server, over all its services. The next one is refused with EMFILE."""
+"""The maximum number of clients across all services of a server. Further clients get EMFILE."""
 
 MAX_HANDSHAKES: Final = 64
-"""Most clients of one listener that have connected and sent no request yet. One more drops the oldest."""
+"""The maximum number of incomplete handshakes per listener. Beyond that, the oldest one is dropped."""
 
 HANDSHAKE_SECONDS: Final = 10.0
-"""How many seconds a client has to send its connection request."""
+"""The timeout for a client's connection request, in seconds."""
 
 MAX_BATCH: Final = 50
-"""Most requests of one client to answer before other clients have their turn (libqb's MAX_RECV_MSGS). It is
-also the limit for messages from other users that are discarded in one turn."""
+"""The maximum number of consecutive requests handled for one client (libqb's MAX_RECV_MSGS). It also limits
+the number of datagrams from other users that are discarded in one turn."""
 
 MAX_OUTBOX_BYTES: Final = 1 << 20
-"""Most bytes of events that may wait for one client to make room. A client that leaves more unread is
-dropped."""
+"""The maximum size of the events queued for one client. A client that falls further behind is dropped."""
 
 MAX_GROUP_OUTBOX_BYTES: Final = 64 << 20
-"""`MAX_OUTBOX_BYTES` for a cpg client, whose events are messages of up to 1 MiB."""
+"""The equivalent of `MAX_OUTBOX_BYTES` for cpg, where a single event can be 1 MiB."""
 
 MAX_HANDLES: Final = 256
-"""Most iterators, and most trackers, of one cmap client. The next one is refused with NO_RESOURCES."""
+"""The maximum combined number of iterators and trackers per cmap client. Further ones get NO_RESOURCES."""
 
 BACKLOG: Final = 128
-"""Most connections that the kernel holds until they are accepted."""
+"""The `listen()` backlog."""
 
 MAX_ADDED_KEYS: Final = 10_000
-"""Most keys that cmap clients may add to a node's keys. The next one is refused with NO_MEMORY."""
+"""The maximum number of keys that clients may add to a node's cmap. Further keys get NO_MEMORY."""

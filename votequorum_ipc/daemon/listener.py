@@ -1,10 +1,13 @@
-"""A service at an address: accepts or refuses clients, and knows those that are connected.
+"""A listening socket for one service, and the clients accepted on it.
 
-Strategy: the socket listens as soon as the listener is made, so a client can connect right away. The task
-`run` accepts. Each client has its own task, first for the handshake, then for its connection. `close` ends
-everything at once, without waiting for any task. In a forked child the copies of the sockets are closed,
-because a single open copy would keep the address in use and all clients waiting. Sources: libqb's
-lib/ipc_setup.c (`qb_ipcs_us_publish`, `qb_ipcs_us_connection_acceptor`).
+The socket starts listening when the `Listener` is created, so clients can connect immediately. `run` accepts
+them and starts a task for each, which performs the handshake and then serves the connection. `close` closes
+everything synchronously, without waiting for those tasks.
+
+A forked child closes its copies of the sockets. A single open copy would keep the address in use and leave
+the clients waiting.
+
+Source: `qb_ipcs_us_publish` and `qb_ipcs_us_connection_acceptor` in libqb's lib/ipc_setup.c.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import logging
+import math
 import os
 import socket
 import weakref
@@ -28,62 +32,71 @@ from ..ring.sockets import Credentials, send_all
 from ..wire.setup import CONNECTION_RESPONSE
 from .admission import Admission
 from .connection import ServerConnection
+from .gate import Gate
 from .handshake import accepted, receive_request
 from .limits import BACKLOG, HANDSHAKE_SECONDS, MAX_HANDSHAKES
 from .service import Service, status
 from .transport import ServerTransport
 
-_NO_DESCRIPTORS: Final = {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS}
-_NO_DESCRIPTORS_PAUSE: Final = 0.1
-"""Seconds until the next attempt to accept if the system has no descriptors or memory left."""
+_RESOURCE_ERRORS: Final = {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS}
 
-_IN_USE: Final = (
-    "is in use: is corosync or another simulated cluster running? End it, or use other names with "
-    "votequorum-ipc serve --prefix NAME"
-)
+_ACCEPT_RETRY_DELAY: Final = 0.1
+"""Seconds to wait after `accept()` fails with one of `_RESOURCE_ERRORS`."""
 
 _log = logging.getLogger(__name__)
 
-MakeTransport = Callable[[socket.socket, str, Credentials, int], ServerTransport]
+TransportFactory = Callable[[socket.socket, str, Credentials, int], ServerTransport]
+"""Creates a transport from the setup socket, the service name, the client and the message size."""
 
 
 class Listener:
-    """A service that clients can connect to, until `close`."""
+    """A service that accepts clients until `close` is called. Use `Server.listen` to create one."""
 
     def __init__(
         self,
         service: Service,
         address: str | os.PathLike[str] | None,
         admission: Admission,
-        make_transport: MakeTransport,
+        make_transport: TransportFactory,
     ) -> None:
-        """Listen at once. Raises `Busy` if the address is in use, `NotSupported` if no client could be
-        served, and another `CsError` for an invalid address."""
         check_platform()
         self.service = service
         self.closed = False
+        self.refusal = 0
+        """If not 0, every new client is rejected with this errno."""
         self._admission = admission
         self._make_transport = make_transport
+        self._gate = Gate()
+        # Maps each accepted client to whether `Service.connected` has been called for it.
         self._clients: dict[ServerConnection, bool] = {}
-        """The accepted clients, and whether the service has been told about each."""
         self._handshakes: dict[trio.CancelScope, None] = {}
         self._accepted: weakref.WeakSet[socket.socket] = weakref.WeakSet()
-        target, where = locate(service.name, address)
+        target, description = locate(service.name, address)
         self._path = target if isinstance(target, str) else None
-        self._socket = _bound(target, where)
-        _open_here.add(self)
+        self._socket = _listen(target, description)
+        _all_listeners.add(self)
 
     def wake(self) -> None:
-        """Let all connections look again, for example after `Service.paused` has changed."""
+        """Make all connections check for work. Call this after changing `Service.paused`."""
         for client in list(self._clients):
             client.wake()
 
+    def suspend(self) -> None:
+        """Stop accepting, reading and sending, like a hung process. All sockets stay open."""
+        self._gate.close()
+
+    def resume(self) -> None:
+        """Undo `suspend`. Does nothing if the listener is not suspended."""
+        if not self._gate.is_open:
+            self._gate.open()
+            self.wake()
+
     def close(self) -> None:
-        """End all connections, and accept no more. Closing again does nothing."""
+        """Stop listening and close all connections. This method is idempotent."""
         if self.closed:
             return
         self.closed = True
-        with contextlib.suppress(RuntimeError):
+        with contextlib.suppress(RuntimeError):  # Outside of trio.run there is no task to wake.
             trio.lowlevel.notify_closing(self._socket)
         self._socket.close()
         if self._path is not None:
@@ -93,9 +106,10 @@ class Listener:
             scope.cancel()
         for client in list(self._clients):
             client.close()
+        self._gate.open()  # Let suspended tasks exit.
 
     def _disown(self) -> None:
-        """In a forked child: close the copies, and leave the parent's resources alone."""
+        """Close the inherited sockets in a forked child, without affecting the parent."""
         self.closed = True
         for client in self._clients:
             client.disown()
@@ -103,7 +117,7 @@ class Listener:
             sock.close()
 
     async def run(self) -> None:
-        """Accept clients until the listener is closed; cancelling closes it."""
+        """Accept clients until the listener is closed. Cancelling this call closes the listener."""
         try:
             async with trio.open_nursery() as nursery:
                 while not self.closed:
@@ -116,12 +130,13 @@ class Listener:
     async def _accept(self) -> socket.socket | None:
         try:
             await trio.lowlevel.wait_readable(self._socket)
+            await self._gate.wait()
             sock, _ = self._socket.accept()
         except trio.ClosedResourceError:
             return None
         except OSError as error:
-            if error.errno in _NO_DESCRIPTORS:
-                await trio.sleep(_NO_DESCRIPTORS_PAUSE)
+            if error.errno in _RESOURCE_ERRORS:
+                await trio.sleep(_ACCEPT_RETRY_DELAY)
             return None
         self._accepted.add(sock)
         sock.setblocking(False)
@@ -130,52 +145,58 @@ class Listener:
     async def _serve(self, sock: socket.socket) -> None:
         connection = None
         with sock, trio.move_on_after(HANDSHAKE_SECONDS) as scope:
-            self._note_handshake(scope)
+            self._register_handshake(scope)
             try:
-                connection = await self._shake_hands(sock)
+                connection = await self._handshake(sock)
             except (CsError, OSError) as error:
-                _log.debug("%s: a client was refused: %s", self.service.name, error)
+                _log.debug("%s: handshake failed: %s", self.service.name, error)
             finally:
                 del self._handshakes[scope]
             if connection is not None:
-                scope.deadline = float("inf")
+                scope.deadline = math.inf
                 await connection.run()
 
-    def _note_handshake(self, scope: trio.CancelScope) -> None:
+    def _register_handshake(self, scope: trio.CancelScope) -> None:
         if self.closed:
             scope.cancel()
         if len(self._handshakes) >= MAX_HANDSHAKES:
-            next(iter(self._handshakes)).cancel()
+            oldest = next(iter(self._handshakes))
+            oldest.cancel()
         self._handshakes[scope] = None
 
-    async def _shake_hands(self, sock: socket.socket) -> ServerConnection | None:
+    async def _handshake(self, sock: socket.socket) -> ServerConnection | None:
+        """Perform the handshake, and return the new connection or None if the client was rejected."""
         client, max_msg_size = await receive_request(sock)
-        refusal = self._admission.objection(client, self.service.name)
-        if not refusal:
-            try:
-                transport = self._make_transport(sock, self.service.name, client, max_msg_size)
-            except (CsError, OSError) as error:
-                _log.debug("%s: a client cannot be served: %s", self.service.name, error)
-                refusal = getattr(error, "errno", None) or errno.ENOMEM
-        if refusal:
-            await send_all(sock, status(CONNECTION_RESPONSE, -refusal), trio.lowlevel.wait_writable)
+        await self._gate.wait()
+        if self.closed:
             return None
-        connection = ServerConnection(
+        refusal = self.refusal or self._admission.objection(client, self.service.name)
+        if refusal:
+            await _reject(sock, refusal)
+            return None
+        try:
+            transport = self._make_transport(sock, self.service.name, client, max_msg_size)
+        except (CsError, OSError) as error:
+            _log.debug("%s: cannot create a transport: %s", self.service.name, error)
+            await _reject(sock, getattr(error, "errno", None) or errno.ENOMEM)
+            return None
+
+        connection: ServerConnection = ServerConnection(
             sock,
             transport,
             client,
             process=self.service.process,
-            is_paused=lambda: self.service.paused,
-            on_close=self._forget,
+            is_paused=lambda: self.service.is_paused_for(connection),
+            on_close=self._remove,
             max_outbox_bytes=self.service.max_outbox_bytes,
+            gate=self._gate,
         )
         self._clients[connection] = False
         self._admission.connections += 1
         try:
             await send_all(sock, accepted(transport), trio.lowlevel.wait_writable)
             if not connection.closed:
-                # The service learns about the client only now, since no event may come before the setup
-                # response.
+                # Notify the service last, because no event may precede the setup response.
                 self._clients[connection] = True
                 self.service.connected(connection)
         except BaseException:
@@ -183,54 +204,65 @@ class Listener:
             raise
         return connection
 
-    def _forget(self, connection: ServerConnection) -> None:
-        introduced = self._clients.pop(connection)
+    def _remove(self, connection: ServerConnection) -> None:
+        was_connected = self._clients.pop(connection)
         self._admission.connections -= 1
-        if introduced:
+        if was_connected:
             self.service.disconnected(connection)
 
 
-_open_here: weakref.WeakSet[Listener] = weakref.WeakSet()
-"""The listeners of this process."""
+_all_listeners: weakref.WeakSet[Listener] = weakref.WeakSet()
 
 
 def _disown_all() -> None:
-    for listener in _open_here:
+    for listener in _all_listeners:
         listener._disown()
-    _open_here.clear()
+    _all_listeners.clear()
 
 
 os.register_at_fork(after_in_child=_disown_all)
 
 
-def _bound(target: bytes | str, where: str) -> socket.socket:
-    with contextlib.ExitStack() as undo:
+async def _reject(sock: socket.socket, error_number: int) -> None:
+    await send_all(sock, status(CONNECTION_RESPONSE, -error_number), trio.lowlevel.wait_writable)
+
+
+def _listen(target: bytes | str, description: str) -> socket.socket:
+    """Create a listening socket at an abstract address (bytes) or a path (str)."""
+    with contextlib.ExitStack() as cleanup:
         try:
             kind = socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-            sock = undo.enter_context(socket.socket(socket.AF_UNIX, kind))
+            sock = cleanup.enter_context(socket.socket(socket.AF_UNIX, kind))
             if isinstance(target, str):
-                _clear_away(target, where)
+                _remove_stale_socket(target, description)
             sock.bind(target)
             if isinstance(target, str):
-                # The client's credentials decide about access, and not the file's mode. libqb does the same.
+                # As in libqb, access is controlled by the client's credentials rather than the file mode.
                 Path(target).chmod(0o777)
             sock.listen(BACKLOG)
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
-                raise Busy(f"{where} {_IN_USE}") from error
-            more = error.errno in _NO_DESCRIPTORS
-            advice = "; ulimit -n or a unit's LimitNOFILE= allows more" if more else ""
-            text = f"cannot listen on {where}: {error.strerror}{advice}"
-            raise error_from_errno(error.errno, text) from error
-        undo.pop_all()
+                raise _address_in_use(description) from error
+            message = f"cannot listen on {description}: {error.strerror}"
+            if error.errno in _RESOURCE_ERRORS:
+                message += "; raise the limit with ulimit -n or systemd's LimitNOFILE="
+            raise error_from_errno(error.errno, message) from error
+        cleanup.pop_all()
     return sock
 
 
-def _clear_away(path: str, where: str) -> None:
-    """Remove the socket of a server that is gone. Raises `Busy` if the server still listens."""
+def _remove_stale_socket(path: str, description: str) -> None:
+    """Remove the socket file of a server that has exited. Raises `Busy` if the server is still running."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
-        number = probe.connect_ex(path)
-    if number in (0, errno.EAGAIN):
-        raise Busy(f"{where} {_IN_USE}")
-    if number == errno.ECONNREFUSED and Path(path).is_socket():
+        result = probe.connect_ex(path)
+    if result in (0, errno.EAGAIN):
+        raise _address_in_use(description)
+    if result == errno.ECONNREFUSED and Path(path).is_socket():
         Path(path).unlink()
+
+
+def _address_in_use(description: str) -> Busy:
+    return Busy(
+        f"{description} is in use: is corosync or another simulated cluster running? Stop it, or choose "
+        "other names with votequorum-ipc serve --prefix NAME"
+    )

@@ -1,124 +1,136 @@
-"""The network of a simulated cluster: the quality of each link, and which nodes hear each other.
+"""The network of a simulated cluster: link quality and reachability.
 
-Strategy: a test sets the quality of links, and divides the network. Two nodes hear each other if they are in
-the same partition and at least one link between them works in both directions. corosync needs a ring in which
-every node hears every other. So a partition is divided further if two of its nodes do not hear each other.
-Links are numbered as in corosync.conf. `node.knet` has each node's statistics of its links.
+A test can change the quality of links and partition the network. Two nodes can reach each other if they are
+in the same partition and at least one link between them works in both directions. corosync requires full
+connectivity within a ring, so a partition splits further if two of its nodes cannot reach each other.
+
+Links are numbered as in corosync.conf. The per-node link statistics are in `node.knet`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Any, Final
 
 from ..cluster import ClusterConfig, NodeConfig
 from ..wire.cfg import MAX_LINKS
 
-USUAL_LATENCY: Final = 0.0002
-"""A typical latency in seconds between two machines on one switch, as knet measures it."""
+DEFAULT_LATENCY: Final = 0.0002
+"""The latency that knet typically measures between two machines on one switch, in seconds."""
 
-USUAL_MTU: Final = 1397
-"""The MTU in bytes that knet measures on an Ethernet link."""
+DEFAULT_MTU: Final = 1397
+"""The MTU that knet measures on an Ethernet link, in bytes."""
+
+_LATENCY_LIMIT: Final = 4294
+"""The exclusive upper bound of a latency in seconds. knet reports microseconds in a uint32."""
+
+_MAX_MTU: Final = 0xFFFF
 
 
 @dataclass(frozen=True, slots=True)
 class LinkQuality:
-    """The quality of a link, as one of its nodes measures it."""
+    """The quality of a link, as measured from one end."""
 
     connected: bool = True
-    """Whether the link itself carries data."""
-    latency: float = USUAL_LATENCY
-    """Seconds from a ping to its answer."""
+    """Whether the link carries data."""
+    latency: float = DEFAULT_LATENCY
+    """The round-trip time of a ping, in seconds."""
     loss: float = 0.0
-    """The fraction of pings without an answer, from 0.0 to 1.0."""
-    mtu: int = USUAL_MTU
-    """The size of the largest packet in bytes."""
+    """The fraction of unanswered pings, from 0.0 to 1.0."""
+    mtu: int = DEFAULT_MTU
+    """The maximum packet size, in bytes."""
 
     def __post_init__(self) -> None:
-        if not 0 <= self.latency < 4294:
-            raise ValueError(f"a latency is given in seconds, 0 to 4293, not {self.latency}")
+        if not 0 <= self.latency < _LATENCY_LIMIT:
+            raise ValueError(
+                f"latency must be between 0 and {_LATENCY_LIMIT - 1} seconds, got {self.latency}"
+            )
         if not 0 <= self.loss <= 1:
-            raise ValueError(f"a loss is 0.0 (none) to 1.0 (everything), not {self.loss}")
-        if not 0 <= self.mtu <= 0xFFFF:
-            raise ValueError(f"an MTU has 0 to 65535 bytes, not {self.mtu}")
+            raise ValueError(f"loss must be between 0.0 and 1.0, got {self.loss}")
+        if not 0 <= self.mtu <= _MAX_MTU:
+            raise ValueError(f"mtu must be between 0 and {_MAX_MTU} bytes, got {self.mtu}")
 
 
 Qualities = Mapping[tuple[int, int, int], LinkQuality]
-"""The quality of links, by the node that measures it, the other node, and the link's number."""
+"""Link qualities, keyed by (measuring node, peer, link number)."""
 
 
-def shared_links(one: NodeConfig, other: NodeConfig) -> list[int]:
-    """Return the numbers of the links on which both nodes have an address. Nodes without addresses have link
-    0."""
-    common = (one.links or {0: ""}).keys() & (other.links or {0: ""}).keys()
-    return sorted(number for number in common if number < MAX_LINKS)
+def shared_links(node: NodeConfig, peer: NodeConfig) -> list[int]:
+    """Return the numbers of the links that both nodes have. A node without addresses has link 0."""
+    node_links = set(node.links) or {0}
+    peer_links = set(peer.links) or {0}
+    return sorted(number for number in node_links & peer_links if number < MAX_LINKS)
 
 
 class SimulatedNetwork:
-    """The state of all links, and the partitions."""
+    """The partitions and the state of all links."""
 
     def __init__(self) -> None:
-        self._partition: tuple[frozenset[int], ...] = ()
+        self._partitions: tuple[frozenset[int], ...] = ()
         self.qualities: Qualities = {}
-        """The quality of the links that are not as usual. Each change makes another mapping."""
+        """The links that have been changed. The mapping is replaced, never mutated, so it can be shared."""
 
     def quality(self, nodeid: int, peer: int, number: int) -> LinkQuality:
-        """Return the quality of the link with this number from `nodeid` to `peer`."""
+        """Return the quality of link `number` from `nodeid` to `peer`."""
         return self.qualities.get((nodeid, peer, number), LinkQuality())
 
-    def change(self, ends: Iterable[tuple[int, int, int]], **changes: object) -> None:
-        """Change the quality of links. Raises `ValueError` for values out of range, and then changes
-        nothing."""
-        changed = {end: replace(self.quality(*end), **changes) for end in ends}  # type: ignore[arg-type]
-        self.qualities = {**self.qualities, **changed}
+    def change(self, ends: Iterable[tuple[int, int, int]], **changes: Any) -> None:
+        """Change `LinkQuality` fields of several links. If a value is invalid, no link is changed."""
+        qualities = dict(self.qualities)
+        for end in ends:
+            qualities[end] = replace(self.quality(*end), **changes)
+        self.qualities = qualities
 
     def partition(self, groups: Collection[Collection[int]]) -> None:
-        """Divide the network: nodes hear only those of their own group. Nodes in no group form one more."""
-        self._partition = tuple(frozenset(group) for group in groups)
+        """Partition the network into these groups. Nodes that are not listed form one more group."""
+        self._partitions = tuple(frozenset(group) for group in groups)
 
     def heal(self) -> None:
-        """End all partitions and connect every link; latency and loss stay."""
-        self._partition = ()
-        self.qualities = {end: replace(each, connected=True) for end, each in self.qualities.items()}
+        """Remove all partitions and reconnect all links. Latency, loss and MTU are unchanged."""
+        self._partitions = ()
+        self.change(self.qualities, connected=True)
 
     def groups(self, config: ClusterConfig) -> list[set[int]]:
-        """Return the groups of nodes that hear each other. Nodes in no group form one more.
+        """Return the groups of mutually reachable nodes. Nodes that are not listed form one more group.
 
-        If a partition has to be divided, the nodes with the lowest ids stay together. A real cluster also
-        settles on such a division, but not always on this one.
+        If a partition has to split, the nodes with the lowest ids stay together. A real cluster also
+        converges on a split, but not necessarily on this one.
         """
-        apart = set(self._pairs_apart(config))
-        if not apart:
-            return [set(group) for group in self._partition]
-        rest = frozenset(config.nodeids).difference(*self._partition)
-        divided: list[set[int]] = []
-        for group in (*self._partition, rest):
-            divided += _divided(sorted(group), apart)
-        return divided
+        unreachable = self._unreachable_pairs(config)
+        if not unreachable:
+            return [set(partition) for partition in self._partitions]
+        unlisted = frozenset(config.nodeids).difference(*self._partitions)
+        groups: list[set[int]] = []
+        for partition in (*self._partitions, unlisted):
+            groups += _split(sorted(partition), unreachable)
+        return groups
 
-    def _pairs_apart(self, config: ClusterConfig) -> Iterator[frozenset[int]]:
-        known = {node.nodeid: node for node in config.nodes}
-        broken = {frozenset(end[:2]) for end, each in self.qualities.items() if not each.connected}
-        for pair in broken:
-            one, other = sorted(pair)
-            if {one, other} <= known.keys() and not self._joined(known[one], known[other]):
-                yield pair
+    def _unreachable_pairs(self, config: ClusterConfig) -> set[frozenset[int]]:
+        nodes = {node.nodeid: node for node in config.nodes}
+        pairs = set()
+        for (nodeid, peer, _), quality in self.qualities.items():
+            if quality.connected or nodeid not in nodes or peer not in nodes:
+                continue
+            if not self._has_working_link(nodes[nodeid], nodes[peer]):
+                pairs.add(frozenset((nodeid, peer)))
+        return pairs
 
-    def _joined(self, one: NodeConfig, other: NodeConfig) -> bool:
-        return any(
-            self.quality(one.nodeid, other.nodeid, number).connected
-            and self.quality(other.nodeid, one.nodeid, number).connected
-            for number in shared_links(one, other)
-        )
+    def _has_working_link(self, node: NodeConfig, peer: NodeConfig) -> bool:
+        for number in shared_links(node, peer):
+            outbound = self.quality(node.nodeid, peer.nodeid, number)
+            inbound = self.quality(peer.nodeid, node.nodeid, number)
+            if outbound.connected and inbound.connected:
+                return True
+        return False
 
 
-def _divided(nodeids: Iterable[int], apart: Collection[frozenset[int]]) -> list[set[int]]:
-    """Divide nodes into groups, so that no group has two nodes that do not hear each other."""
+def _split(nodeids: Iterable[int], unreachable: Collection[frozenset[int]]) -> list[set[int]]:
+    """Greedily split nodes into groups that contain no unreachable pair."""
     groups: list[set[int]] = []
     for nodeid in nodeids:
         for group in groups:
-            if all(frozenset((nodeid, other)) not in apart for other in group):
+            if all(frozenset((nodeid, other)) not in unreachable for other in group):
                 group.add(nodeid)
                 break
         else:

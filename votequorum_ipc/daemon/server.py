@@ -1,7 +1,9 @@
-"""The server: any number of services at their addresses, in one nursery that ends with it.
+"""A libqb server that runs any number of services in one nursery.
 
-async with open_server(transport="shm") as server:
-    server.listen(MyService(), "@my-service")
+Example::
+
+    async with open_server(transport="shm") as server:
+        server.listen(MyService(), "@my-service")
 """
 
 from __future__ import annotations
@@ -16,29 +18,34 @@ from .._util.exception_groups import collapse_exception_group
 from ..types import TransportName
 from .admission import AccessRule, Admission
 from .datagram import ServerDatagram
-from .listener import Listener, MakeTransport
+from .listener import Listener, TransportFactory
 from .service import Service
 from .shm import ServerShm
 
-TRANSPORTS: dict[TransportName, MakeTransport] = {"shm": ServerShm, "socket": ServerDatagram}
+TRANSPORTS: dict[TransportName, TransportFactory] = {"shm": ServerShm, "socket": ServerDatagram}
 
 
 class Server:
-    """Serves any number of services. Made by `open_server`. No method waits."""
+    """A libqb server. Use `open_server` to create one. None of its methods block."""
 
     def __init__(self, nursery: trio.Nursery, transport: TransportName, access: AccessRule) -> None:
-        """Not public: use `open_server`."""
         self.transport = transport
         self.admission = Admission(access)
         self._nursery = nursery
         self._listeners: list[Listener] = []
 
     def listen(self, service: Service, address: str | os.PathLike[str] | None = None) -> Listener:
-        """Offer a service from now on.
+        """Start serving a service. Clients can connect as soon as this returns.
 
-        `address` is like a client's (`addresses.Address`): None for the service's own name, "@name", or a
-        path. "{service}" in it stands for the service's name. Raises `Busy` if another server has the
-        address, and another `CsError` for an invalid address.
+        Args:
+            service: The service.
+            address: "@name" for an abstract socket, a path, or None to use the service's name. "{service}"
+                is replaced with the service's name.
+
+        Raises:
+            Busy: If the address is in use.
+            NotSupported: If the platform cannot serve libqb clients.
+            CsError: If the address is invalid.
         """
         listener = Listener(service, address, self.admission, TRANSPORTS[self.transport])
         self._listeners.append(listener)
@@ -46,24 +53,33 @@ class Server:
         return listener
 
     def withdraw(self, listener: Listener) -> None:
-        """Stop offering a service, and end its connections."""
+        """Stop serving a service, and close its connections."""
         self._listeners.remove(listener)
         listener.close()
 
     def close(self) -> None:
+        """Withdraw all services."""
         while self._listeners:
-            self.withdraw(self._listeners[-1])
+            self._listeners.pop().close()
 
 
 @contextlib.asynccontextmanager
 async def open_server(
     *, transport: TransportName = "shm", access: AccessRule | None = None
 ) -> AsyncIterator[Server]:
-    """Run a server during the block. At first, it has no services. `access` says who may connect: by default,
-    root and the server's own user. The block's exceptions are raised unchanged."""
+    """Run a server, initially without services, for the duration of an `async with` block.
+
+    An exception raised in the block propagates without being wrapped in an exception group.
+
+    Args:
+        transport: The IPC transport.
+        access: Who may connect. The default is root and the current user.
+    """
+    if access is None:
+        access = AccessRule.of()
     with collapse_exception_group():
         async with trio.open_nursery() as nursery:
-            server = Server(nursery, transport, AccessRule.of() if access is None else access)
+            server = Server(nursery, transport, access)
             try:
                 yield server
             finally:

@@ -1,8 +1,8 @@
-"""A service: a table of the requests it knows, with a handler for each.
+"""The base class of libqb services, and their routing tables.
 
-Strategy: a service is one module with one class. Its table maps a message's id to the layout that decodes it
-and the function that handles it. Messages that cannot be decoded, or are not in the table, are answered here
-as corosync answers them, so handlers see only well-formed requests.
+A service's table maps each message id to the layout that decodes the request and the function that handles
+it. Unknown and malformed requests get the same error response as from corosync, so handlers only see
+well-formed requests.
 """
 
 from __future__ import annotations
@@ -19,21 +19,22 @@ from ..wire.layout import RESPONSE_HEADER
 from ..wire.setup import REFUSAL
 from .connection import ServerConnection
 
+REFUSED = REFUSAL.encode(error=CsErrorCode.INVALID_PARAM)
+"""The response to an unknown or malformed request (corosync's `cs_ipcs_msg_process`)."""
+
+OVERLOADED = REFUSAL.encode(error=CsErrorCode.TRY_AGAIN)
+"""The response of an overloaded daemon (corosync's `cs_ipcs_msg_process`)."""
+
+Handler = Callable[[Any, ServerConnection, Any], None]
+"""Called with the service, the client and the decoded request. It must respond exactly once, now or later."""
+
 
 @cache
 def status(layout: Layout, error: int) -> bytes:
-    """Return a response that has only an error, with zeros after its header."""
+    """Build a response that carries only an error code, with all fields after the header zeroed."""
     size = layout.least_size
     header = c.Struct(*RESPONSE_HEADER).build({"id": layout.id, "size": size, "error": error})
     return bytes(header).ljust(size, b"\0")
-
-
-REFUSED = REFUSAL.encode(error=CsErrorCode.INVALID_PARAM)
-"""The answer to a message that is no request of the service (corosync's `cs_ipcs_msg_process`)."""
-
-Handler = Callable[[Any, ServerConnection, Any], None]
-"""Handles one request. It gets the service, the client and the decoded message, and responds once, now or
-later."""
 
 
 class Route(NamedTuple):
@@ -44,40 +45,55 @@ class Route(NamedTuple):
 
 
 def routes(*pairs: tuple[Layout, Handler]) -> dict[int, Route]:
-    """Return a service's table, by message id."""
+    """Build the routing table of a `Service` from (layout, handler) pairs."""
     return {layout.id: Route(layout, handler) for layout, handler in pairs}
 
 
 class Service:
-    """The base class of services. By itself, it knows no requests."""
+    """The base class of services. Subclasses must define `name`, and usually define `routes`."""
 
     name: ClassVar[str]
-    """The name of the service, which is part of the names of its socket and rings."""
+    """The service's name, which appears in the names of its socket and ring files."""
 
     routes: ClassVar[Mapping[int, Route]] = {}
+    """The route for each message id."""
 
     max_outbox_bytes: ClassVar[int | None] = None
-    """The most bytes of events that wait for one client; by default `MAX_OUTBOX_BYTES`."""
+    """The maximum size of the events queued for one client. The default is `MAX_OUTBOX_BYTES`."""
 
     paused = False
-    """Whether requests stay unread, as while corosync synchronises. Call `Listener.wake` after changing
-    it."""
+    """If True, requests are left unread, as they are while corosync synchronizes. Call `Listener.wake` after
+    changing this."""
+
+    busy = False
+    """If True, every request that has a response fails with CS_ERR_TRY_AGAIN."""
+
+    def is_paused_for(self, client: ServerConnection) -> bool:
+        """Return whether a client's requests are left unread. The default is `paused`."""
+        return self.paused
 
     def connected(self, client: ServerConnection) -> None:
-        """Called when a client was accepted and has its setup response. From now on, it can get events."""
+        """Called after a client has completed the handshake. From then on it can receive events."""
 
     def disconnected(self, client: ServerConnection) -> None:
-        """Called when a client that was `connected` is gone."""
+        """Called when the connection of a client that was passed to `connected` has been closed."""
 
     def process(self, client: ServerConnection, message: bytes) -> None:
-        """Handle one request, whatever its bytes."""
-        route = request = None
+        """Decode a request and call its handler. `message` is untrusted and may be malformed."""
         try:
             route = self.routes.get(message_id(message))
-            request = route.layout.decode(message) if route else None
         except MessageError:
-            pass
-        if route is not None and request is not None:
-            route.handler(self, client, request)
-        elif route is None or route.layout.is_answered:
+            route = None
+        if route is None:
             client.respond(REFUSED)
+            return
+        try:
+            request = route.layout.decode(message)
+        except MessageError:
+            if route.layout.is_answered:
+                client.respond(REFUSED)
+            return
+        if self.busy and route.layout.is_answered:
+            client.respond(OVERLOADED)
+            return
+        route.handler(self, client, request)

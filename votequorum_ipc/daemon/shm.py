@@ -1,12 +1,12 @@
-"""The server's half of the shared-memory transport: three rings, with the setup socket as a doorbell.
+"""The server side of the shared-memory transport: three rings, with notifications over the setup socket.
 
-Strategy: the client sends one byte for each request. The server reads it only after the response is in the
-ring. This frees space in the client's socket buffer, which wakes the client (see `votequorum_ipc.ipc.shm`).
-After reading bytes, the server looks at the ring once more. So a client whose bytes and requests do not match
-only harms itself. For each event, the server sends a byte.
+The client sends one notification byte per request, which the server consumes only after it has written the
+response. That frees space in the client's socket buffer and thereby wakes the client (see
+`votequorum_ipc.ipc.shm`). After consuming bytes the server checks the ring again, so a client whose bytes do
+not match its requests only affects itself. The server sends one byte per event.
 
-Trust: the client can write to the rings and even truncate them. They are opened as untrusted, so that
-whatever a client does to them is a `MessageError` here.
+The client can write to the rings and even truncate them. They are opened in untrusted mode, which turns any
+corruption into a `MessageError`.
 
 Sources: libqb's lib/ipc_shm.c and lib/ipcs.c.
 """
@@ -23,32 +23,36 @@ from ..ring.buffer import Ring
 from ..ring.files import remove_shared
 from ..ring.sockets import Credentials
 from ..wire.setup import TRANSPORT_SHM
-from .directory import hand_over, make_directory
+from .directory import make_directory, transfer_ownership
 from .transport import ARRIVALS
+
+_CHANNELS: Final = ("request", "response", "event")
 
 
 class ServerShm:
-    """See `ServerTransport`."""
+    """A `ServerTransport` over shared memory. Raises `OSError` or `CsError` if it cannot create the rings."""
 
     connection_type: Final = TRANSPORT_SHM
 
     def __init__(self, setup: socket.socket, service: str, client: Credentials, max_msg_size: int) -> None:
-        """Make the rings. Raises OSError or `CsError` if the system refuses."""
         self.max_msg_size = max_msg_size
         self._setup = setup
-        self._bytes_to_take = 0
+        self._bytes_to_consume = 0
         self._bytes_to_send = 0
         directory = make_directory(client, setup.fileno())
-        self._stems = {way: f"{directory}/qb-{way}-{service}" for way in ("request", "response", "event")}
-        files = [f"{stem}-{part}" for stem in self._stems.values() for part in ("header", "data")]
-        with contextlib.ExitStack() as undo:
-            undo.callback(remove_shared, *files)
+        self._stems = {channel: f"{directory}/qb-{channel}-{service}" for channel in _CHANNELS}
+        files = []
+        for stem in self._stems.values():
+            files += [f"{stem}-header", f"{stem}-data"]
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(remove_shared, *files)
             self._rings = []
             for stem in self._stems.values():
-                self._rings.append(Ring.create(stem, max_msg_size))
-                undo.callback(self._rings[-1].close)
-            hand_over(directory, client)
-            self._undo = undo.pop_all()
+                ring = Ring.create(stem, max_msg_size)
+                cleanup.callback(ring.close)
+                self._rings.append(ring)
+            transfer_ownership(directory, client)
+            self._cleanup = cleanup.pop_all()
         self._request, self._response, self._event = self._rings
 
     def names(self) -> dict[str, str]:
@@ -71,36 +75,34 @@ class ServerShm:
         if not self._event.write(message):
             return False
         self._bytes_to_send += 1
-        self._ring_doorbell()
+        self._send_notifications()
         return True
 
     def settle(self, answered: int) -> bool:
-        self._ring_doorbell()
-        self._bytes_to_take += answered
-        taken = self._take_bytes(self._bytes_to_take) if self._bytes_to_take else 0
-        self._bytes_to_take -= taken
-        return taken > 0
-
-    def _take_bytes(self, most: int) -> int:
+        self._send_notifications()
+        self._bytes_to_consume += answered
+        if self._bytes_to_consume == 0:
+            return False
         try:
-            taken = len(self._setup.recv(most))
+            consumed = len(self._setup.recv(self._bytes_to_consume))
         except BlockingIOError:
-            return 0
+            return False
         except OSError as error:
-            raise Library(f"the client is gone: {error.strerror}") from error
-        if not taken:
-            raise Library("the client is gone")
-        return taken
+            raise Library(f"client disconnected: {error.strerror}") from error
+        if consumed == 0:
+            raise Library("client disconnected")
+        self._bytes_to_consume -= consumed
+        return True
 
-    def _ring_doorbell(self) -> None:
+    def _send_notifications(self) -> None:
         while self._bytes_to_send:
             try:
-                # One byte at a time, because the kernel frees only whole packets, and reports only these.
+                # Send single bytes, because the kernel only frees buffer space in whole packets.
                 self._setup.send(b"\0", socket.MSG_NOSIGNAL)
             except BlockingIOError:
                 return
             except OSError as error:
-                raise Library(f"the client is gone: {error.strerror}") from error
+                raise Library(f"client disconnected: {error.strerror}") from error
             self._bytes_to_send -= 1
 
     def doorbells_due(self) -> int:
@@ -114,4 +116,4 @@ class ServerShm:
         self._request.ref_count = 1
 
     def close(self) -> None:
-        self._undo.close()
+        self._cleanup.close()

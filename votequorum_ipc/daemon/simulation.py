@@ -1,16 +1,17 @@
-"""A simulated cluster with real IPC: the model of a cluster, and a server that offers each node's services.
+"""A simulated cluster with real IPC: the cluster model, plus a server for each node's services.
 
-Strategy: `Engine` runs the model, and this module starts and stops nodes. The services of a node are at its
-address while it is up. Methods such as `partition` deliver all events before they return.
+`Engine` runs the model, and this module starts and stops the nodes' listeners to match it. Methods such as
+`partition` deliver the resulting events before they return.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 from collections.abc import AsyncIterator, Callable, Collection
 from typing import Final
 
-from ..cluster import ClusterConfig, Latency
+from ..cluster import ClusterConfig, Latency, Outputs
 from ..errors import CsErrorCode
 from ..types import TransportName, ValueType
 from .admission import AccessRule
@@ -35,91 +36,146 @@ NODE_SERVICES: tuple[type[NodeService], ...] = (
     CfgService,
     CpgService,
 )
-"""The services of every node."""
+"""The services that every node runs."""
 
 AddressOf = Callable[[int], str | None]
-"""Returns the address of a node's services: a text with "{service}" in it, or None for corosync's own
-names."""
+"""Maps a node id to the address of its services: a string containing "{service}", or None for the names that
+corosync uses."""
 
 _Listeners = dict[NodeService, Listener]
-"""The services of a node, and where they listen."""
+
+_RELOAD_IN_PROGRESS: Final = ("config.totemconfig_reload_in_progress", "config.reload_in_progress")
+_RELOAD_STATUS: Final = "config.reload_status"
+_RELOAD_ERROR: Final = "config.reload_error_message"
 
 
 class Simulation:
-    """A simulated cluster. Made by `open_simulation`.
+    """A simulated cluster. Use `open_simulation` to create one.
 
-    Methods that change the cluster are plain functions and take effect at once.
+    The methods that change the cluster are synchronous and take effect immediately. They raise `ValueError`
+    for a node id that is not configured.
     """
 
     def __init__(
-        self, server: Server, config: ClusterConfig, address: AddressOf, latency: Latency | None = None
+        self,
+        server: Server,
+        config: ClusterConfig,
+        address: AddressOf,
+        latency: Latency | None = None,
+        *,
+        detection_delay: bool = False,
     ) -> None:
-        """Not public: use `open_simulation`."""
         self.server = server
-        self._engine = Engine(config, self._changed, latency)
+        self._engine = Engine(config, self._changed, latency, detection_delay=detection_delay)
         self.model = self._engine.model
-        """The cluster itself, for reading. Change it only through the simulation."""
+        """The cluster model. Treat it as read-only."""
         self.network = SimulatedNetwork()
-        """The quality of the links. Change it with `link`."""
+        """The quality of the links. Use `link` to change it."""
         self.read_config: Callable[[], ClusterConfig] = lambda: self.config
-        """Reads the current corosync.conf. May raise ValueError or OSError."""
+        """Reads the current corosync.conf for a reload. It may raise `ValueError` or `OSError`."""
         self._address = address
         self._served: dict[int, _Listeners] = {}
         self._local: dict[int, LocalNode] = {}
         self._devices: dict[int, SimulatedDevice] = {}
+        self._busy: set[int] = set()
+        self._denying: set[int] = set()
 
     @property
     def config(self) -> ClusterConfig:
-        """The configuration that is in force."""
+        """The current configuration."""
         return self.model.config
 
     def address(self, nodeid: int) -> str | None:
-        """Return the address of a node's services. It is the same while the node is down."""
+        """Return the address of a node's services, whether or not the node is up."""
         return self._address(nodeid)
 
-    # --- what can happen to the cluster: see `votequorum_ipc.cluster.Cluster` ---
+    # Node faults
 
     def up(self, *nodeids: int, groups: Collection[Collection[int]] | None = None) -> None:
-        """Start nodes. Those that are already up stay as they are. With `groups`, divide the network first.
+        """Start nodes. Nodes that are already up are ignored.
 
-        Raises `Busy` if a node's addresses are in use, and then changes nothing.
+        Args:
+            *nodeids: The nodes to start.
+            groups: If given, `partition` the network into these groups first.
+
+        Raises:
+            Busy: If a node's address is in use. No node is started in that case.
         """
         self.model.check_groups(set(nodeids))
-        starting: dict[int, _Listeners] = {}
-        local: dict[int, LocalNode] = {}
-        with contextlib.ExitStack() as undo:
+        listeners: dict[int, _Listeners] = {}
+        local_nodes: dict[int, LocalNode] = {}
+        with contextlib.ExitStack() as cleanup:
             for nodeid in dict.fromkeys(nodeids):
-                if nodeid not in self._served:
-                    undo.callback(self._withdraw, starting.setdefault(nodeid, {}))
-                    local[nodeid] = LocalNode(
-                        self._engine, nodeid, self.server.transport, self.network, self.reload_from_file
-                    )
-                    self._offer(local[nodeid], starting[nodeid])
+                if nodeid in self._served:
+                    continue
+                local_nodes[nodeid] = LocalNode(
+                    self._engine, nodeid, self.server.transport, self.network, self.reload_from_file
+                )
+                listeners[nodeid] = self._listen(local_nodes[nodeid], cleanup)
             if groups is not None:
                 self.partition(*groups)
-            undo.pop_all()
-        self._served |= starting
-        self._local |= local
-        self._engine.apply(self.model.up, *nodeids)
+            cleanup.pop_all()
+
+        def start() -> Outputs:
+            # This must not happen earlier, because `_changed` withdraws the nodes that the model lacks.
+            self._served |= listeners
+            self._local |= local_nodes
+            return self.model.up(*nodeids)
+
+        self._engine.apply(start)
 
     def kill(self, *nodeids: int) -> None:
-        """Crash nodes. Those that are already down stay down. Their clients lose their connections."""
+        """Crash nodes, which disconnects their clients. Nodes that are already down are ignored."""
         self._engine.apply(self.model.kill, *nodeids)
 
     def leave(self, *nodeids: int) -> None:
-        """Shut nodes down cleanly. Those that are already down stay down."""
+        """Shut nodes down cleanly. Nodes that are already down are ignored, and paused ones resume first."""
         self._engine.apply(self.model.leave, *nodeids)
 
+    def pause(self, *nodeids: int) -> None:
+        """Make the daemons of these nodes hang, as SIGSTOP does.
+
+        Connections stay open, but calls and connection attempts get no response and no events arrive. The
+        other nodes treat a paused node as failed. Nodes that are down or already paused are ignored.
+        """
+        self._engine.apply(self.model.pause, *nodeids)
+
+    def resume(self, *nodeids: int) -> None:
+        """Let paused daemons continue, as SIGCONT does. They handle pending calls and rejoin the cluster."""
+        self._engine.apply(self.model.resume, *nodeids)
+
+    def set_busy(self, node: int, busy: bool = True) -> None:
+        """Make a node's daemon fail connection attempts and calls with `TryAgain`, or stop doing so.
+
+        corosync rejects connections this way while it starts, and calls that need a multicast while it is
+        overloaded. The simulator rejects every call that has a response. Events and cluster membership are
+        not affected. The setting also applies after the node is restarted.
+        """
+        self._set_fault(self._busy, node, busy)
+
+    def deny_access(self, node: int, denied: bool = True) -> None:
+        """Make a node's daemon fail connection attempts with `Access`, or stop doing so.
+
+        corosync does this to users who are not listed under `uidgid`; the simulator also does it to root.
+        Existing connections keep working. The setting also applies after the node is restarted.
+        """
+        self._set_fault(self._denying, node, denied)
+
+    # Network faults
+
     def partition(self, *groups: Collection[int]) -> None:
-        """Divide the network: nodes hear only those of their own group. Nodes in no group form one more."""
+        """Partition the network so that nodes can only reach the nodes in their own group.
+
+        Nodes that are not listed form one more group.
+        """
         self.model.check_groups(*groups)
         self.network.partition(groups)
-        self._reshape()
+        self._apply_network()
 
     def heal(self) -> None:
-        """Repair the network: every link is connected, and every node hears every other."""
+        """Remove all partitions and reconnect all links."""
         self.network.heal()
-        self._reshape()
+        self._apply_network()
 
     def link(
         self,
@@ -133,70 +189,97 @@ class Simulation:
         mtu: int | None = None,
         one_way: bool = False,
     ) -> None:
-        """Change one link between two nodes, or all of them. Omitted arguments change nothing.
+        """Change the links between two nodes. Properties that are not given keep their values.
 
-        `number` is the link's, from 0. `latency` is in seconds, `loss` the fraction of lost packets (0.0 to
-        1.0), `mtu` in bytes. With `one_way`, only `node` sees the change. Clients see it in cfg's node status
-        and in the statistics. Nodes without a connected link do not hear each other;
-        `SimulatedNetwork.groups` says how their partition is divided. Raises `ValueError` for an unknown node
-        or link.
+        Clients see the change in cfg's node status and in the statistics. Two nodes without a connected link
+        cannot reach each other; `SimulatedNetwork.groups` describes how their partition splits.
+
+        Args:
+            node: One end of the link.
+            peer: The other end.
+            number: The link number, starting at 0. By default, all links are changed.
+            connected: Whether the link carries data.
+            latency: The round-trip time, in seconds.
+            loss: The fraction of lost packets, from 0.0 to 1.0.
+            mtu: The MTU, in bytes.
+            one_way: If True, only `node` observes the change.
+
+        Raises:
+            ValueError: If the link does not exist or a value is out of range.
         """
-        given = {"connected": connected, "latency": latency, "loss": loss, "mtu": mtu}
-        changes = {name: value for name, value in given.items() if value is not None}
-        numbers = self._link_numbers(node, peer, number)
-        ways = [(node, peer)] if one_way else [(node, peer), (peer, node)]
-        ends = [(*way, each) for way in ways for each in numbers]
+        ends = []
+        for link in self._link_numbers(node, peer, number):
+            ends.append((node, peer, link))
+            if not one_way:
+                ends.append((peer, node, link))
+        arguments = {"connected": connected, "latency": latency, "loss": loss, "mtu": mtu}
+        changes = {name: value for name, value in arguments.items() if value is not None}
         self.network.change(ends, **changes)
-        self._reshape()
+        self._apply_network()
+
+    def reform(self, *nodeids: int) -> None:
+        """Simulate a token loss: the rings of these nodes form again with the same members."""
+        self._engine.apply(self.model.reform, *nodeids)
+
+    # Statistics, quorum devices and configuration
 
     def set_statistic(self, node: int, name: str, value: int) -> None:
-        """Set a statistic of a running node, such as "stats.srp.mcast_retx".
+        """Override a statistic, such as "stats.srp.mcast_retx", until it is cleared or the node stops.
 
-        It stays until a client clears it or the node goes down. Raises `ValueError` for an unknown name, and
-        for a value that is out of range.
+        Raises:
+            ValueError: If the node is down, the name is unknown, or the value is out of range.
         """
-        self._node(node).statistics.give(name, value)
+        self._node(node).statistics.override(name, value)
         self._changed()
 
     def schedule_miss(self, node: int, delay: float) -> None:
-        """Report in `stats.schedmiss.` that a running node was not scheduled for `delay` seconds."""
-        self._node(node).statistics.miss(delay * 1000)
+        """Record under `stats.schedmiss.` that a running node was not scheduled for `delay` seconds."""
+        self._node(node).statistics.record_schedule_miss(delay * 1000)
         self._changed()
 
     def qdevice(self, node: int, vote: bool | None = True, *, name: str = "simulated") -> None:
-        """Let a running node's quorum device vote yes or no. None removes the device.
+        """Run a quorum device on a node. It keeps polling until it is removed or the node stops.
 
-        The device answers in time until it is removed or its node goes down. Raises `ValueError` if the node
-        is down, `Access` if no device is configured, `Exist` if a device with another name is registered.
+        Args:
+            node: The node.
+            vote: The device's vote, or None to remove the device.
+            name: The name under which the device registers.
+
+        Raises:
+            ValueError: If the node is down.
+            Access: If no device is configured.
+            Exist: If a device with a different name is registered.
         """
         self._node(node)
         device = self._devices.get(node)
         if vote is None:
             if device is not None:
                 device.withdraw()
-        elif device is None or not device.vote(vote):
+            return
+        if device is not None:
+            device.set_vote(vote)
+        if device is None or not device.is_running:
             self._devices[node] = SimulatedDevice(self._engine, node, name, vote)
 
-    def reform(self, *nodeids: int) -> None:
-        """Let the partitions of these nodes form new rings with the same members."""
-        self._engine.apply(self.model.reform, *nodeids)
-
     def reload(self, config: ClusterConfig) -> None:
-        """Let every running node read a changed configuration. Raises the same errors as `Cluster.reload`."""
+        """Replace corosync.conf and reload it: `write_config` followed by `reload_from_file`."""
         self.write_config(config)
         self.reload_from_file()
 
     def write_config(self, config: ClusterConfig) -> None:
-        """Change corosync.conf on every node. It takes effect when a client reloads it, or when `reload`
-        does."""
+        """Replace corosync.conf on every node. The change takes effect at the next reload."""
         self.read_config = lambda: config
 
     def reload_from_file(self) -> None:
-        """Let every running node read corosync.conf again with `read_config`. cmap has the result.
+        """Reload corosync.conf on every running node, and publish the outcome in cmap.
 
-        Raises what `read_config` or `Cluster.reload` raises, and then changes nothing.
+        If the reload fails, the configuration is unchanged.
+
+        Raises:
+            ValueError: If the configuration is invalid, omits a running node, or changes the provider.
+            OSError: If `read_config` cannot read the file.
         """
-        for key in _RELOADS:
+        for key in _RELOAD_IN_PROGRESS:
             self._publish(key, Key.of(ValueType.UINT8, 1))
         status = CsErrorCode.OK
         try:
@@ -212,50 +295,82 @@ class Simulation:
                 local.icmap.reload()
         finally:
             self._publish(_RELOAD_STATUS, Key.of(ValueType.INT32, status))
-            for key in _RELOADS:
+            for key in _RELOAD_IN_PROGRESS:
                 self._publish(key, Key.of(ValueType.UINT8, 0))
 
     def cancel_wait_for_all(self, nodeid: int) -> None:
-        """Cancel wait_for_all for a node's partition, as the operator does."""
+        """Cancel wait_for_all in a node's partition, like the cmap key `quorum.cancel_wait_for_all`."""
         self._engine.apply(self.model.cancel_wait_for_all, nodeid)
 
+    # Time
+
     def advance(self, seconds: float) -> None:
-        """Let virtual time pass. Everything happens at the moment when it is due."""
+        """Advance virtual time, processing each scheduled event at its due time."""
         self._engine.advance(seconds)
 
     def settle(self) -> None:
-        """Let virtual time pass until all multicasts have arrived and no node is shutting down."""
+        """Advance virtual time until no multicast, shutdown or failure detection is pending."""
         self._engine.apply(self.model.settle)
 
     async def keep_time(self) -> None:
-        """Let the cluster's time pass in real time, until cancelled."""
+        """Advance the cluster's time along with trio's clock, until cancelled."""
         await self._engine.keep_time()
 
     async def settled(self) -> None:
-        """Wait until all multicasts have arrived and no node is shutting down. Needs `keep_time` to run."""
+        """Wait until no multicast, shutdown or failure detection is pending. `keep_time` must be running."""
         await self._engine.settled()
 
     async def happened(self) -> None:
-        """Wait until something may have changed. Needs `keep_time` to run."""
+        """Wait until the cluster may have changed. `keep_time` must be running."""
         await self._engine.happened()
 
+    def close(self) -> None:
+        """Close the services of all nodes."""
+        while self._served:
+            _, listeners = self._served.popitem()
+            self._withdraw(listeners)
+
     def _changed(self) -> None:
-        """Take over a change of the model: withdraw the nodes that are gone, and tell the services of the
-        others."""
+        """Bring the listeners and services in line with the model."""
         for nodeid in self._served.keys() - self.model.nodes.keys():
             del self._local[nodeid]
             self._withdraw(self._served.pop(nodeid))
         for nodeid, listeners in self._served.items():
+            self._update_faults(nodeid)
             self._local[nodeid].changed()
-            synchronises = self.model.is_synchronising(nodeid)
+            is_synchronizing = self.model.is_synchronising(nodeid)
             for service, listener in listeners.items():
-                paused = synchronises and service.waits_for_sync
+                paused = is_synchronizing and service.waits_for_sync
                 if service.paused != paused:
                     service.paused = paused
                     listener.wake()
                 service.changed()
 
-    def _reshape(self) -> None:
+    def _set_fault(self, affected_nodes: set[int], nodeid: int, enabled: bool) -> None:
+        self.model.check_groups({nodeid})
+        if enabled:
+            affected_nodes.add(nodeid)
+        else:
+            affected_nodes.discard(nodeid)
+        if nodeid in self._served:
+            self._update_faults(nodeid)
+
+    def _update_faults(self, nodeid: int) -> None:
+        refusal = 0
+        if nodeid in self._busy:
+            refusal = errno.EAGAIN
+        elif nodeid in self._denying:
+            refusal = errno.EACCES
+        is_paused = self.model.is_paused(nodeid)
+        for service, listener in self._served[nodeid].items():
+            service.busy = nodeid in self._busy
+            listener.refusal = refusal
+            if is_paused:
+                listener.suspend()
+            else:
+                listener.resume()
+
+    def _apply_network(self) -> None:
         self._engine.apply(self.model.partition, *self.network.groups(self.config))
 
     def _node(self, nodeid: int) -> LocalNode:
@@ -264,43 +379,36 @@ class Simulation:
         return self._local[nodeid]
 
     def _link_numbers(self, node: int, peer: int, number: int | None) -> list[int]:
+        """Return the links that `number` selects between two nodes."""
         self.model.check_groups({node, peer})
         if node == peer:
-            raise ValueError(f"a link is between two nodes, not from node {node} to itself")
+            raise ValueError(f"a link must connect two nodes, got node {node} twice")
         numbers = shared_links(self.config.node(node), self.config.node(peer))
-        if number is not None and number not in numbers:
-            listed = ", ".join(map(str, numbers)) or "none"
-            raise ValueError(f"nodes {node} and {peer} have no link {number}; their links: {listed}")
-        return numbers if number is None else [number]
+        if number is None:
+            return numbers
+        if number not in numbers:
+            available = ", ".join(map(str, numbers)) or "none"
+            raise ValueError(f"nodes {node} and {peer} have no link {number}; their links: {available}")
+        return [number]
 
     def _publish(self, name: str, key: Key | None) -> None:
         for local in list(self._local.values()):
             local.icmap.put(name, key)
 
-    def _offer(self, local: LocalNode, listeners: _Listeners) -> None:
-        """Offer the services of a node that is about to start.
-
-        Raises the errors of `Server.listen`. Some services may then be on offer already.
-        """
-        for make in NODE_SERVICES:
-            if make is VotequorumService and not self.config.provider:
+    def _listen(self, local: LocalNode, cleanup: contextlib.ExitStack) -> _Listeners:
+        """Start the services of a node, and register their withdrawal with `cleanup`."""
+        listeners: _Listeners = {}
+        cleanup.callback(self._withdraw, listeners)
+        for service_class in NODE_SERVICES:
+            if service_class is VotequorumService and not self.config.provider:
                 continue
-            service = make(local)
+            service = service_class(local)
             listeners[service] = self.server.listen(service, self._address(local.nodeid))
+        return listeners
 
     def _withdraw(self, listeners: _Listeners) -> None:
         for listener in listeners.values():
             self.server.withdraw(listener)
-
-    def close(self) -> None:
-        """Withdraw the services of all nodes."""
-        while self._served:
-            self._withdraw(self._served.popitem()[1])
-
-
-_RELOADS: Final = ("config.totemconfig_reload_in_progress", "config.reload_in_progress")
-_RELOAD_STATUS: Final = "config.reload_status"
-_RELOAD_ERROR: Final = "config.reload_error_message"
 
 
 @contextlib.asynccontextmanager
@@ -311,15 +419,26 @@ async def open_simulation(
     transport: TransportName = "shm",
     access: AccessRule | None = None,
     latency: Latency | None = None,
+    detection_delay: bool = False,
 ) -> AsyncIterator[Simulation]:
-    """Run a simulated cluster during the block. Its nodes are down at first: `simulation.up(1, 2, 3)`.
+    """Run a simulated cluster for the duration of an `async with` block.
 
-    `address` returns the address of a node's services. `latency` is how long multicasts take; without it,
-    they arrive at once. Raises `ConfigurationError` if corosync would not start with this configuration. The
-    block's exceptions are raised unchanged.
+    All nodes are down initially; start them with `Simulation.up`. An exception raised in the block propagates
+    without being wrapped in an exception group.
+
+    Args:
+        config: The cluster's configuration.
+        address: Returns the address of each node's services.
+        transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
+        access: Who may connect. The default is root and the current user.
+        latency: The delay of multicasts. By default they arrive immediately.
+        detection_delay: If True, failures are detected only after the token and consensus timeouts.
+
+    Raises:
+        ConfigurationError: If corosync would not start with `config`.
     """
     async with open_server(transport=transport, access=access) as server:
-        simulation = Simulation(server, config, address, latency)
+        simulation = Simulation(server, config, address, latency, detection_delay=detection_delay)
         try:
             yield simulation
         finally:

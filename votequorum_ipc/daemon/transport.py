@@ -1,8 +1,9 @@
-"""What a connection needs from its transport. No transport waits.
+"""The interface between a server connection and its transport.
 
-Strategy: as in the client, every method returns at once, and only the connection waits, for edges of one
-epoll descriptor. An edge means "look again". A transport registers its sockets there, only for arrivals. To
-find room for messages, the connection looks from time to time, as corosync does.
+As on the client side, transport methods never block. Only the connection waits, on one edge-triggered epoll
+object, and an edge merely means that there may be work to do. A transport registers its sockets for incoming
+data only. When a send fails because the transport is full, the connection retries it on a timer, as corosync
+does.
 """
 
 from __future__ import annotations
@@ -11,53 +12,56 @@ import select
 from typing import Final, Protocol
 
 ARRIVALS: Final = select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET
+"""The epoll event mask for a transport's sockets."""
 
 
 class ServerTransport(Protocol):
-    """How one client and the server exchange messages."""
+    """The channel over which the server exchanges messages with one client.
+
+    `respond`, `notify` and `settle` raise `Library` if the client has disconnected.
+    """
 
     @property
     def connection_type(self) -> int:
-        """The number of this transport in the setup response (wire.setup.TRANSPORT_*)."""
+        """The transport's number in the setup response (`wire.setup.TRANSPORT_*`)."""
 
     @property
     def max_msg_size(self) -> int:
-        """The size in bytes of the largest message in either direction."""
+        """The maximum message size in either direction, in bytes."""
 
     def names(self) -> dict[str, str]:
-        """Return where the client must connect: the fields request, response and event of the setup
-        response."""
+        """Return the `request`, `response` and `event` fields of the setup response."""
 
     def register(self, epoll: select.epoll) -> None:
-        """Let `epoll` report arrivals."""
+        """Register the transport's sockets with `epoll`."""
 
     def check(self) -> None:
-        """Check the shared memory. Raises `MessageError` if the client has broken it."""
+        """Raise `MessageError` if the client has corrupted the shared memory."""
 
     def receive(self) -> bytes | None:
-        """Return the next request; None if there is none. Raises `MessageError` for anything that cannot be a
-        request."""
+        """Return the next request, or None if there is none. Raises `MessageError` for invalid framing."""
 
     def respond(self, message: bytes) -> bool:
-        """Send a response. Return False if there is no room at the moment. Raises `Library` if the client is
-        gone."""
+        """Send a response. Return False if the transport is full."""
 
     def notify(self, message: bytes) -> bool:
-        """Send an event. Return False if there is no room at the moment. Raises `Library` if the client is
-        gone."""
+        """Send an event. Return False if the transport is full."""
 
     def settle(self, answered: int) -> bool:
-        """Take and send the doorbells that are due after `answered` requests. Returns whether to look for
-        requests again at once. Raises `Library` if the client is gone."""
+        """Consume the notification bytes of `answered` requests, and send any that are pending.
+
+        Returns:
+            True if the caller should check for requests again without waiting.
+        """
 
     def doorbells_due(self) -> int:
-        """Return how many doorbells wait for room."""
+        """Return the number of notification bytes that could not be sent yet."""
 
     def set_flow_control(self, level: int) -> None:
-        """Tell the client whether its requests are read."""
+        """Publish the flow control level, which tells the client whether its requests are being read."""
 
     def stop_receiving(self) -> None:
         """Make a libqb client's next request fail immediately. Responses and events can still be sent."""
 
     def close(self) -> None:
-        """Free everything, including the client's directory, except the setup socket."""
+        """Release all resources, including the client's directory. The setup socket stays open."""

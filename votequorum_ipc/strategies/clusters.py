@@ -1,20 +1,18 @@
-"""Cluster configurations, and events in a cluster, for the model and for the embedded daemon.
+"""Hypothesis strategies for cluster configurations and fault schedules.
 
-Strategy: a configuration is drawn with any combination of options, and kept if corosync would start with it.
-Events are calls of the model's own functions, by name, with nodes of that configuration. An event that is
-impossible at its moment does nothing, so any part of a sequence is a valid sequence.
+Configurations combine the options freely and are filtered to those with which corosync starts. A schedule is
+a sequence of `Happening`s, each of which names a method of the cluster. An event that is impossible when it
+is applied does nothing, so every subsequence of a schedule is valid and hypothesis can shrink it freely.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
 from hypothesis import strategies as st
 
 from ..cluster import (
-    Cluster,
     ClusterConfig,
     ConfigurationError,
     DeviceConfig,
@@ -23,28 +21,42 @@ from ..cluster import (
     effective_rules,
 )
 from ..cluster.config import MAX_UINT32, PROVIDER, QUORUM_OPTIONS, Option
+from ..errors import Library
 from ..types import ValueType
+
+_DURATIONS: Final = [0.5, 5.0, 10.0, 30.0]
+"""The arguments of "advance" events, in seconds. They straddle corosync's default timeouts."""
 
 
 @dataclass(frozen=True)
 class Happening:
-    """An event in a cluster: the name of a method of `votequorum_ipc.cluster.Cluster`, and its arguments."""
+    """An event in a cluster, described as a method call."""
 
     name: str
-    """"up", "kill", "leave", "reform", "partition", "heal" or "advance"."""
+    """"up", "kill", "leave", "reform", "partition", "heal" or "advance"; with `daemon_faults` also "pause",
+    "resume", "set_busy" or "deny_access"."""
     arguments: tuple[Any, ...] = ()
 
     def happen(self, cluster: Any) -> Any:
-        """Apply the event to a `Cluster`, or to a similar object such as `testing.SimulatedCluster`. An
-        impossible event does nothing, such as a new ring for a node that is down."""
-        model: Cluster = getattr(cluster, "model", cluster)
-        if self.name == "reform" and any(nodeid not in model.nodes for nodeid in self.arguments):
+        """Apply the event, and return the method's result.
+
+        An event that is impossible, such as "reform" on a node that is down, does nothing.
+
+        Args:
+            cluster: A `SimulatedCluster`, a `SimulatedClusterProxy`, or the `votequorum_ipc.cluster.Cluster`
+                model. The model has no IPC, and therefore no "set_busy" and "deny_access".
+        """
+        method = getattr(cluster, self.name)
+        try:
+            return method(*self.arguments)
+        except Library:
+            if self.name != "reform":
+                raise
             return []
-        return getattr(cluster, self.name)(*self.arguments)
 
 
 def starts(config: ClusterConfig) -> bool:
-    """Whether corosync would start with this configuration."""
+    """Return whether corosync would start with this configuration."""
     try:
         effective_rules(config)
     except ConfigurationError:
@@ -53,33 +65,55 @@ def starts(config: ClusterConfig) -> bool:
 
 
 def cluster_configs(most_nodes: int = 6) -> st.SearchStrategy[ClusterConfig]:
-    """Draw configurations with which corosync starts."""
-    nodes = st.lists(st.integers(1, 9), min_size=1, max_size=most_nodes, unique=True).flatmap(
-        lambda nodeids: st.tuples(*[st.builds(NodeConfig, st.just(n), st.integers(0, 3)) for n in nodeids])
-    )
-    options = {option.name: _VALUES[option.type](option) for option in QUORUM_OPTIONS}
+    """Generate configurations with which corosync starts.
+
+    Args:
+        most_nodes: The maximum number of nodes.
+    """
+    nodeids = st.lists(st.integers(1, 9), min_size=1, max_size=most_nodes, unique=True)
+    options = {option.name: _option_values(option) for option in QUORUM_OPTIONS}
     options["expected_votes"] = st.none() | st.integers(1, 12)
     options["auto_tie_breaker"] = st.sampled_from([TieBreaker.NONE, TieBreaker.LOWEST, TieBreaker.HIGHEST])
     device = st.none() | st.builds(DeviceConfig, votes=st.none() | st.integers(0, 4))
-    return st.builds(ClusterConfig, nodes, device=device, **options).filter(starts)
+    return st.builds(ClusterConfig, nodeids.flatmap(_nodes), device=device, **options).filter(starts)
 
 
-_VALUES: Final[Mapping[ValueType, Callable[[Option], st.SearchStrategy[Any]]]] = {
-    ValueType.UINT8: lambda option: st.just(option.absent) | st.booleans(),
-    ValueType.UINT32: lambda option: st.just(option.absent) | st.integers(option.least, MAX_UINT32),
-    ValueType.STRING: lambda _: st.just(PROVIDER),
-}
-"""The values of an option, by its type."""
+def _nodes(nodeids: list[int]) -> st.SearchStrategy[tuple[NodeConfig, ...]]:
+    nodes = [st.builds(NodeConfig, st.just(nodeid), st.integers(0, 3)) for nodeid in nodeids]
+    return st.tuples(*nodes)
 
 
-def happenings(config: ClusterConfig, most: int = 20) -> st.SearchStrategy[tuple[Happening, ...]]:
-    """Draw events in a cluster with this configuration."""
-    node = st.sampled_from(config.nodeids)
-    on_a_node = st.builds(
-        lambda name, nodeid: Happening(name, (nodeid,)),
-        st.sampled_from(["up", "up", "kill", "leave", "reform"]),
-        node,
-    )
-    cut = st.sets(node).map(lambda group: Happening("partition", (tuple(sorted(group)),)))
-    time = st.sampled_from([0.5, 5.0, 10.0, 30.0]).map(lambda seconds: Happening("advance", (seconds,)))
-    return st.lists(st.one_of(on_a_node, cut, st.just(Happening("heal")), time), max_size=most).map(tuple)
+def _option_values(option: Option) -> st.SearchStrategy[Any]:
+    if option.type is ValueType.UINT8:
+        return st.just(option.absent) | st.booleans()
+    if option.type is ValueType.UINT32:
+        return st.just(option.absent) | st.integers(option.least, MAX_UINT32)
+    return st.just(PROVIDER)  # The provider is the only string option.
+
+
+def happenings(
+    config: ClusterConfig, most: int = 20, *, daemon_faults: bool = False
+) -> st.SearchStrategy[tuple[Happening, ...]]:
+    """Generate fault schedules: node crashes and restarts, partitions, and the passage of time.
+
+    Args:
+        config: The cluster's configuration, which supplies the node ids.
+        most: The maximum number of events in a schedule.
+        daemon_faults: Also make daemons hang, return `TryAgain`, deny access, and recover from that.
+    """
+    nodes = st.sampled_from(config.nodeids)
+
+    def events(names: list[str], *arguments: st.SearchStrategy[Any]) -> st.SearchStrategy[Happening]:
+        return st.builds(Happening, st.sampled_from(names), st.tuples(*arguments))
+
+    groups = st.sets(nodes).map(sorted).map(tuple)
+    kinds = [
+        events(["up", "up", "kill", "leave", "reform"], nodes),  # "up" is doubled to keep nodes running.
+        events(["partition"], groups),
+        events(["heal"]),
+        events(["advance"], st.sampled_from(_DURATIONS)),
+    ]
+    if daemon_faults:
+        kinds.append(events(["pause", "resume"], nodes))
+        kinds.append(events(["set_busy", "deny_access"], nodes, st.booleans()))
+    return st.lists(st.one_of(kinds), max_size=most).map(tuple)

@@ -1,15 +1,16 @@
-"""A cluster for tests: N nodes with real IPC on this machine, without corosync, root or a network.
+"""Simulated clusters for tests. They use real IPC, but need neither corosync, root nor a network.
+
+Under trio, the cluster runs in the test's own event loop:
 
 ```python
 async with simulated_cluster(nodes=3) as cluster:
     async with cluster.connect(node=1) as vq:
         await vq.trackstart()
-        cluster.partition({1}, {2, 3})      # its events have been delivered when it returns
+        cluster.partition({1}, {2, 3})  # The events have been sent when this returns.
         assert not (await vq.getinfo()).quorate
 ```
 
-This is for trio, in the test's own loop. Under asyncio, or without an event loop, the cluster runs in a
-thread:
+Under asyncio or in synchronous code, it runs in a thread or a child process:
 
 ```python
 with simulated_cluster_in_thread(nodes=3) as cluster:
@@ -18,8 +19,8 @@ with simulated_cluster_in_thread(nodes=3) as cluster:
         assert not vq.getinfo().quorate
 ```
 
-Strategy: `cluster` has the cluster itself, `elsewhere` runs one in a thread or a process. With pytest, each
-of the three functions is a fixture with the same name, and `simulated_corosync` is a running cluster.
+The pytest plugin provides the three `simulated_cluster*` functions as fixtures of the same names, and a
+running cluster as `simulated_corosync`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""The simulated cluster in a trio program's own loop.
+"""A simulated cluster that runs in the caller's trio event loop.
 
-Strategy: this is the embedded daemon (`votequorum_ipc.daemon`) at separate addresses, so that any number of
-clusters can run side by side, with clients that close with it. Time is virtual and passes only in `advance`:
-a quorum device's timeout takes no real time, and nothing happens that the test has not asked for.
+This is the embedded daemon (`votequorum_ipc.daemon`) at unique addresses, so any number of clusters can run
+concurrently. Time is virtual and only passes when the test advances it. Timeouts therefore take no real time,
+and nothing happens unless the test causes it.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from ..quorum import Quorum
 from ..types import TieBreaker, TransportName
 from ..votequorum import Votequorum
 
-_numbers = itertools.count(1)
+_cluster_ids = itertools.count(1)
 
 
 class QuorumOptions(TypedDict, total=False):
-    """The fields of `ClusterConfig` that are options of corosync.conf, for editors and type checkers."""
+    """The corosync.conf options among the fields of `ClusterConfig`, for editors and type checkers."""
 
     expected_votes: int | None
     two_node: bool
@@ -48,39 +48,52 @@ class QuorumOptions(TypedDict, total=False):
 
 
 class ClusterOptions(QuorumOptions, total=False):
-    """The options of a simulated cluster: see `simulated_cluster`."""
+    """The keyword arguments of `simulated_cluster`."""
 
     config: ClusterConfig | None
     transport: TransportName
     access: AccessRule | None
     latency: Latency | None
+    detection_delay: bool
 
 
 class SimulatedCluster(Simulation):
-    """A running cluster, made by `simulated_cluster`.
+    """A running cluster. Use `simulated_cluster` to create one.
 
-    `up`, `kill`, `leave`, `partition`, `heal`, `reform` and `advance` take effect before they return: every
-    client has its events, though it may not have read them. With a latency, events come later: `settle` lets
-    that time pass. A program under test connects to `address(node)`.
+    Methods such as `kill`, `partition` and `advance` take effect before they return: the resulting events
+    have been sent, although the clients may not have read them yet. With a `latency` or `detection_delay`,
+    the events follow once virtual time has passed; see `settle`. The program under test connects to
+    `address(node)`.
     """
 
-    def __init__(self, server: Server, config: ClusterConfig, latency: Latency | None = None) -> None:
-        """Not public: use `simulated_cluster`."""
-        super().__init__(server, config, self.address, latency)
-        self._prefix = f"@vqsim-{os.getpid()}-{next(_numbers)}"
+    def __init__(
+        self,
+        server: Server,
+        config: ClusterConfig,
+        latency: Latency | None = None,
+        *,
+        detection_delay: bool = False,
+    ) -> None:
+        super().__init__(server, config, self.address, latency, detection_delay=detection_delay)
+        self._prefix = f"@vqsim-{os.getpid()}-{next(_cluster_ids)}"
         self._handles: list[Handle[Any]] = []
 
     def address(self, nodeid: int = 1) -> str:
-        """Return the address of a node's services. Every client takes it, and every subcommand."""
+        """Return the address of a node's services, for a client's `address` argument or for `--address`."""
         if nodeid not in self.config.nodeids:
             raise ValueError(f"no such node: {nodeid}")
         return f"{self._prefix}-{nodeid}-{{service}}"
 
     @connecting
     async def connect(self, node: int = 1, **callbacks: Any) -> Votequorum:
-        """Return a handle on a node's votequorum service. The cluster closes it at its end.
+        """Connect to a node's votequorum service. The handle is closed with the cluster at the latest.
 
-        Callbacks and errors are those of `Votequorum.initialize`: `Library` while the node is down.
+        Args:
+            node: The node's id.
+            **callbacks: Passed to `Votequorum.initialize`.
+
+        Raises:
+            Library: If the node is down.
         """
         handle = await Votequorum.initialize(address=self.address(node), **callbacks)
         self._handles.append(handle)
@@ -88,14 +101,13 @@ class SimulatedCluster(Simulation):
 
     @connecting
     async def connect_quorum(self, node: int = 1, *, model: Literal[0, 1] = 1, **callbacks: Any) -> Quorum:
-        """Return a handle on a node's quorum service, as `connect` does. The arguments are those of
-        `Quorum.initialize`."""
+        """Connect to a node's quorum service. Like `connect`, with the arguments of `Quorum.initialize`."""
         handle = await Quorum.initialize(address=self.address(node), model=model, **callbacks)
         self._handles.append(handle)
         return handle
 
     async def aclose(self) -> None:
-        """Close the handles that are still open, then the nodes."""
+        """Close the handles from `connect` and `connect_quorum`, and then the nodes' services."""
         with trio.CancelScope(shield=True):
             for handle in self._handles:
                 await handle.connection.aclose()
@@ -110,23 +122,32 @@ async def simulated_cluster(
     transport: TransportName = "shm",
     access: AccessRule | None = None,
     latency: Latency | None = None,
+    detection_delay: bool = False,
     **options: Unpack[QuorumOptions],
 ) -> AsyncIterator[SimulatedCluster]:
-    """Run a cluster during the block. All nodes are up at first, in one membership.
+    """Run a cluster for the duration of an `async with` block. All nodes start up in one membership.
 
-    `nodes` is the number of nodes, or their ids. `options` are `ClusterConfig`'s fields, the quorum options
-    of corosync.conf: `two_node=True`, `expected_votes=5`, `device=DeviceConfig(votes=1)`, and so on.
-    Alternatively, `config` has everything. `transport` is corosync's `system.qb_ipc_type`. Only root and this
-    process's user may connect, unless `access` allows more. Raises `ConfigurationError` if corosync would not
-    start with this, and `RuntimeError` under asyncio or without an event loop.
+    Args:
+        nodes: The number of nodes, or their ids.
+        config: A complete configuration, to use instead of `nodes` and `options`.
+        transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
+        access: Who may connect. The default is root and the current user.
+        latency: The delay of multicasts. By default a change reaches all nodes immediately, whereas corosync
+            takes a few milliseconds. With a latency, nothing arrives until virtual time passes through
+            `advance`, `settle` or `keep_time`.
+        detection_delay: If True, nodes notice a crash, hang or partition only after the token and consensus
+            timeouts, and keep reporting quorum until then. A connection opened during a membership change
+            gets the previous decision. By default, failures are detected immediately.
+        **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig(votes=1)`.
 
-    Without a `latency`, a change reaches all nodes at once. In corosync, a vote or a device's name takes
-    effect some milliseconds after the call that changes it, and so it does with `Latency(seed=1)`. Nothing
-    arrives then until virtual time passes: see `advance`, `settle` and `keep_time`.
+    Raises:
+        ConfigurationError: If corosync would not start with this configuration.
+        TypeError: If both `config` and `options` are given.
+        RuntimeError: If the caller is not running under trio.
     """
     if current().name != "trio":
         raise RuntimeError(
-            "simulated_cluster runs in a trio program's loop: elsewhere, write "
+            "simulated_cluster requires trio; under asyncio or in synchronous code, use "
             "`with simulated_cluster_in_thread(...) as cluster`"
         )
     if config is None:
@@ -134,7 +155,7 @@ async def simulated_cluster(
     elif options:
         raise TypeError(f"config cannot be combined with {', '.join(options)}")
     async with open_server(transport=transport, access=access) as server:
-        cluster = SimulatedCluster(server, config, latency)
+        cluster = SimulatedCluster(server, config, latency, detection_delay=detection_delay)
         try:
             cluster.up(*config.nodeids)
             cluster.settle()
@@ -145,13 +166,17 @@ async def simulated_cluster(
 
 @contextlib.contextmanager
 def in_place_of_corosync(address: str) -> Iterator[None]:
-    """Let this process's clients without an address connect to this one during the block.
+    """Redirect this process's clients from corosync to `address` for the duration of a `with` block.
 
-    For a program that cannot be given an address:
-    `with simulated_cluster_in_thread() as cluster, in_place_of_corosync(cluster.address(1)):`
+    This only affects clients that are not given an address. Use it to test a program that has no way to
+    configure one::
+
+        with simulated_cluster_in_thread() as cluster, in_place_of_corosync(cluster.address(1)):
+            ...
     """
-    before, addresses.stand_in = addresses.stand_in, address
+    previous = addresses.stand_in
+    addresses.stand_in = address
     try:
         yield
     finally:
-        addresses.stand_in = before
+        addresses.stand_in = previous

@@ -1,7 +1,11 @@
-"""A simulated cluster in a thread or a process, for tests under asyncio or without an event loop.
+"""Simulated clusters in a thread or a child process, for tests that do not use trio.
 
-Strategy: the cluster is the one in `cluster`, in its own trio run. A proxy has the same methods, sends each
-call through a connection, and waits for the answer. When either end closes or dies, the other ends too.
+The cluster is a `SimulatedCluster` in its own `trio.run`. A proxy with the same methods sends each call over
+a socket and waits for the result. If either side closes the socket or dies, the other side shuts down too.
+
+The messages are pickled tuples. A call is (call id, method name, args, kwargs), and a reply is (call id,
+result, exception). The first call passes the cluster's arguments, and the last one stops the cluster; both
+have an empty method name. The final reply has the call id None, which answers any pending call.
 """
 
 from __future__ import annotations
@@ -26,20 +30,23 @@ from .cluster import ClusterOptions, SimulatedCluster, simulated_cluster
 
 P = ParamSpec("P")
 
-_PROGRAM: Final = """
+_CHILD_PROGRAM: Final = """
 import socket, sys
 from votequorum_ipc.testing.proxy import serve_proxy
 serve_proxy(socket.socket(fileno=int(sys.argv[1])))
 """
 
-_MOST_BYTES: Final = 1 << 20
-"""The most bytes of a message between a proxy and its cluster. Linux allows less by default."""
+_MAX_MESSAGE_SIZE: Final = 1 << 20
+"""The receive buffer size in bytes. It exceeds Linux's default limit for a single packet."""
+
+_START_OR_STOP: Final = ""
+"""The method name of the first and the last call."""
 
 
-def _passed_on(
+def _forwarded(
     method: Callable[Concatenate[SimulatedCluster, P], None],
 ) -> Callable[Concatenate[SimulatedClusterProxy, P], None]:
-    """Return a method of the proxy that calls this one on the cluster."""
+    """Create a proxy method that calls `method` on the cluster."""
 
     @functools.wraps(method)
     def call(proxy: SimulatedClusterProxy, /, *args: P.args, **kwargs: P.kwargs) -> None:
@@ -49,78 +56,86 @@ def _passed_on(
 
 
 class SimulatedClusterProxy:
-    """A simulated cluster that runs elsewhere; made by `simulated_cluster_in_thread` or `..._in_process`.
+    """A handle on a cluster from `simulated_cluster_in_thread` or `simulated_cluster_in_process`.
 
-    The methods are those of `SimulatedCluster`. Each takes effect before it returns, and may be called from
-    any thread. Programs connect to `address(node)`. Calls raise `RuntimeError` once the cluster has ended.
+    The methods are those of `SimulatedCluster`. They take effect before they return, may be called from any
+    thread, and raise `RuntimeError` once the cluster has stopped. The program under test connects to
+    `address(node)`.
     """
 
     def __init__(self, connection: socket.socket) -> None:
-        """Not public: use `simulated_cluster_in_thread` or `simulated_cluster_in_process`."""
         self._connection = connection
         self._lock = threading.Lock()
-        self._numbers = itertools.count()
+        self._call_ids = itertools.count()
 
-    def _call(self, name: str, /, *args: Any, **options: Any) -> Any:
-        """Call a method of the cluster, or read an attribute. Return its result, or raise its error."""
+    def _call(self, name: str, /, *args: Any, **kwargs: Any) -> Any:
+        """Call a method of the cluster or read one of its attributes. Remote exceptions are re-raised."""
         with self._lock:
-            number = next(self._numbers)
+            call_id = next(self._call_ids)
             try:
-                self._connection.send(pickle.dumps((number, name, args, options)))
-                answered = -1
-                # If a signal handler has raised in here, as a test's time limit does, the answer to that call
-                # comes first.
-                while answered not in (number, None):
-                    answered, result, error = pickle.loads(self._connection.recv(_MOST_BYTES))
-            except (OSError, EOFError) as ended:
-                raise RuntimeError("the simulated cluster has ended") from ended
+                _send(self._connection, call_id, name, args, kwargs)
+                # Skip replies to earlier calls that a signal handler interrupted, as a test timeout does.
+                while True:
+                    reply_id, result, error = _receive(self._connection)
+                    if reply_id in (call_id, None):
+                        break
+            except (OSError, EOFError) as cause:
+                raise RuntimeError("the simulated cluster has ended") from cause
         if error is not None:
             raise error
         return result
 
     @property
     def config(self) -> ClusterConfig:
-        """The configuration that is in force."""
+        """The current configuration."""
         config: ClusterConfig = self._call("config")
         return config
 
     def address(self, nodeid: int = 1) -> str:
-        """Return the address of a node's services, as `SimulatedCluster.address` does."""
+        """Return the address of a node's services, for a client's `address` argument or for `--address`."""
         return str(self._call("address", nodeid))
 
-    up = _passed_on(SimulatedCluster.up)
-    kill = _passed_on(SimulatedCluster.kill)
-    leave = _passed_on(SimulatedCluster.leave)
-    partition = _passed_on(SimulatedCluster.partition)
-    heal = _passed_on(SimulatedCluster.heal)
-    link = _passed_on(SimulatedCluster.link)
-    set_statistic = _passed_on(SimulatedCluster.set_statistic)
-    schedule_miss = _passed_on(SimulatedCluster.schedule_miss)
-    qdevice = _passed_on(SimulatedCluster.qdevice)
-    reform = _passed_on(SimulatedCluster.reform)
-    reload = _passed_on(SimulatedCluster.reload)
-    write_config = _passed_on(SimulatedCluster.write_config)
-    reload_from_file = _passed_on(SimulatedCluster.reload_from_file)
-    cancel_wait_for_all = _passed_on(SimulatedCluster.cancel_wait_for_all)
-    advance = _passed_on(SimulatedCluster.advance)
-    settle = _passed_on(SimulatedCluster.settle)
+    up = _forwarded(SimulatedCluster.up)
+    kill = _forwarded(SimulatedCluster.kill)
+    leave = _forwarded(SimulatedCluster.leave)
+    pause = _forwarded(SimulatedCluster.pause)
+    resume = _forwarded(SimulatedCluster.resume)
+    set_busy = _forwarded(SimulatedCluster.set_busy)
+    deny_access = _forwarded(SimulatedCluster.deny_access)
+    partition = _forwarded(SimulatedCluster.partition)
+    heal = _forwarded(SimulatedCluster.heal)
+    link = _forwarded(SimulatedCluster.link)
+    set_statistic = _forwarded(SimulatedCluster.set_statistic)
+    schedule_miss = _forwarded(SimulatedCluster.schedule_miss)
+    qdevice = _forwarded(SimulatedCluster.qdevice)
+    reform = _forwarded(SimulatedCluster.reform)
+    reload = _forwarded(SimulatedCluster.reload)
+    write_config = _forwarded(SimulatedCluster.write_config)
+    reload_from_file = _forwarded(SimulatedCluster.reload_from_file)
+    cancel_wait_for_all = _forwarded(SimulatedCluster.cancel_wait_for_all)
+    advance = _forwarded(SimulatedCluster.advance)
+    settle = _forwarded(SimulatedCluster.settle)
 
 
 @contextlib.contextmanager
 def simulated_cluster_in_thread(
     nodes: int | Iterable[int] = 3, *, keep_time: bool = False, **options: Unpack[ClusterOptions]
 ) -> Iterator[SimulatedClusterProxy]:
-    """Run a cluster in a thread of this process during the block, in any kind of program.
+    """Run a cluster in a background thread for the duration of a `with` block.
 
-    With `keep_time`, the cluster's time passes in real time, in addition to `advance`. A call that waits for
-    the cluster, such as `qdevice_register` with a `latency`, needs that here. The other arguments and the
-    errors are those of `simulated_cluster`.
+    Args:
+        nodes: The number of nodes, or their ids.
+        keep_time: If True, the cluster's time also passes in real time, not only in `advance`. This is
+            required for calls that wait for the cluster, such as `qdevice_register` with a `latency`.
+        **options: The keyword arguments of `simulated_cluster`.
+
+    Raises:
+        ConfigurationError: If corosync would not start with this configuration.
     """
-    ours, theirs = _pair()
-    opened = _opened(ours, nodes, keep_time, options)
+    local, remote = _socketpair()
     with concurrent.futures.ThreadPoolExecutor(1, "simulated-cluster") as executor:
-        executor.submit(serve_proxy, theirs)
-        with opened as cluster:
+        executor.submit(serve_proxy, remote)
+        with _open_proxy(local, nodes, keep_time, options) as cluster:
             yield cluster
 
 
@@ -128,82 +143,90 @@ def simulated_cluster_in_thread(
 def simulated_cluster_in_process(
     nodes: int | Iterable[int] = 3, *, keep_time: bool = False, **options: Unpack[ClusterOptions]
 ) -> Iterator[SimulatedClusterProxy]:
-    """Run a cluster in a child process during the block, in any kind of program.
+    """Run a cluster in a child process for the duration of a `with` block.
 
-    For a test that holds Python's lock for long, or forks. It starts about as fast as Python starts and
-    imports trio. The child also ends if this process is killed. Arguments and errors are those of
-    `simulated_cluster_in_thread`.
+    Use this instead of `simulated_cluster_in_thread`, which takes the same arguments, if the test forks or
+    holds the GIL for long. Startup takes about as long as starting Python and importing trio. The child exits
+    even if this process is killed.
     """
-    ours, theirs = _pair()
-    opened = _opened(ours, nodes, keep_time, options)
-    with theirs:
+    local, remote = _socketpair()
+    with remote:
         process = subprocess.Popen(
-            [sys.executable, "-c", _PROGRAM, str(theirs.fileno())],
-            pass_fds=[theirs.fileno()],
-            # The child finds the same modules as this process.
+            [sys.executable, "-c", _CHILD_PROGRAM, str(remote.fileno())],
+            pass_fds=[remote.fileno()],
+            # Let the child import the same modules as this process.
             env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
-            # Ctrl-C goes to the program, which then ends the block.
+            # Only this process should receive Ctrl-C. Leaving the block then stops the child.
             start_new_session=True,
         )
-    with process, opened as cluster:
+    with process, _open_proxy(local, nodes, keep_time, options) as cluster:
         yield cluster
 
 
-def _pair() -> tuple[socket.socket, socket.socket]:
-    """Return two connected sockets. Each message takes one system call, which no signal can interrupt in the
-    middle."""
+def _socketpair() -> tuple[socket.socket, socket.socket]:
+    # With SOCK_SEQPACKET, a signal cannot interrupt the transfer of a message halfway.
     return socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
 
 
+def _send(connection: socket.socket, *message: Any) -> None:
+    connection.send(pickle.dumps(message))
+
+
+def _receive(connection: socket.socket) -> Any:
+    """Receive a message. Raises `EOFError` if the peer has closed the connection."""
+    return pickle.loads(connection.recv(_MAX_MESSAGE_SIZE))
+
+
 @contextlib.contextmanager
-def _opened(
+def _open_proxy(
     connection: socket.socket, nodes: int | Iterable[int], keep_time: bool, options: ClusterOptions
 ) -> Iterator[SimulatedClusterProxy]:
-    """Let `serve_proxy` at the other end run a cluster during the block. Yields its proxy."""
+    """Start a cluster in the `serve_proxy` at the other end of `connection`, and stop it on exit."""
     with connection:
+        if not isinstance(nodes, int):
+            nodes = tuple(nodes)  # An arbitrary iterable may not be picklable.
         cluster = SimulatedClusterProxy(connection)
-        cluster._call("", nodes if isinstance(nodes, int) else tuple(nodes), keep_time, **options)
+        cluster._call(_START_OR_STOP, nodes, keep_time, **options)
         try:
             yield cluster
         finally:
-            with contextlib.suppress(RuntimeError):  # it has ended before
-                cluster._call("")
+            with contextlib.suppress(RuntimeError):  # The cluster has already stopped.
+                cluster._call(_START_OR_STOP)
 
 
 def serve_proxy(connection: socket.socket) -> None:
-    """Run a cluster for the proxy at the other end.
-
-    The first message has the cluster's arguments, the next ones are calls, and the last is a call without a
-    name. An answer has the number of its call, the result, and the error if there was one. The last answer
-    has no number, because it is for any call that waits.
-    """
+    """Run a cluster for the proxy at the other end of `connection`."""
     with connection, contextlib.suppress(OSError):
-        error = None
         try:
             trio.run(_serve, connection)
-        except Exception as raised:  # whatever it is, it is the caller's
-            error = raised
-        connection.send(pickle.dumps((None, None, error)))
+        except Exception as error:  # Re-raised by the proxy.
+            _send(connection, None, None, error)
+        else:
+            _send(connection, None, None, None)
 
 
 async def _serve(connection: socket.socket) -> None:
-    number, _, (nodes, keep_time), options = pickle.loads(connection.recv(_MOST_BYTES))
+    call_id, _, (nodes, keep_time), options = _receive(connection)
     async with simulated_cluster(nodes, **options) as cluster, trio.open_nursery() as nursery:
-        connection.send(pickle.dumps((number, None, None)))
-        nursery.start_soon(cluster.keep_time if keep_time else trio.sleep_forever)
+        _send(connection, call_id, None, None)
+        if keep_time:
+            nursery.start_soon(cluster.keep_time)
         with contextlib.suppress(EOFError):
-            while True:
-                await trio.lowlevel.wait_readable(connection)
-                number, name, args, options = pickle.loads(connection.recv(_MOST_BYTES))
-                if not name:
-                    break
-                connection.send(pickle.dumps((number, *_outcome(cluster, name, args, options))))
+            await _serve_calls(connection, cluster)
         nursery.cancel_scope.cancel()
 
 
-def _outcome(cluster: SimulatedCluster, name: str, args: Any, options: Any) -> tuple[Any, Exception | None]:
-    try:
-        found = getattr(cluster, name)
-        return (found(*args, **options) if callable(found) else found), None
-    except Exception as error:  # whatever it is, it is the caller's
-        return None, error
+async def _serve_calls(connection: socket.socket, cluster: SimulatedCluster) -> None:
+    while True:
+        await trio.lowlevel.wait_readable(connection)
+        call_id, name, args, kwargs = _receive(connection)
+        if name == _START_OR_STOP:
+            return
+        try:
+            result = getattr(cluster, name)
+            if callable(result):
+                result = result(*args, **kwargs)
+        except Exception as error:  # Re-raised by the proxy.
+            _send(connection, call_id, None, error)
+        else:
+            _send(connection, call_id, result, None)

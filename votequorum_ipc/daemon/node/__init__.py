@@ -1,1 +1,1 @@
-"""What the services of one node share: its keys, statistics, links and clients."""
+"""State shared by the services of one node: cmap keys, statistics, links and clients."""

@@ -1,11 +1,11 @@
-"""A node's keys, which clients can change: those from the configuration and the model, and those that clients
-set.
+"""A node's default cmap map, which holds both derived keys and keys written by clients.
 
-Strategy: some keys are derived from the configuration, the membership and votequorum. They are computed when
-a client asks or tracks, and only changes go into the map. So a value that a client wrote stays until its
-source changes. corosync does the same, since its modules write a key when it changes. A reload restores the
-keys of corosync.conf. Source: exec/icmap.c, exec/main.c (`set_icmap_ro_keys_flag`) and exec/cfg.c of corosync
-3.1.7.
+Derived keys come from the configuration, the membership and votequorum. They are computed lazily, when a
+client reads or tracks a key, and only the ones that changed are written to the map. A value written by a
+client therefore persists until its source changes, as in corosync, whose modules write a key when it changes.
+A reload restores the keys from corosync.conf.
+
+Sources: exec/icmap.c, exec/cfg.c, and `set_icmap_ro_keys_flag` in exec/main.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -22,104 +22,128 @@ from ...wire.values import NUMBERS
 from ..limits import MAX_ADDED_KEYS
 from .keys import CmapKeys, Key
 
-Changed = Callable[[str, Key | None, Key | None], None]
-"""Called with a key, its old value and its new one. A value is None if the key does not exist."""
+ChangeCallback = Callable[[str, Key | None, Key | None], None]
+"""Called with a key's name, old value and new value. None means that the key does not exist."""
 
-_PREFIXES: Final = """
-    internal_configuration. runtime.services. runtime.config. runtime.totem. uidgid.config. system. nodelist.
-"""
-READ_ONLY_PREFIXES: Final = tuple(_PREFIXES.split())
-"""Prefixes of the keys that no client can change."""
+READ_ONLY_PREFIXES: Final = (
+    "internal_configuration.",
+    "nodelist.",
+    "runtime.config.",
+    "runtime.services.",
+    "runtime.totem.",
+    "system.",
+    "uidgid.config.",
+)
 
-_SINGLE_KEYS: Final = """
-    totem.crypto_cipher totem.crypto_hash totem.crypto_model totem.keyfile totem.key totem.secauth
-    totem.ip_version totem.rrp_mode totem.transport totem.cluster_name totem.netmtu totem.threads
-    totem.version totem.nodeid totem.clear_node_high_bit
-    config.reload_in_progress config.totemconfig_reload_in_progress
-"""
-READ_ONLY: Final = frozenset(_SINGLE_KEYS.split())
-"""Keys that no client can change."""
+READ_ONLY: Final = frozenset(
+    {
+        "config.reload_in_progress",
+        "config.totemconfig_reload_in_progress",
+        "totem.clear_node_high_bit",
+        "totem.cluster_name",
+        "totem.crypto_cipher",
+        "totem.crypto_hash",
+        "totem.crypto_model",
+        "totem.ip_version",
+        "totem.key",
+        "totem.keyfile",
+        "totem.netmtu",
+        "totem.nodeid",
+        "totem.rrp_mode",
+        "totem.secauth",
+        "totem.threads",
+        "totem.transport",
+        "totem.version",
+    }
+)
 
-_FROM_THE_FILE: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.")
-"""Keys that a reload sets from the file, or deletes if the file no longer has them."""
+_RELOADED_PREFIXES: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.")
+"""A reload sets these keys from the file, and deletes those that are not in the file."""
 
-_KEPT_BY_A_RELOAD: Final = READ_ONLY | {"quorum.provider"}
-"""Keys that a reload leaves alone, even if the file differs (`remove_ro_entries`)."""
+_NOT_RELOADED: Final = READ_ONLY | {"quorum.provider"}
+"""A reload does not change these keys, even if the file does (`remove_ro_entries`)."""
 
 
 class Icmap:
+    """The keys of one node.
+
+    Args:
+        derive: Computes all derived keys.
+        read_only: Keys that clients cannot change, in addition to `READ_ONLY` and `READ_ONLY_PREFIXES`.
+    """
+
     def __init__(self, derive: Callable[[], CmapKeys], read_only: Collection[str]) -> None:
-        """`derive` computes the derived keys. Clients cannot change the keys in `read_only`."""
-        self._watcher: Changed | None = None
+        self._on_change: ChangeCallback | None = None
         self._read_only = READ_ONLY.union(read_only)
         self._derive = derive
         self._derived: CmapKeys = {}
         self._keys: CmapKeys = {}
-        self._stale = True
+        self._is_stale = True
 
     def get(self, name: str) -> Key | None:
-        """The value of a key."""
-        self._catch_up()
+        """Return the value of a key, or None if it does not exist."""
+        self._refresh()
         return self._keys.get(name)
 
     def number(self, name: str, type_: ValueType) -> int | None:
-        """Return the value of a key if it has this type of integer, else None."""
+        """Return the value of an integer key, or None if it does not exist or has a different type."""
         key = self.get(name)
         if key is None or key.type is not type_:
             return None
         return int(NUMBERS[type_].unpack(key.raw)[0])
 
     def names(self, prefix: str = "") -> Iterator[str]:
-        """Return the names of all keys with this prefix, in cmap's order."""
-        self._catch_up()
+        """Iterate over a sorted snapshot of the key names that start with `prefix`."""
+        self._refresh()
         return iter(sorted(name for name in self._keys if name.startswith(prefix)))
 
-    def watch(self, watcher: Changed | None) -> None:
-        """Call `watcher` for each change from now on."""
-        if watcher:
-            self._catch_up()
-        self._watcher = watcher
+    def watch(self, callback: ChangeCallback | None) -> None:
+        """Set or remove the function that is called for each change."""
+        if callback is not None:
+            self._refresh()
+        self._on_change = callback
 
-    def outdate(self) -> None:
-        """Compute the derived keys again when they are needed. If somebody watches, that is at once."""
-        self._stale = True
-        if self._watcher:
-            self._catch_up()
+    def invalidate(self) -> None:
+        """Mark the derived keys as stale. If the map is being watched, they are recomputed immediately."""
+        self._is_stale = True
+        if self._on_change is not None:
+            self._refresh()
 
     def reload(self) -> None:
-        """Replace what clients have written by what is in the file."""
-        self._catch_up()
-        for name in [each for each in self._keys if each.startswith(_FROM_THE_FILE)]:
-            if name not in self._derived:
-                self._put(name, None)
+        """Restore the keys from the configuration file, discarding changes made by clients."""
+        self._refresh()
+        for name in list(self._keys):
+            if name.startswith(_RELOADED_PREFIXES) and name not in self._derived:
+                self._store(name, None)
         for name, key in self._derived.items():
-            if name.startswith(_FROM_THE_FILE):
-                self._put(name, key)
+            if name.startswith(_RELOADED_PREFIXES):
+                self._store(name, key)
 
-    def _catch_up(self) -> None:
-        if not self._stale:
+    def _refresh(self) -> None:
+        if not self._is_stale:
             return
-        self._stale = False
-        before, now = self._derived, self._derive()
-        for name in _KEPT_BY_A_RELOAD & now.keys() & before.keys():
-            now[name] = before[name]
-        self._derived = now
-        for name in sorted(before.keys() | now.keys()):
-            if before.get(name) != now.get(name):
-                self._put(name, now.get(name))
+        self._is_stale = False
+        old = self._derived
+        new = self._derive()
+        for name in _NOT_RELOADED & new.keys() & old.keys():
+            new[name] = old[name]
+        self._derived = new
+        for name in sorted(old.keys() | new.keys()):
+            if old.get(name) != new.get(name):
+                self._store(name, new.get(name))
 
     def is_read_only(self, name: str) -> bool:
-        """Whether clients cannot change a key."""
+        """Return whether a key is read-only for clients."""
         return name in self._read_only or name.startswith(READ_ONLY_PREFIXES)
 
     def put(self, name: str, key: Key | None) -> None:
-        """Set or delete any key, as the daemon's own modules do."""
-        self._catch_up()
-        self._put(name, key)
+        """Set a key, or delete it if `key` is None, on behalf of the daemon. Nothing is validated."""
+        self._refresh()
+        self._store(name, key)
 
     def set(self, name: str, type_: int, raw: bytes) -> CsErrorCode:
-        """Set a key for a client. Return OK or the error (`icmap_set_r`)."""
-        key = _checked(type_, raw)
+        """Set a key on behalf of a client (`icmap_set_r`)."""
+        key = _validate(type_, raw)
         if key is None:
             return CsErrorCode.INVALID_PARAM
         if self.get(name) is None:
@@ -127,29 +151,29 @@ class Icmap:
                 return CsErrorCode.NAME_TOO_LONG
             if len(self._keys) >= len(self._derived) + MAX_ADDED_KEYS:
                 return CsErrorCode.NO_MEMORY
-        self._put(name, key)
+        self._store(name, key)
         return CsErrorCode.OK
 
     def delete(self, name: str) -> CsErrorCode:
-        """Delete a key for a client (`icmap_delete_r`)."""
+        """Delete a key on behalf of a client (`icmap_delete_r`)."""
         if self.get(name) is None:
             return CsErrorCode.NOT_EXIST
-        self._put(name, None)
+        self._store(name, None)
         return CsErrorCode.OK
 
     def adjust_int(self, name: str, step: int) -> CsErrorCode:
-        """Add to an integer for a client. It wraps around as in C (`icmap_adjust_int_r`)."""
+        """Add `step` to an integer key on behalf of a client, with wraparound (`icmap_adjust_int_r`)."""
         key = self.get(name)
         if key is None:
             return CsErrorCode.NOT_EXIST
         if key.type > ValueType.UINT64:
             return CsErrorCode.INVALID_PARAM
         size = len(key.raw)
-        value = int.from_bytes(key.raw, _ORDER) + step
-        self._put(name, Key(key.type, (value & ((1 << 8 * size) - 1)).to_bytes(size, _ORDER)))
+        value = (int.from_bytes(key.raw, sys.byteorder) + step) % 256**size
+        self._store(name, Key(key.type, value.to_bytes(size, sys.byteorder)))
         return CsErrorCode.OK
 
-    def _put(self, name: str, key: Key | None) -> None:
+    def _store(self, name: str, key: Key | None) -> None:
         old = self._keys.get(name)
         if key == old:
             return
@@ -157,21 +181,20 @@ class Icmap:
             del self._keys[name]
         else:
             self._keys[name] = key
-        if self._watcher:
-            self._watcher(name, old, key)
+        if self._on_change is not None:
+            self._on_change(name, old, key)
 
 
-def _checked(type_: int, raw: bytes) -> Key | None:
-    """Return a value as it is stored, or None if it does not fit its type (`icmap_check_value_len`)."""
-    kind = next((each for each in ValueType if each == type_), None)
-    if kind is None or len(raw) > VALUE_MAXLEN:
+def _validate(type_: int, raw: bytes) -> Key | None:
+    """Return a value in its stored form, or None if it is invalid for its type (`icmap_check_value_len`)."""
+    if type_ not in list(ValueType) or len(raw) > VALUE_MAXLEN:
         return None
-    if kind is ValueType.STRING:
-        text = raw.partition(b"\0")[0]
-        return Key(kind, text + b"\0") if len(raw) <= len(text) + 1 else None
-    if kind is ValueType.BINARY or len(raw) == NUMBERS[kind].size:
-        return Key(kind, raw)
-    return None
-
-
-_ORDER: Final = sys.byteorder
+    value_type = ValueType(type_)
+    if value_type is ValueType.STRING:
+        text, _, trailing = raw.partition(b"\0")
+        if trailing:
+            return None
+        return Key(value_type, text + b"\0")
+    if value_type is not ValueType.BINARY and len(raw) != NUMBERS[value_type].size:
+        return None
+    return Key(value_type, raw)

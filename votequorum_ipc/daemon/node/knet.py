@@ -1,9 +1,10 @@
-"""One node's statistics of its links to other nodes, as in knet: state, latencies and pings.
+"""One node's knet link statistics: state, latency and heartbeat traffic.
 
-Strategy: the node records moments: when its configuration, its members or the quality of a link changed. The
-end of a link follows these moments when a client asks for its counters, so nothing is counted in between.
-Counters begin at 0 when the node starts. Packets other than pings are not counted. Sources: `struct
-knet_link_status` in libknet.h, `cs_knet_stats` in exec/stats.c of corosync 3.1.7.
+Nothing is counted as time passes. The node only records a snapshot whenever its configuration, its membership
+or a link's quality changes, and a link replays these snapshots when a client reads its counters. Counters
+start at 0 when the node starts. Data and PMTU packets are not simulated.
+
+Sources: `struct knet_link_status` in libknet.h, and `cs_knet_stats` in exec/stats.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -17,16 +18,19 @@ from ...cluster.config import MAX_UINT32
 from ..network import LinkQuality, Qualities, SimulatedNetwork, shared_links
 
 _PING_INTERVAL: Final = 0.75
-"""Seconds between two pings with corosync's defaults: a token timeout of 3000 ms, over 4."""
+"""Seconds between pings: a quarter of corosync's default token timeout."""
 
-_MOST_MOMENTS: Final = 1000
-"""The most moments to keep. Then the counters of all links are brought up to date, and the list is cut."""
+_PING_SIZE: Final = 26
+"""The size of an unencrypted ping or pong, in bytes."""
 
-_TO_ONESELF: Final = LinkQuality(latency=0.0, mtu=65535)
+_MAX_SNAPSHOTS: Final = 1000
+"""When the history grows beyond this length, all links replay it and it is truncated."""
+
+_LOOPBACK: Final = LinkQuality(latency=0.0, mtu=65535)
 
 
-class Moment(NamedTuple):
-    """What determines the state of all links from `since` on, in seconds."""
+class _Snapshot(NamedTuple):
+    """The inputs that determine the state of all links from time `since` onward."""
 
     since: float
     config: cluster.ClusterConfig
@@ -36,83 +40,119 @@ class Moment(NamedTuple):
 
 @dataclass
 class LinkEnd:
-    """One node's end of a link, as it was at the last moment that it has followed."""
+    """One node's end of a link, as of the last replayed snapshot. Latencies are in microseconds."""
 
     connected: bool = False
     up_count: int = 0
     down_count: int = 1
-    """knet counts a link that is not up at first as one time down."""
+    """Starts at 1, because knet counts the initial down state."""
     latency: int = 0
-    """The last latency in microseconds, followed by the lowest and the highest."""
     latency_min: int = MAX_UINT32
     latency_max: int = 0
     pings: float = 0.0
     pongs: float = 0.0
     loss: float = 0.0
     since: float = 0.0
-    moments: int = 0
-    """How many moments it has followed."""
+    replayed: int = 0
+    """The number of snapshots that have been replayed."""
 
-    def follow(self, now: float, connected: bool, quality: LinkQuality) -> None:
-        """Take over the state that the link has from now on."""
-        self.pings, self.pongs = self.packets(now)
-        self.up_count += connected and not self.connected
-        self.down_count += self.connected and not connected
-        self.connected, self.loss, self.since = connected, quality.loss, now
+    def replay(self, now: float, connected: bool, quality: LinkQuality) -> None:
+        """Apply the state that the link has from time `now` onward."""
+        self.pings, self.pongs = self._heartbeats(now)
+        if connected and not self.connected:
+            self.up_count += 1
+        elif self.connected and not connected:
+            self.down_count += 1
+        self.connected = connected
+        self.loss = quality.loss
+        self.since = now
         if connected:
             self.latency = round(quality.latency * 1e6)
             self.latency_min = min(self.latency_min, self.latency)
             self.latency_max = max(self.latency_max, self.latency)
-        self.moments += 1
+        self.replayed += 1
 
-    def packets(self, now: float) -> tuple[float, float]:
-        """Return how many pings were sent and answered."""
-        pings = (now - self.since) / _PING_INTERVAL if self.connected else 0.0
-        return self.pings + pings, self.pongs + pings * (1 - self.loss)
+    def counters(self, now: float) -> dict[str, int]:
+        """Return the statistics at time `now`, by name."""
+        pings, pongs = map(int, self._heartbeats(now))
+        counters = {
+            "connected": int(self.connected),
+            "up_count": self.up_count,
+            "down_count": self.down_count,
+            "latency_ave": self.latency,
+            "latency_min": self.latency_min,
+            "latency_max": self.latency_max,
+            "latency_samples": pongs,
+        }
+        # The peer's pings are lost at the same rate as ours, and each one that arrives gets a pong.
+        packets = {
+            "tx_ping": pings,
+            "rx_pong": pongs,
+            "rx_ping": pongs,
+            "tx_pong": pongs,
+            "tx_total": pings + pongs,
+            "rx_total": 2 * pongs,
+        }
+        for kind, count in packets.items():
+            counters[f"{kind}_packets"] = count
+            counters[f"{kind}_bytes"] = count * _PING_SIZE
+        return counters
+
+    def _heartbeats(self, now: float) -> tuple[float, float]:
+        """Return the numbers of pings sent and pongs received by time `now`."""
+        if not self.connected:
+            return self.pings, self.pongs
+        new_pings = (now - self.since) / _PING_INTERVAL
+        return self.pings + new_pings, self.pongs + new_pings * (1 - self.loss)
 
 
 class Links:
+    """All links of one node. A link is identified by the peer's id and the link number."""
+
     def __init__(self, nodeid: int, network: SimulatedNetwork) -> None:
         self._nodeid = nodeid
         self._network = network
         self._ends: dict[tuple[int, int], LinkEnd] = {}
-        self._moments: list[Moment] = []
-        self._all: dict[str, tuple[int, int]] = {}
-        """What `all` returns. Empty until somebody asks."""
+        self._history: list[_Snapshot] = []
+        self._by_prefix: dict[str, tuple[int, int]] = {}
 
     def update(self, now: float, config: cluster.ClusterConfig, members: Collection[int]) -> None:
-        """Record the configuration, the nodes in the same partition, and the quality of the links."""
-        moment = Moment(now, config, members, self._network.qualities)
-        if self._moments and self._moments[-1][1:] == moment[1:]:
-            return
-        if len(self._moments) > _MOST_MOMENTS:
-            self._ends = {link: self._end(*link) for link in self.all().values()}
-            self._moments = self._moments[-1:]
-            for end in self._ends.values():
-                end.moments = 1
-        self._moments.append(moment)
-        self._all = {}
+        """Record the current configuration, membership and link qualities, if any of them has changed."""
+        qualities = self._network.qualities
+        if self._history:
+            last = self._history[-1]
+            if (last.config, last.members, last.qualities) == (config, members, qualities):
+                return
+        if len(self._history) > _MAX_SNAPSHOTS:
+            self._truncate_history()
+        self._history.append(_Snapshot(now, config, members, qualities))
+        self._by_prefix = {}
+
+    def _truncate_history(self) -> None:
+        self._ends = {link: self._end(*link) for link in self.by_prefix().values()}
+        self._history = self._history[-1:]
+        for end in self._ends.values():
+            end.replayed = 1
 
     def clear(self, now: float) -> None:
-        """Reset the counters of all links to 0."""
-        connected = {link: self.connected(*link) for link in self.all().values()}
-        self._ends = {link: LinkEnd(each, down_count=0, since=now) for link, each in connected.items()}
-        self._moments = [self._moments[-1]._replace(since=now)]
+        """Reset the counters of all links."""
+        ends = {}
+        for link in self.by_prefix().values():
+            ends[link] = LinkEnd(self.connected(*link), down_count=0, since=now)
+        self._ends = ends
+        self._history = [self._history[-1]._replace(since=now)]
 
-    def all(self) -> dict[str, tuple[int, int]]:
-        """Return the other node and the number of each configured link, by the beginning of the names of its
-        statistics."""
-        peers = self._moments[-1].config.nodeids
-        self._all = self._all or {
-            f"stats.knet.node{peer}.link{number}": (peer, number)
-            for peer in peers
-            for number in self.numbers(peer)
-        }
-        return self._all
+    def by_prefix(self) -> dict[str, tuple[int, int]]:
+        """Return all configured links, keyed by the common prefix of their statistics."""
+        if not self._by_prefix:
+            for peer in self._history[-1].config.nodeids:
+                for number in self.numbers(peer):
+                    self._by_prefix[f"stats.knet.node{peer}.link{number}"] = (peer, number)
+        return self._by_prefix
 
     def numbers(self, peer: int) -> list[int]:
-        """Return the numbers of the links to a node. As in knet, a node has one link to itself."""
-        return self._numbers(self._moments[-1].config, peer)
+        """Return the numbers of the links to a node. As in knet, a node has one loopback link to itself."""
+        return self._numbers(self._history[-1].config, peer)
 
     def _numbers(self, config: cluster.ClusterConfig, peer: int) -> list[int]:
         if peer == self._nodeid:
@@ -122,45 +162,33 @@ class Links:
         return shared_links(config.node(self._nodeid), config.node(peer))
 
     def connected(self, peer: int, number: int) -> bool:
-        """Whether a link carries data now."""
+        """Return whether a link is up."""
         return self._end(peer, number).connected
 
     def reachable(self, peer: int) -> bool:
-        """Whether any link to a node carries data now."""
+        """Return whether any link to a node is up."""
         return any(self.connected(peer, number) for number in self.numbers(peer))
 
     def mtu(self, peer: int, number: int) -> int:
-        return self._quality(self._moments[-1], peer, number).mtu
+        return self._quality(self._history[-1], peer, number).mtu
 
     def counters(self, now: float, peer: int, number: int) -> dict[str, int]:
-        """Return the statistics of one link by their names. Those that are missing are 0."""
+        """Return the statistics of a link, by name. Omitted statistics are 0."""
         values = {"enabled": 1, "mtu": self.mtu(peer, number)}
         if peer == self._nodeid:
             return values | {"connected": 1, "up_count": 1, "latency_min": MAX_UINT32}
-        end = self._end(peer, number)
-        pings, pongs = map(int, end.packets(now))
-        return values | {
-            "connected": end.connected,
-            "up_count": end.up_count,
-            "down_count": end.down_count,
-            "latency_ave": end.latency,
-            "latency_min": end.latency_min,
-            "latency_max": end.latency_max,
-            "latency_samples": pongs,
-            "tx_ping_packets": pings,
-            "rx_pong_packets": pongs,
-        }
+        return values | self._end(peer, number).counters(now)
 
-    def _quality(self, moment: Moment, peer: int, number: int) -> LinkQuality:
+    def _quality(self, snapshot: _Snapshot, peer: int, number: int) -> LinkQuality:
         if peer == self._nodeid:
-            return _TO_ONESELF
-        return moment.qualities.get((self._nodeid, peer, number), LinkQuality())
+            return _LOOPBACK
+        return snapshot.qualities.get((self._nodeid, peer, number), LinkQuality())
 
     def _end(self, peer: int, number: int) -> LinkEnd:
-        """Return this node's end of a link, as it is now."""
+        """Return this node's end of a link, brought up to date."""
         end = self._ends.setdefault((peer, number), LinkEnd())
-        for moment in self._moments[end.moments :]:
-            quality = self._quality(moment, peer, number)
-            is_up = peer in moment.members and number in self._numbers(moment.config, peer)
-            end.follow(moment.since, is_up and quality.connected, quality)
+        for snapshot in self._history[end.replayed :]:
+            quality = self._quality(snapshot, peer, number)
+            is_usable = peer in snapshot.members and number in self._numbers(snapshot.config, peer)
+            end.replay(snapshot.since, is_usable and quality.connected, quality)
         return end

@@ -1,4 +1,4 @@
-"""One node as its services see it, from its start to its end."""
+"""The per-process state of a simulated node."""
 
 from __future__ import annotations
 
@@ -10,13 +10,21 @@ from ...types import RingId
 from ..engine import Engine
 from ..network import SimulatedNetwork
 from .icmap import Icmap
-from .keys import CmapKeys, Key, Members, configured
+from .keys import CmapKeys, Key, Members, config_keys
 from .knet import Links
 from .stats import NodeStatistics
 
 
 class LocalNode:
-    """What the services of one node share, from the node's start to its end."""
+    """The state that a node's services share. A restarted node gets a new instance.
+
+    Args:
+        engine: The cluster's engine.
+        nodeid: The node's id.
+        transport: The value of the cmap key `system.qb_ipc_type`.
+        network: The cluster's network.
+        reload: Reloads the configuration on all running nodes. Raises `ValueError` or `OSError` on failure.
+    """
 
     def __init__(
         self,
@@ -26,25 +34,24 @@ class LocalNode:
         network: SimulatedNetwork,
         reload: Callable[[], None],
     ) -> None:
-        """`transport` is cmap's value of `system.qb_ipc_type`. `reload` lets every running node read its file
-        again, and raises ValueError or OSError if that fails."""
         self.engine = engine
         self.nodeid = nodeid
         self.reload = reload
         self.links = Links(nodeid, network)
         self.statistics = NodeStatistics(lambda: engine.model.now, self.links)
-        self.icmap = Icmap(self._derive, KEYS_AT_START if self.config.provider else ())
+        read_only = KEYS_AT_START if self.config.provider else ()
+        self.icmap = Icmap(self._derive_keys, read_only)
         self._transport = transport
         self._members = Members()
         self._ring_id: RingId | None = None
 
     @property
     def config(self) -> cluster.ClusterConfig:
-        """The configuration that is in force."""
+        """The current configuration."""
         return self.engine.model.config
 
     def changed(self) -> None:
-        """Take over a change in the cluster. The services are told after this."""
+        """Update the state after a change in the model. This runs before the services are notified."""
         model = self.engine.model
         node = model.node(self.nodeid)
         self.links.update(model.now, self.config, node.members)
@@ -52,10 +59,12 @@ class LocalNode:
             self._ring_id = node.ring_id
             members = frozenset(node.members)
             self._members.update(self.config, members)
-            self.statistics.update(members)
-        self.icmap.outdate()
+            self.statistics.record_ring(members)
+        self.icmap.invalidate()
 
-    def _derive(self) -> CmapKeys:
-        runtime = self.engine.model.node(self.nodeid).runtime
-        published = {name: Key.of(*value) for name, value in runtime.items()}
-        return configured(self.config, self.nodeid, self._transport) | self._members.keys() | published
+    def _derive_keys(self) -> CmapKeys:
+        keys = config_keys(self.config, self.nodeid, self._transport)
+        keys |= self._members.keys()
+        for name, value in self.engine.model.node(self.nodeid).runtime.items():
+            keys[name] = Key.of(*value)
+        return keys

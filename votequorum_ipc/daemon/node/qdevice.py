@@ -1,4 +1,4 @@
-"""A simulated quorum device: it answers in time, always with the vote that it was told."""
+"""A simulated quorum device that always polls in time with a fixed vote."""
 
 from __future__ import annotations
 
@@ -20,59 +20,67 @@ _POLLS_PER_TIMEOUT = 3
 
 
 class SimulatedDevice:
-    """The registered device of one node. It is a client of the model, without a connection."""
+    """The quorum device of one node. It is a direct client of the model and uses no IPC.
+
+    Attributes:
+        is_running: False once the node has stopped or the device has been unregistered.
+
+    Raises:
+        Access: If no device is configured.
+        Exist: If a device with a different name is registered.
+    """
 
     def __init__(self, engine: Engine, nodeid: int, name: str, vote: bool) -> None:
-        """Raises `Access` if no device is configured, `Exist` if a device with another name is registered."""
-        if engine.model.config.device is None:  # votequorum lets it register, but gives it no votes
+        if engine.model.config.device is None:
+            # votequorum would accept the registration, but the device would have no votes.
             raise Access("quorum.device.model is not set")
         self.name = name
-        self.runs = True
-        """False once the node is down, or somebody has unregistered the device."""
+        self.is_running = True
         self._engine = engine
         self._vote = vote
         self._ring_id: RingId | None = None
-        self._refusal = CsErrorCode.OK
+        self._error = CsErrorCode.OK
         self._alarm = -1
         self._conn = engine.attach(nodeid, ServiceKind.VOTEQUORUM, self._receive)
-        engine.ask(self._conn, QdeviceRegister(name))
-        if not self.runs:
-            raise error_from_code(self._refusal, f"node {nodeid} cannot have a quorum device")
+        engine.submit(self._conn, QdeviceRegister(name))
+        if not self.is_running:
+            raise error_from_code(self._error, f"cannot register a quorum device on node {nodeid}")
 
-    def vote(self, vote: bool) -> bool:
-        """Change the vote. Return whether the device still runs."""
+    def set_vote(self, vote: bool) -> None:
+        """Change the vote and poll immediately."""
         self._vote = vote
         self._poll()
-        return self.runs
 
     def withdraw(self) -> None:
-        if self.runs:
-            self._engine.ask(self._conn, QdeviceUnregister(self.name))
-            self._end()
+        """Unregister the device and stop polling."""
+        if self.is_running:
+            self._engine.submit(self._conn, QdeviceUnregister(self.name))
+            self._stop()
 
     def _receive(self, output: Output) -> None:
         if isinstance(output, NodelistNotification):
             self._ring_id = output.ring_id
             self._poll()
         elif isinstance(output, ConnectionClosed):
-            self._end()
+            self._stop()
         elif isinstance(output, Response) and isinstance(output.request, QdeviceRegister | QdevicePoll):
-            # MESSAGE_ERROR: a new ring has formed.
+            # MESSAGE_ERROR only means that a new ring has formed since the poll was sent.
             if output.error not in (CsErrorCode.OK, CsErrorCode.MESSAGE_ERROR):
-                self._refusal = output.error
-                self._end()
+                self._error = output.error
+                self._stop()
             elif isinstance(output.request, QdeviceRegister):
-                self._engine.ask(self._conn, TrackStart())
+                self._engine.submit(self._conn, TrackStart())
 
     def _poll(self) -> None:
         self._engine.cancel_alarm(self._alarm)
-        if self.runs and self._ring_id is not None:
-            self._engine.ask(self._conn, QdevicePoll(self.name, self._vote, self._ring_id))
+        if self.is_running and self._ring_id is not None:
+            self._engine.submit(self._conn, QdevicePoll(self.name, self._vote, self._ring_id))
         device = self._engine.model.config.device
-        if self.runs and device is not None:
-            self._alarm = self._engine.set_alarm(device.timeout / 1000 / _POLLS_PER_TIMEOUT, self._poll)
+        if self.is_running and device is not None:
+            interval = device.timeout / 1000 / _POLLS_PER_TIMEOUT
+            self._alarm = self._engine.set_alarm(interval, self._poll)
 
-    def _end(self) -> None:
-        self.runs = False
+    def _stop(self) -> None:
+        self.is_running = False
         self._engine.cancel_alarm(self._alarm)
         self._engine.detach(self._conn)

@@ -1,10 +1,13 @@
-"""A shutdown that a client has requested: the votes of the clients that track, and the decision.
+"""cfg's shutdown protocol: a client requests a shutdown, and the tracking clients vote on it.
 
-Strategy: there is one shutdown at a time. As in corosync, three numbers decide: how many clients should vote,
-how many have agreed, and how many have refused. A client that leaves agrees. The requester gets its answer
-when all have voted or the time is up. Source: exec/cfg.c of corosync 3.1.7. Its quirks are kept if clients
-can see them: every reply counts, even several from one client, and only trackers that once requested a
-shutdown are told that the time is up.
+Only one shutdown can be pending. As in corosync, the decision uses three counters: expected votes, yes votes
+and no votes. A client that disconnects counts as a yes. The requester gets its response when all votes are in
+or the timeout expires.
+
+Quirks that clients can observe are preserved. Every reply is counted, even repeated ones from one client, and
+only trackers that have themselves requested a shutdown at some point are notified of a timeout.
+
+Source: exec/cfg.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -20,104 +23,112 @@ from ..connection import ServerConnection
 from ..engine import Engine
 
 DEFAULT_SHUTDOWN_TIMEOUT: Final = 5000
-"""How many milliseconds the trackers have to vote (exec/cfg.c)."""
+"""The time that trackers have to vote, in milliseconds (exec/cfg.c)."""
 
 
 class Shutdown:
-    def __init__(self, engine: Engine, carry_out: Callable[[], None]) -> None:
-        """`carry_out` shuts the node down."""
+    """The shutdown state of one node. `stop_node` is called when a shutdown is approved."""
+
+    def __init__(self, engine: Engine, stop_node: Callable[[], None]) -> None:
         self._engine = engine
-        self._carry_out = carry_out
+        self._stop_node = stop_node
+        # Maps each tracking client to its latest vote.
         self._trackers: dict[ServerConnection, bool | None] = {}
-        """The clients that track, and the last vote of each."""
-        self._asked_before: WeakSet[ServerConnection] = WeakSet()
+        self._past_requesters: WeakSet[ServerConnection] = WeakSet()
         self._requester: ServerConnection | None = None
         self._flags = 0
-        self._agreed = self._refused = self._expected = 0
+        self._expected_votes = 0
+        self._yes_votes = 0
+        self._no_votes = 0
         self._alarm = -1
 
     def track(self, client: ServerConnection) -> None:
-        """Let this client vote about shutdowns, including one that is under way."""
+        """Let a client vote on shutdowns, including one that is already pending."""
         if client in self._trackers:
             return
         self._trackers[client] = None
         if self._requester is not None:
-            self._expected += 1
-            client.notify(self._question(CsErrorCode.OK))
+            self._expected_votes += 1
+            self._notify(client, CsErrorCode.OK)
 
     def request(self, client: ServerConnection, flags: int, timeout: int) -> None:
-        """Handle a request for a shutdown, and answer it now or when it is decided. `timeout` is in
-        milliseconds."""
+        """Handle a shutdown request, and respond once it is decided. `timeout` is in milliseconds."""
         if flags == ShutdownFlags.IMMEDIATE:
-            _answer(client, CsErrorCode.OK)
-            self._carry_out()
+            _respond(client, CsErrorCode.OK)
+            self._stop_node()
             return
         if self._requester is not None:
-            _answer(client, CsErrorCode.EXIST)
+            _respond(client, CsErrorCode.EXIST)
             return
-        self._asked_before.add(client)
-        self._requester, self._flags = client, flags
-        self._agreed = self._refused = 0
-        others = [tracker for tracker in self._trackers if tracker is not client]
-        self._expected = len(others)
-        for tracker in others:
-            self._trackers[tracker] = None
-        if others:
-            self._alarm = self._engine.set_alarm(timeout / 1000, self._time_is_up)
-            for tracker in others:
-                tracker.notify(self._question(CsErrorCode.OK))
-        else:
+
+        voters = [tracker for tracker in self._trackers if tracker is not client]
+        self._past_requesters.add(client)
+        self._requester = client
+        self._flags = flags
+        self._expected_votes = len(voters)
+        self._yes_votes = 0
+        self._no_votes = 0
+        if not voters:
             self._decide()
+            return
+        self._trackers.update(dict.fromkeys(voters))
+        self._alarm = self._engine.set_alarm(timeout / 1000, self._on_timeout)
+        for voter in voters:
+            self._notify(voter, CsErrorCode.OK)
 
     def reply(self, client: ServerConnection, agrees: bool) -> CsErrorCode:
-        """Count a vote. Return ACCESS if no shutdown is under way."""
+        """Count a vote. Returns ACCESS if no shutdown is pending."""
         if self._requester is None:
             return CsErrorCode.ACCESS
         if client in self._trackers:
             self._trackers[client] = agrees
-        self._agreed += agrees
-        self._refused += not agrees
+        if agrees:
+            self._yes_votes += 1
+        else:
+            self._no_votes += 1
         return CsErrorCode.OK
 
-    def forget(self, client: ServerConnection) -> None:
-        """Stop asking a client, which counts as agreement. If it has requested the shutdown, cancel that."""
+    def untrack(self, client: ServerConnection) -> None:
+        """Remove a client, which turns its vote into a yes and cancels a shutdown that it requested."""
         if client is self._requester:
             self._finish(CsErrorCode.BUSY)
-        if client in self._trackers:
-            vote = self._trackers.pop(client)
-            self._agreed -= vote is True
-            self._refused -= vote is False
-            self._agreed += 1
-            self.check()
+        if client not in self._trackers:
+            return
+        vote = self._trackers.pop(client)
+        if vote is False:
+            self._no_votes -= 1
+        if vote is not True:
+            self._yes_votes += 1
+        self.decide_if_complete()
 
-    def check(self) -> None:
-        """Decide if all clients have voted."""
-        if self._requester is not None and self._agreed + self._refused >= self._expected:
+    def decide_if_complete(self) -> None:
+        """Decide the pending shutdown if all votes are in."""
+        if self._requester is not None and self._yes_votes + self._no_votes >= self._expected_votes:
             self._decide()
 
     def _decide(self) -> None:
-        if self._agreed >= self._expected or self._flags == ShutdownFlags.REGARDLESS:
+        if self._yes_votes >= self._expected_votes or self._flags == ShutdownFlags.REGARDLESS:
             self._finish(CsErrorCode.OK)
-            self._carry_out()
+            self._stop_node()
         else:
             self._finish(CsErrorCode.BUSY)
 
-    def _time_is_up(self) -> None:
-        self._refused = self._expected
-        self.check()
-        for tracker in self._asked_before & self._trackers.keys():
-            tracker.notify(self._question(CsErrorCode.TIMEOUT))
+    def _on_timeout(self) -> None:
+        self._no_votes = self._expected_votes
+        self.decide_if_complete()
+        for tracker in self._past_requesters & self._trackers.keys():
+            self._notify(tracker, CsErrorCode.TIMEOUT)
 
     def _finish(self, error: CsErrorCode) -> None:
-        requester, self._requester = self._requester, None
+        requester = self._requester
+        self._requester = None
         self._engine.cancel_alarm(self._alarm)
         if requester is not None:
-            _answer(requester, error)
+            _respond(requester, error)
 
-    def _question(self, error: CsErrorCode) -> bytes:
-        raw: bytes = wire.TESTSHUTDOWN.encode(error=error, flags=self._flags)
-        return raw
+    def _notify(self, client: ServerConnection, error: CsErrorCode) -> None:
+        client.notify(wire.TESTSHUTDOWN.encode(error=error, flags=self._flags))
 
 
-def _answer(client: ServerConnection, error: CsErrorCode) -> None:
+def _respond(client: ServerConnection, error: CsErrorCode) -> None:
     client.respond(wire.TRYSHUTDOWN_RESPONSE.encode(error=error))

@@ -1,1 +1,1 @@
-"""The services of a node of a simulated cluster, one module each."""
+"""The services of a simulated node, one per module."""

@@ -1,141 +1,161 @@
-"""The common part of a node's services, and of those that the model implements."""
+"""Base classes and route builders for the services of a simulated node."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from typing import Any, ClassVar, Final
 
 from ... import cluster
 from ...errors import CsErrorCode
-from ...types import NodeInfo, TrackFlags
+from ...types import NodeInfo, RingId, TrackFlags
 from ...wire import SERVICES, Kind, Layout, votequorum
 from ..connection import ServerConnection
 from ..node.local import LocalNode
 from ..service import Handler, Service, status
 
+_KNOWN_TRACK_FLAGS: Final = int(TrackFlags.CURRENT | TrackFlags.CHANGES | TrackFlags.CHANGES_ONLY)
+
+Reply = Mapping[str, Any] | CsErrorCode | bytes
+"""The fields of a response, an error code, or an encoded response."""
+
 
 class NodeService(Service):
-    """A service of one node of a simulated cluster."""
+    """A service of a simulated node."""
 
     number: ClassVar[int]
-    """The service's place in `enum corosync_service_types` of corodefs.h."""
+    """The service's value in `enum corosync_service_types` (corodefs.h)."""
 
     waits_for_sync: ClassVar[bool] = True
-    """Whether requests stay unread while the node's membership changes (exec/ipc_glue.c)."""
+    """Whether requests are left unread during a membership change (exec/ipc_glue.c)."""
+
+    serves_new_clients_during_sync: ClassVar[bool] = True
+    """Whether, with `detection_delay`, a client that connects during a membership change is served. corosync
+    only throttles the connections that exist when the change starts."""
 
     def __init__(self, local: LocalNode) -> None:
         self.local = local
         self.engine = local.engine
         self.nodeid = local.nodeid
+        # Maps each client that connected during a membership change to the ring that was forming.
+        self._exempt_clients: dict[ServerConnection, RingId] = {}
 
     def connected(self, client: ServerConnection) -> None:
+        if self.paused and self.serves_new_clients_during_sync and self.engine.model.detection_delay:
+            self._exempt_clients[client] = self.node.ring_id
         self.local.statistics.add_client(self.number, client)
 
     def disconnected(self, client: ServerConnection) -> None:
+        self._exempt_clients.pop(client, None)
         self.local.statistics.remove_client(client)
+
+    def is_paused_for(self, client: ServerConnection) -> bool:
+        if client in self._exempt_clients and self._exempt_clients[client] == self.node.ring_id:
+            return False
+        return self.paused
 
     @property
     def node(self) -> cluster.NodeModel:
-        """The model of this node. Raises `Library` if it is down."""
+        """The model of this node. Raises `Library` if the node is down."""
         return self.engine.model.node(self.nodeid)
 
     def changed(self) -> None:
-        """Called after each change in the cluster, while the node is up."""
+        """Called after each change in the cluster, as long as the node is up."""
 
 
-Reply = Mapping[str, Any] | CsErrorCode | bytes
-"""The fields of a response, an error, or the bytes of the whole response."""
+class ModelService(NodeService):
+    """A service that the model implements. This class only encodes and decodes its messages."""
+
+    events: ClassVar[Mapping[type, Callable[[Any], bytes]]]
+    """The encoder for each event type."""
+
+    def __init__(self, local: LocalNode) -> None:
+        super().__init__(local)
+        self._conns: dict[ServerConnection, cluster.Conn] = {}
+        self._response_layouts: dict[type, Layout] = {}
+
+    def connected(self, client: ServerConnection) -> None:
+        super().connected(client)
+        kind = cluster.ServiceKind(self.name)
+        self._conns[client] = self.engine.attach(self.nodeid, kind, partial(self._deliver, client))
+
+    def disconnected(self, client: ServerConnection) -> None:
+        super().disconnected(client)
+        conn = self._conns.pop(client, None)
+        if conn is not None:
+            self.engine.detach(conn)
+
+    def submit(self, client: ServerConnection, layout: Layout, request: cluster.Request) -> None:
+        """Pass a request, which was decoded with `layout`, to the model."""
+        if layout.is_answered:
+            self._response_layouts[type(request)] = response_to(self.name, layout)
+        self.engine.submit(self._conns[client], request)
+
+    def _deliver(self, client: ServerConnection, output: cluster.Output) -> None:
+        if isinstance(output, cluster.ConnectionClosed):
+            client.close()
+        elif isinstance(output, cluster.Response):
+            client.respond(self._encode_response(output))
+        else:
+            encode = self.events[type(output)]
+            client.notify(encode(output))
+
+    def _encode_response(self, response: cluster.Response) -> bytes:
+        layout = self._response_layouts[type(response.request)]
+        if response.value is None:
+            return status(layout, response.error)
+        # On the wire, the error code is followed by the value or, for NodeInfo, by its fields in order.
+        values: list[object] = [response.error]
+        if isinstance(response.value, NodeInfo):
+            values.extend(response.value)
+        else:
+            values.append(response.value)
+        return layout.encode(**dict(zip(layout.fields, values, strict=True)))
 
 
-def reply(layout: Layout, answer: Callable[[Any, ServerConnection, Any], Reply]) -> tuple[Layout, Handler]:
-    """Return a row of a service's table. Its handler sends what `answer` returns."""
+def reply(layout: Layout, respond: Callable[[Any, ServerConnection, Any], Reply]) -> tuple[Layout, Handler]:
+    """Build a route whose handler sends the `Reply` that `respond` returns."""
 
     def handler(service: NodeService, client: ServerConnection, request: Any) -> None:
-        found = answer(service, client, request)
-        if not isinstance(found, bytes):
-            response = response_to(service.name, layout)
-            found = status(response, found) if isinstance(found, CsErrorCode) else response.encode(**found)
-        client.respond(found)
+        result = respond(service, client, request)
+        if isinstance(result, bytes):
+            client.respond(result)
+        elif isinstance(result, CsErrorCode):
+            client.respond(status(response_to(service.name, layout), result))
+        else:
+            client.respond(response_to(service.name, layout).encode(**result))
+
+    return layout, handler
+
+
+def forward(layout: Layout, convert: Callable[[Any], cluster.Request]) -> tuple[Layout, Handler]:
+    """Build a route of a `ModelService`. `convert` turns the decoded message into a request for the model."""
+
+    def handler(service: ModelService, client: ServerConnection, message: Any) -> None:
+        service.submit(client, layout, convert(message))
 
     return layout, handler
 
 
 @cache
 def response_to(service: str, request: Layout) -> Layout:
-    """Return the layout of a response. It has the name of the request, or is the one that most requests to
-    votequorum have."""
-    own = (each for each in SERVICES[service] if (each.name, each.kind) == (request.name, Kind.RESPONSE))
-    return next(own, votequorum.STATUS_RESPONSE)
+    """Return the response layout with the same name as a request, or else votequorum's generic status."""
+    for layout in SERVICES[service]:
+        if layout.kind is Kind.RESPONSE and layout.name == request.name:
+            return layout
+    return votequorum.STATUS_RESPONSE
 
 
-class ModelService(NodeService):
-    """A service that the model implements. This class only converts from and to bytes."""
+def encoder(layout: Layout, fields: Sequence[str]) -> Callable[[Any], bytes]:
+    """Return an encoder for an event type. `fields` names the wire field for each of its attributes."""
 
-    events: ClassVar[Mapping[type, Callable[[Any], bytes]]]
-    """A function for each type of event, which returns its bytes."""
-
-    def __init__(self, local: LocalNode) -> None:
-        super().__init__(local)
-        self.conns: dict[ServerConnection, cluster.Conn] = {}
-        self.responses: dict[type, Layout] = {}
-        """The response to each type of request that a client has made. After the error, it has the answer's
-        value, or that value's fields."""
-
-    def connected(self, client: ServerConnection) -> None:
-        super().connected(client)
-        kind = cluster.ServiceKind(self.name)
-        self.conns[client] = self.engine.attach(self.nodeid, kind, partial(self._deliver, client))
-
-    def disconnected(self, client: ServerConnection) -> None:
-        super().disconnected(client)
-        conn = self.conns.pop(client, None)
-        if conn is not None:
-            self.engine.detach(conn)
-
-    def _deliver(self, client: ServerConnection, output: cluster.Output) -> None:
-        if isinstance(output, cluster.ConnectionClosed):
-            client.close()
-        elif isinstance(output, cluster.Response):
-            client.respond(self._encode(output))
-        else:
-            client.notify(self.events[type(output)](output))
-
-    def _encode(self, response: cluster.Response) -> bytes:
-        layout = self.responses[type(response.request)]
-        value = response.value
-        if value is None:
-            return status(layout, response.error)
-        values = value if isinstance(value, NodeInfo) else (value,)
-        return layout.encode(**dict(zip(layout.fields, (response.error, *values), strict=True)))
-
-
-def encoder(layout: Layout, names: str) -> Callable[[Any], bytes]:
-    """Return a function that makes a message of a value. `names` are the message's fields, in the value's
-    order."""
-
-    def encode(value: Any) -> bytes:
-        values = (getattr(value, name) for name in value.__match_args__)
-        return layout.encode(**dict(zip(names.split(), values, strict=True)))
+    def encode(event: Any) -> bytes:
+        values = [getattr(event, name) for name in event.__match_args__]
+        return layout.encode(**dict(zip(fields, values, strict=True)))
 
     return encode
 
 
-_TRACK_FLAGS: Final = int(TrackFlags.CURRENT | TrackFlags.CHANGES | TrackFlags.CHANGES_ONLY)
-
-
 def track_flags(number: int) -> TrackFlags:
-    """Return the known flags of a request. An enumeration would remember every unknown number."""
-    return TrackFlags(number & _TRACK_FLAGS)
-
-
-def ask(layout: Layout, translate: Callable[[Any], cluster.Request]) -> tuple[Layout, Handler]:
-    """Return a row of a `ModelService`'s table. `translate` turns a message into a request to the model."""
-
-    def handler(service: ModelService, client: ServerConnection, message: Any) -> None:
-        request = translate(message)
-        if layout.is_answered:
-            service.responses[type(request)] = response_to(service.name, layout)
-        service.engine.ask(service.conns[client], request)
-
-    return layout, handler
+    """Convert a request's track flags. Unknown bits are dropped, because enum caches every value it sees."""
+    return TrackFlags(number & _KNOWN_TRACK_FLAGS)

@@ -1,7 +1,9 @@
-"""The cfg service: addresses and links of the nodes, reloading, killing nodes and shutting down.
+"""The cfg service: node addresses and link status, configuration reloads, and killing or stopping nodes.
 
-Strategy: the simulation carries out each order. The response goes out first, as in corosync, where the order
-has to travel round the ring. Source: exec/cfg.c and exec/totemknet.c of corosync 3.1.7.
+The response to a kill or shutdown is sent before the node stops, as in corosync, where the command first has
+to travel around the ring.
+
+Source: exec/cfg.c and exec/totemknet.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ from __future__ import annotations
 import ipaddress
 import logging
 import socket
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar
 
 from ..._util.printing import printable
 from ...errors import CsErrorCode
@@ -23,9 +25,6 @@ from ..node.shutdown import DEFAULT_SHUTDOWN_TIMEOUT, Shutdown
 from ..service import Route, routes, status
 from .base import NodeService, Reply, reply
 
-_ONWIRE: Final = dict.fromkeys(("onwire_min", "onwire_max", "onwire_ver"), 0)
-"""The versions of knet's own protocol. Debian's corosync 3.1.7 does not ask knet for them."""
-
 _log = logging.getLogger(__name__)
 
 
@@ -35,42 +34,53 @@ class CfgService(NodeService):
 
     def __init__(self, local: LocalNode) -> None:
         super().__init__(local)
-        self._shutdown = Shutdown(local.engine, self._leave)
+        self._shutdown = Shutdown(local.engine, self._stop_node)
 
     def disconnected(self, client: ServerConnection) -> None:
         super().disconnected(client)
-        self._shutdown.forget(client)
+        self._shutdown.untrack(client)
 
-    def _leave(self) -> None:
+    def _stop_node(self) -> None:
         self.engine.apply(self.engine.model.leave, self.nodeid)
 
     def _addresses(self, nodeid: int) -> dict[int, str]:
-        found = (addresses(node) for node in self.local.config.nodes if node.nodeid == nodeid)
-        return {number: address for number, address in next(found, {}).items() if number < wire.MAX_LINKS}
+        """Return a node's addresses by link number, or an empty dict if the node is unknown."""
+        try:
+            node = self.local.config.node(nodeid)
+        except KeyError:
+            return {}
+        return {number: address for number, address in addresses(node).items() if number < wire.MAX_LINKS}
+
+    def _local_get(self, client: ServerConnection, request: Any) -> Reply:
+        return {"local_nodeid": self.nodeid}
 
     def _get_node_addrs(self, client: ServerConnection, request: Any) -> Reply:
-        found = [_packed(address) for address in self._addresses(request.nodeid or self.nodeid).values()]
-        if not found:
+        node_addresses = self._addresses(request.nodeid or self.nodeid)
+        if not node_addresses:
             return CsErrorCode.NOT_EXIST
-        raw = b"".join(raw for _, raw in found)
-        return {"family": found[0][0], "num_addrs": len(found), "addrs": raw}
+        families, packed = zip(*map(_pack_address, node_addresses.values()), strict=True)
+        return {"family": families[0], "num_addrs": len(packed), "addrs": b"".join(packed)}
 
     def _nodestatusget(self, client: ServerConnection, request: Any) -> Reply:
-        links, peer = self.local.links, request.nodeid
-        ours, theirs = self._addresses(self.nodeid), self._addresses(peer)
-        if not theirs or request.version != wire.NODE_STATUS_V1:
-            error = CsErrorCode.NOT_SUPPORTED if theirs else CsErrorCode.FAILED_OPERATION
-            return status(wire.NODESTATUSGET_ERROR, error)
-        described = [bytes(wire.LINK_STATUS.sizeof())] * wire.MAX_LINKS
-        for number in {*links.numbers(peer)} & ours.keys():
-            described[number] = wire.LINK_STATUS.build(
+        peer = request.nodeid
+        peer_addresses = self._addresses(peer)
+        if not peer_addresses:
+            return status(wire.NODESTATUSGET_ERROR, CsErrorCode.FAILED_OPERATION)
+        if request.version != wire.NODE_STATUS_V1:
+            return status(wire.NODESTATUSGET_ERROR, CsErrorCode.NOT_SUPPORTED)
+
+        links = self.local.links
+        local_addresses = self._addresses(self.nodeid)
+        link_status = [bytes(wire.LINK_STATUS.sizeof())] * wire.MAX_LINKS
+        for number in local_addresses.keys() & links.numbers(peer):
+            link_status[number] = wire.LINK_STATUS.build(
                 {
                     "enabled": 1,
                     "connected": links.connected(peer, number),
                     "dynconnected": 0,
                     "mtu": links.mtu(peer, number),
-                    "src_ipaddr": ours[number],
-                    "dst_ipaddr": theirs[number],
+                    "src_ipaddr": local_addresses[number],
+                    "dst_ipaddr": peer_addresses[number],
                 }
             )
         return {
@@ -79,37 +89,48 @@ class CfgService(NodeService):
             "reachable": int(links.reachable(peer)),
             "remote": 0,
             "external": 0,
-            **_ONWIRE,
-            "link_status": b"".join(described),
+            # Debian's corosync 3.1.7 does not query knet for its on-wire protocol versions.
+            "onwire_min": 0,
+            "onwire_max": 0,
+            "onwire_ver": 0,
+            "link_status": b"".join(link_status),
         }
 
     def _ringstatusget(self, client: ServerConnection, request: Any) -> Reply:
         if wire.RINGSTATUSGET_RESPONSE.least_size > client.max_msg_size:
-            # corosync loses an answer that does not fit into the client's ring.
+            # corosync would silently drop a response that does not fit into the client's ring.
             return status(REFUSAL, CsErrorCode.NO_MEMORY)
-        names = [f"{number} {address}" for number, address in self._addresses(self.nodeid).items()]
-        statuses = [self._ring_status(number) for number in self._addresses(self.nodeid)]
-        raw = wire.INTERFACES.build({"interface_name": _filled(names), "interface_status": _filled(statuses)})
-        return {"interface_count": len(names), "interfaces": raw}
+        names = []
+        statuses = []
+        for number, address in self._addresses(self.nodeid).items():
+            names.append(f"{number} {address}")
+            statuses.append(self._ring_status(number))
+        padding = [""] * (wire.MAX_INTERFACES - len(names))
+        interfaces = wire.INTERFACES.build(
+            {"interface_name": names + padding, "interface_status": statuses + padding}
+        )
+        return {"interface_count": len(names), "interfaces": interfaces}
 
     def _ring_status(self, number: int) -> str:
-        """Return a character for each node, by id: the bits of its link, or n for this node."""
-        links, characters = self.local.links, []
+        """Return the status string of a link, with one character per node in id order."""
+        links = self.local.links
+        characters = []
         for nodeid in sorted(self.local.config.nodeids):
             if nodeid == self.nodeid:
-                characters.append("n")
-            elif number in links.numbers(nodeid):
-                characters.append("3" if links.connected(nodeid, number) else "1")
+                characters.append("n")  # the local node
+            elif number not in links.numbers(nodeid):
+                characters.append("d")  # no such link
+            elif links.connected(nodeid, number):
+                characters.append("3")  # enabled and connected
             else:
-                characters.append("d")
+                characters.append("1")  # enabled only
         return "".join(characters)
 
     def _reload_config(self, client: ServerConnection, request: Any) -> Reply:
         try:
             self.local.reload()
         except (ValueError, OSError) as error:
-            reason = printable(str(error))
-            _log.warning("node %d: the configuration is not reloaded: %s", self.nodeid, reason)
+            _log.warning("node %d: cannot reload the configuration: %s", self.nodeid, printable(str(error)))
             return CsErrorCode.INVALID_PARAM
         return CsErrorCode.OK
 
@@ -123,15 +144,15 @@ class CfgService(NodeService):
 
     def _tryshutdown(self, client: ServerConnection, request: Any) -> None:
         timeout = self.local.icmap.number("cfg.shutdown_timeout", ValueType.UINT32)
-        self._shutdown.request(
-            client, request.flags, DEFAULT_SHUTDOWN_TIMEOUT if timeout is None else timeout
-        )
+        if timeout is None:
+            timeout = DEFAULT_SHUTDOWN_TIMEOUT
+        self._shutdown.request(client, request.flags, timeout)
 
     def _replytoshutdown(self, client: ServerConnection, request: Any) -> None:
         error = self._shutdown.reply(client, bool(request.response))
-        # corosync answers the requester first. But two connections have no common order.
+        # corosync responds to the requester first, but clients cannot observe the order across connections.
         client.respond(wire.REPLYTOSHUTDOWN_RESPONSE.encode(error=error))
-        self._shutdown.check()
+        self._shutdown.decide_if_complete()
 
     def _trackstart(self, client: ServerConnection, request: Any) -> Reply:
         self._shutdown.track(client)
@@ -139,7 +160,7 @@ class CfgService(NodeService):
 
     def _trackstop(self, client: ServerConnection, request: Any) -> None:
         client.respond(wire.TRACKSTOP_RESPONSE.encode())
-        self._shutdown.forget(client)
+        self._shutdown.untrack(client)
 
     routes: ClassVar[dict[int, Route]] = routes(
         reply(wire.RINGSTATUSGET, _ringstatusget),
@@ -150,19 +171,15 @@ class CfgService(NodeService):
         reply(wire.RELOAD_CONFIG, _reload_config),
         reply(wire.REOPEN_LOG_FILES, lambda *_: CsErrorCode.OK),
         reply(wire.GET_NODE_ADDRS, _get_node_addrs),
-        reply(wire.LOCAL_GET, lambda self, *_: {"local_nodeid": self.nodeid}),
+        reply(wire.LOCAL_GET, _local_get),
         reply(wire.NODESTATUSGET, _nodestatusget),
         reply(wire.TRACKSTART, _trackstart),
         (wire.TRACKSTOP, _trackstop),
     )
 
 
-def _filled(texts: list[str]) -> list[str]:
-    return texts + [""] * (wire.MAX_INTERFACES - len(texts))
-
-
-def _packed(text: str) -> tuple[int, bytes]:
-    """Return the family and the bytes of an address. A host name becomes zeros, which clients skip."""
+def _pack_address(text: str) -> tuple[int, bytes]:
+    """Return the family and the bytes of an address. A host name becomes all zeros, which clients skip."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:

@@ -1,8 +1,9 @@
-"""The cmap service: both maps of a node, to read, iterate over, write and follow.
+"""The cmap service: reading, iterating, writing and tracking the keys of a node's two maps.
 
-Strategy: a client uses one of two maps, which answer the same requests; `icmap` and `stats` decide about keys
-and who may change them. votequorum watches what clients write below `quorum.`, as in corosync. Source:
-exec/cmap.c and exec/votequorum.c (`votequorum_refresh_config`) of corosync 3.1.7.
+Each client selects one of the maps, `Icmap` or `NodeStatistics`. They have the same interface, and each
+defines its own keys and their permissions. As in corosync, votequorum reacts to writes under `quorum.`.
+
+Sources: exec/cmap.c, and `votequorum_refresh_config` in exec/votequorum.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -17,69 +18,70 @@ from ..._util.printing import printable
 from ...cluster import ConfigurationError
 from ...errors import CsErrorCode
 from ...types import ALL_TRACK_TYPES, TrackType, ValueType
-from ...wire import Layout
 from ...wire import cmap as wire
 from ..connection import ServerConnection
 from ..limits import MAX_HANDLES
 from ..node.icmap import Icmap
-from ..node.keys import CmapKeys, Key, rewritten
+from ..node.keys import CmapKeys, Key, config_from_keys
 from ..node.local import LocalNode
 from ..node.stats import NodeStatistics
-from ..service import Handler, Route, routes
+from ..service import Route, routes
 from .base import NodeService, Reply, reply
 
 CANCEL_WAIT_FOR_ALL: Final = "quorum.cancel_wait_for_all"
-"""The key that an operator sets to 1 to end waiting (votequorum(5))."""
+"""The key that an operator sets to 1 to stop waiting for all nodes (votequorum(5))."""
 
-_KNOWN_BITS: Final = int(ALL_TRACK_TYPES)
-"""All known flags as a plain number. The complement of an enumeration would lack unknown bits."""
+_UNKNOWN_TRACK_BITS: Final = ~int(ALL_TRACK_TYPES)  # Inverting the enum itself would omit unknown bits.
 
-_COMES_AND_GOES: Final = TrackType.ADD | TrackType.DELETE
+_ADD_AND_DELETE: Final = TrackType.ADD | TrackType.DELETE
+
+_NO_VALUE: Final = Key.of(ValueType.UINT64, 0)
+"""The value reported for a statistic that no longer exists."""
+
+_Map = Icmap | NodeStatistics
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass
 class _Tracker:
-    """A key or prefix that a client follows. `number` is the id that the client has given it."""
+    """A key or prefix that a client tracks."""
 
     key: str
-    kinds: TrackType
-    number: int
-    before: CmapKeys = field(default_factory=dict)
-    """The statistics that it follows, as they were when the client was last told."""
+    track_type: TrackType
+    inst_handle: int
+    """The id that the client has chosen for the tracker."""
+    reported: CmapKeys = field(default_factory=dict)
+    """The tracked statistics as of the last notification."""
 
-    def rank(self) -> tuple[bool, int]:
-        """Sort by who is told first: trackers of the key itself, then those of the longest prefixes. Of equal
-        trackers, the latest is first (libqb's trie.c)."""
-        return TrackType.PREFIX in self.kinds, -len(self.key)
+    @property
+    def is_prefix(self) -> bool:
+        return TrackType.PREFIX in self.track_type
 
-    def follows(self, key: str, change: TrackType) -> bool:
-        matches = key.startswith(self.key) if TrackType.PREFIX in self.kinds else key == self.key
-        return matches and change in self.kinds
+    def sort_key(self) -> tuple[bool, int]:
+        """Order trackers as libqb's trie.c notifies them: exact matches first, then the longest prefixes."""
+        return self.is_prefix, -len(self.key)
 
-
-_Map = Icmap | NodeStatistics
-"""The two maps have the same methods."""
+    def matches(self, key: str, change: TrackType) -> bool:
+        if change not in self.track_type:
+            return False
+        if self.is_prefix:
+            return key.startswith(self.key)
+        return key == self.key
 
 
 @dataclass
 class _Client:
-    """A client's open iterators and trackers, and its current map."""
+    """A client's current map, iterators and trackers."""
 
     map: _Map
     iterators: dict[int, Iterator[str]] = field(default_factory=dict)
     trackers: dict[int, _Tracker] = field(default_factory=dict)
-    """The client's trackers, the latest first."""
     handles: Iterator[int] = field(default_factory=lambda: itertools.count(1))
 
-    def full(self) -> bool:
+    @property
+    def is_at_limit(self) -> bool:
         return len(self.iterators) + len(self.trackers) >= MAX_HANDLES
-
-
-def _writes(layout: Layout, change: Callable[[_Map, Any], CsErrorCode]) -> tuple[Layout, Handler]:
-    """Return a row for a request that changes a key."""
-    return reply(layout, lambda service, client, request: service.write(client, request, change))
 
 
 class CmapService(NodeService):
@@ -100,160 +102,187 @@ class CmapService(NodeService):
     def disconnected(self, client: ServerConnection) -> None:
         super().disconnected(client)
         self._clients.pop(client, None)
-        self._watch()
+        self._update_watch()
 
-    # --- following changes ---
+    # Tracking
 
     def changed(self) -> None:
-        """Tell clients which statistics have appeared, disappeared or changed. corosync looks once a
-        second."""
+        """Notify the trackers of statistics. corosync polls for these changes once per second."""
         for client, tracker in self._trackers(self._stats):
-            before, now = tracker.before, self._followed(tracker)
-            tracker.before = now
-            changes = dict.fromkeys(before.keys() - now.keys(), TrackType.DELETE)
-            changes |= dict.fromkeys(now.keys() - before.keys(), TrackType.ADD)
-            changes = {name: change for name, change in changes.items() if change in tracker.kinds}
-            changes |= {name: TrackType.MODIFY for name in now if now[name] != before.get(name, _GONE)}
-            for name, change in sorted(changes.items()):
-                # corosync also sends the new value as the old one.
-                value = self._stats.get(name) or _GONE
-                client.notify(_notification(tracker.number, name, change, value, value))
+            old = tracker.reported
+            new = self._tracked_statistics(tracker)
+            tracker.reported = new
+            for name in sorted(old.keys() | new.keys()):
+                change = _statistic_change(tracker, old.get(name), new.get(name))
+                if change is not None:
+                    # corosync sends the new value as the old value too.
+                    value = self._stats.get(name) or _NO_VALUE
+                    client.notify(_encode_notification(tracker, name, change, value, value))
 
-    def _followed(self, tracker: _Tracker) -> CmapKeys:
-        """Return the statistics that a tracker follows. For a prefix, only their names matter."""
-        if TrackType.PREFIX in tracker.kinds:
-            return dict.fromkeys(self._stats.names(tracker.key), _GONE)
+    def _tracked_statistics(self, tracker: _Tracker) -> CmapKeys:
+        """Return the statistics that a tracker covers. A prefix tracker ignores their values."""
+        if tracker.is_prefix:
+            return dict.fromkeys(self._stats.names(tracker.key), _NO_VALUE)
         key = self._stats.get(tracker.key)
-        return {tracker.key: key} if key else {}
+        if key is None:
+            return {}
+        return {tracker.key: key}
 
-    def _trackers(self, of: _Map) -> list[tuple[ServerConnection, _Tracker]]:
-        """Return the trackers of a map, in the order in which they are told."""
-        return [
-            (client, tracker)
-            for client, state in self._clients.items()
-            if state.map is of
-            for tracker in sorted(state.trackers.values(), key=_Tracker.rank)
-        ]
+    def _trackers(self, tracked_map: _Map) -> list[tuple[ServerConnection, _Tracker]]:
+        """Return the trackers of a map in notification order. Among equal trackers, the newest is first."""
+        trackers = []
+        for client, state in self._clients.items():
+            if state.map is tracked_map:
+                newest_first = reversed(state.trackers.values())
+                for tracker in sorted(newest_first, key=_Tracker.sort_key):
+                    trackers.append((client, tracker))
+        return trackers
 
-    def _watch(self) -> None:
-        """Watch the keys while a client follows them. Otherwise, they need not be computed at each change."""
-        self._icmap.watch(self._tell if self._trackers(self._icmap) else None)
+    def _update_watch(self) -> None:
+        """Watch the default map only while it is tracked, because a watched map is recomputed eagerly."""
+        if self._trackers(self._icmap):
+            self._icmap.watch(self._on_key_change)
+        else:
+            self._icmap.watch(None)
 
-    def _tell(self, name: str, old: Key | None, new: Key | None) -> None:
-        change = TrackType.ADD if old is None else TrackType.DELETE if new is None else TrackType.MODIFY
+    def _on_key_change(self, name: str, old: Key | None, new: Key | None) -> None:
+        if old is None:
+            change = TrackType.ADD
+        elif new is None:
+            change = TrackType.DELETE
+        else:
+            change = TrackType.MODIFY
         for client, tracker in self._trackers(self._icmap):
-            if tracker.follows(name, change):
-                client.notify(_notification(tracker.number, name, change, old, new))
+            if tracker.matches(name, change):
+                client.notify(_encode_notification(tracker, name, change, old, new))
 
     def _track_add(self, client: ServerConnection, request: Any) -> Reply:
         state = self._clients[client]
-        if request.track_type & ~_KNOWN_BITS:
+        if request.track_type & _UNKNOWN_TRACK_BITS:
             return CsErrorCode.INVALID_PARAM
-        if state.full():
+        if state.is_at_limit:
             return CsErrorCode.NO_RESOURCES
-        kinds = TrackType(request.track_type)
-        # For a prefix, corosync only reports that keys appear and disappear (`stats_map_track_add`).
-        if state.map is self._stats and TrackType.PREFIX in kinds and _COMES_AND_GOES not in kinds:
-            return CsErrorCode.NOT_SUPPORTED
-        handle = next(state.handles)
-        tracker = _Tracker(request.key_name, kinds, request.track_inst_handle)
+        tracker = _Tracker(request.key_name, TrackType(request.track_type), request.track_inst_handle)
         if state.map is self._stats:
-            tracker.before = self._followed(tracker)
-        state.trackers = {handle: tracker, **state.trackers}
-        self._watch()
+            # For a prefix, corosync only reports added and deleted statistics (`stats_map_track_add`).
+            if tracker.is_prefix and _ADD_AND_DELETE not in tracker.track_type:
+                return CsErrorCode.NOT_SUPPORTED
+            tracker.reported = self._tracked_statistics(tracker)
+        handle = next(state.handles)
+        state.trackers[handle] = tracker
+        self._update_watch()
         return {"track_handle": handle}
 
     def _track_delete(self, client: ServerConnection, request: Any) -> Reply:
         tracker = self._clients[client].trackers.pop(request.track_handle, None)
-        self._watch()
-        return {"track_inst_handle": tracker.number} if tracker else CsErrorCode.BAD_HANDLE
+        if tracker is None:
+            return CsErrorCode.BAD_HANDLE
+        self._update_watch()
+        return {"track_inst_handle": tracker.inst_handle}
 
-    # --- reading ---
+    # Reading
 
     def _get(self, client: ServerConnection, request: Any) -> Reply:
-        # Some statistics depend on the time.
-        self.engine.now()
+        self.engine.now()  # Bring the clock up to date, because some statistics depend on it.
         key = self._clients[client].map.get(request.key_name)
-        room = request.value_len
-        if wire.GET_RESPONSE.least_size + room > client.max_msg_size:
+        buffer_size = request.value_len
+        if wire.GET_RESPONSE.least_size + buffer_size > client.max_msg_size:
             return CsErrorCode.NO_MEMORY
         if key is None:
             return CsErrorCode.NOT_EXIST
-        if 0 < room < len(key.raw):
+        if 0 < buffer_size < len(key.raw):
             return CsErrorCode.INVALID_PARAM
-        # The value is as long as the room that the client has offered, which may be zero.
-        value = key.raw.ljust(room, b"\0")[:room]
+        # The value field has the size of the client's buffer, which is 0 if it only wants the length.
+        value = key.raw.ljust(buffer_size, b"\0")[:buffer_size]
         return {"value_len": len(key.raw), "type": key.type, "value": value}
 
     def _iter_init(self, client: ServerConnection, request: Any) -> Reply:
         state = self._clients[client]
-        if state.full():
+        if state.is_at_limit:
             return CsErrorCode.NO_RESOURCES
         handle = next(state.handles)
-        state.iterators[handle] = iter([*state.map.names(request.prefix)])
+        state.iterators[handle] = state.map.names(request.prefix)
         return {"iter_handle": handle}
 
     def _iter_next(self, client: ServerConnection, request: Any) -> Reply:
         state = self._clients[client]
         iterator = state.iterators.get(request.iter_handle)
-        for name in iterator or ():
-            if (key := state.map.get(name)) is not None:
+        if iterator is None:
+            return CsErrorCode.BAD_HANDLE
+        for name in iterator:
+            key = state.map.get(name)
+            if key is not None:  # Skip keys that were deleted during the iteration.
                 return {"key_name": name, "value_len": len(key.raw), "type": key.type}
-        return CsErrorCode.BAD_HANDLE if iterator is None else CsErrorCode.NO_SECTIONS
+        return CsErrorCode.NO_SECTIONS
 
     def _iter_finalize(self, client: ServerConnection, request: Any) -> Reply:
-        iterator = self._clients[client].iterators.pop(request.iter_handle, None)
-        return CsErrorCode.BAD_HANDLE if iterator is None else CsErrorCode.OK
+        if self._clients[client].iterators.pop(request.iter_handle, None) is None:
+            return CsErrorCode.BAD_HANDLE
+        return CsErrorCode.OK
 
     def _set_current_map(self, client: ServerConnection, request: Any) -> Reply:
         state = self._clients[client]
-        maps: dict[int, _Map] = {wire.MAP_DEFAULT: self._icmap, wire.MAP_STATS: self._stats}
         if state.iterators or state.trackers:
             return CsErrorCode.BUSY
-        if request.map not in maps:
+        if request.map == wire.MAP_DEFAULT:
+            state.map = self._icmap
+        elif request.map == wire.MAP_STATS:
+            state.map = self._stats
+        else:
             return CsErrorCode.NOT_EXIST
-        state.map = maps[request.map]
         return CsErrorCode.OK
 
-    # --- writing ---
+    # Writing
 
-    def write(
-        self, client: ServerConnection, request: Any, change: Callable[[_Map, Any], CsErrorCode]
-    ) -> CsErrorCode:
-        """Change a key for a client, unless it is read-only."""
-        name, written = request.key_name, self._clients[client].map
-        if written.is_read_only(name):
+    def _set(self, client: ServerConnection, request: Any) -> Reply:
+        name = request.key_name
+        return self._write(client, name, lambda target: target.set(name, request.type, request.value))
+
+    def _delete(self, client: ServerConnection, request: Any) -> Reply:
+        name = request.key_name
+        return self._write(client, name, lambda target: target.delete(name))
+
+    def _adjust_int(self, client: ServerConnection, request: Any) -> Reply:
+        name = request.key_name
+        return self._write(client, name, lambda target: target.adjust_int(name, request.step))
+
+    def _write(self, client: ServerConnection, name: str, change: Callable[[_Map], CsErrorCode]) -> Reply:
+        """Apply `change` to a key in the client's current map, unless the key is read-only."""
+        target = self._clients[client].map
+        if target.is_read_only(name):
             return CsErrorCode.ACCESS
-        before = self._icmap.get(name)
-        error = change(written, request)
-        if name.startswith("quorum.") and self._icmap.get(name) != before and self.local.config.provider:
-            self._refresh_votequorum(name, before)
+        old = self._icmap.get(name)
+        error = change(target)
+        if name.startswith("quorum.") and self._icmap.get(name) != old and self.local.config.provider:
+            self._refresh_votequorum(name, old)
         return error
 
-    def _refresh_votequorum(self, name: str, before: Key | None) -> None:
-        """Let votequorum read what a client has written.
-
-        corosync announces a deletion before it deletes the key, so that votequorum still sees the key. A
-        deletion has no effect until something else below `quorum.` changes.
-        """
+    def _refresh_votequorum(self, name: str, old: Key | None) -> None:
+        """Make votequorum reread its configuration after a client has changed the key `name`."""
         if name == CANCEL_WAIT_FOR_ALL and self._icmap.number(name, ValueType.UINT8):
-            # votequorum acts on any number above 0, and then sets it to 0.
+            # votequorum acts on any nonzero value and then resets the key.
             self._icmap.put(name, Key.of(ValueType.UINT8, 0))
             self.engine.apply(self.engine.model.cancel_wait_for_all, self.nodeid)
             return
 
-        def read(key: str) -> Key | None:
-            return self._icmap.get(key) or (before if key == name else None)
+        def get_key(wanted: str) -> Key | None:
+            key = self._icmap.get(wanted)
+            if key is None and wanted == name:
+                # corosync sends the notification before it deletes a key, so votequorum still sees the old
+                # value. The deletion only takes effect when another key under `quorum.` changes.
+                return old
+            return key
 
+        config = config_from_keys(self.local.config, get_key)
         try:
-            self.engine.apply(self.engine.model.reconfigure, self.nodeid, rewritten(self.local.config, read))
+            self.engine.apply(self.engine.model.reconfigure, self.nodeid, config)
         except ConfigurationError as error:
             _log.warning("node %d: %s: %s", self.nodeid, name, printable(str(error)))
 
     routes: ClassVar[dict[int, Route]] = routes(
-        _writes(wire.SET, lambda it, m: it.set(m.key_name, m.type, m.value)),
-        _writes(wire.DELETE, lambda it, m: it.delete(m.key_name)),
-        _writes(wire.ADJUST_INT, lambda it, m: it.adjust_int(m.key_name, m.step)),
+        reply(wire.SET, _set),
+        reply(wire.DELETE, _delete),
+        reply(wire.ADJUST_INT, _adjust_int),
         reply(wire.GET, _get),
         reply(wire.ITER_INIT, _iter_init),
         reply(wire.ITER_NEXT, _iter_next),
@@ -264,18 +293,30 @@ class CmapService(NodeService):
     )
 
 
-_GONE: Final = Key.of(ValueType.UINT64, 0)
-"""The value that is reported for a statistic that has disappeared."""
+def _statistic_change(tracker: _Tracker, old: Key | None, new: Key | None) -> TrackType | None:
+    """Return the event to report for a statistic, if any. MODIFY is reported even if it was not requested."""
+    if new is None:
+        if TrackType.DELETE in tracker.track_type:
+            return TrackType.DELETE
+        return None
+    if new != (old or _NO_VALUE):
+        return TrackType.MODIFY
+    if old is None and TrackType.ADD in tracker.track_type:
+        return TrackType.ADD
+    return None
 
 
-def _notification(number: int, key: str, change: TrackType, old: Key | None, new: Key | None) -> bytes:
-    raw: bytes = wire.NOTIFY_CALLBACK.encode(
-        track_inst_handle=number,
-        key_name=key,
+def _encode_notification(
+    tracker: _Tracker, name: str, change: TrackType, old: Key | None, new: Key | None
+) -> bytes:
+    old_type, old_value = old or (0, b"")
+    new_type, new_value = new or (0, b"")
+    return wire.NOTIFY_CALLBACK.encode(
+        track_inst_handle=tracker.inst_handle,
+        key_name=name,
         event=change,
-        new_value_type=new.type if new else 0,
-        old_value_type=old.type if old else 0,
-        new_value=new.raw if new else b"",
-        old_value=old.raw if old else b"",
+        new_value_type=new_type,
+        old_value_type=old_type,
+        new_value=new_value,
+        old_value=old_value,
     )
-    return raw

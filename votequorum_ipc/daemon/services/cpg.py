@@ -1,12 +1,10 @@
-"""The cpg service: the model's groups, spoken in bytes. Source: exec/cpg.c of corosync 3.1.7."""
+"""The wire interface of the model's process groups. Source: exec/cpg.c of corosync 3.1.7."""
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 from collections.abc import Iterable, Iterator
 from typing import Any, ClassVar
-from weakref import WeakKeyDictionary
 
 from ...cluster.groups import Process
 from ...cluster.messages import CpgFragment, CpgJoin, CpgLeave, CpgMcast
@@ -18,10 +16,15 @@ from ..connection import ServerConnection
 from ..limits import MAX_GROUP_OUTBOX_BYTES, MAX_HANDLES
 from ..node.local import LocalNode
 from ..service import Route, routes
-from .base import ModelService, Reply, ask, encoder, reply
+from .base import ModelService, Reply, encoder, forward, reply
 
 
-def _confchg(event: CpgConfchg) -> bytes:
+def _convert_join(message: Any) -> CpgJoin:
+    deliver_initial_totem_conf = bool(message.flags & wire.DELIVER_INITIAL_TOTEM_CONF)
+    return CpgJoin(message.group_name, message.pid, deliver_initial_totem_conf)
+
+
+def _encode_confchg(event: CpgConfchg) -> bytes:
     return wire.CONFCHG_CALLBACK.encode(
         group_name=event.group,
         member_list=[(*address, 0) for address in event.members],
@@ -30,62 +33,75 @@ def _confchg(event: CpgConfchg) -> bytes:
     )
 
 
-def _message(event: CpgMessage, layout: Layout = wire.DELIVER_CALLBACK, **more: int) -> bytes:
+def _encode_message(event: CpgMessage, layout: Layout = wire.DELIVER_CALLBACK, **fields: int) -> bytes:
     nodeid, pid = event.sender
-    return layout.encode(group_name=event.group, nodeid=nodeid, pid=pid, message=event.message, **more)
+    return layout.encode(group_name=event.group, nodeid=nodeid, pid=pid, message=event.message, **fields)
 
 
-def _fragment(event: CpgFragment) -> bytes:
-    return _message(event, wire.PARTIAL_DELIVER_CALLBACK, msglen=event.msglen, type=event.type)
+def _encode_fragment(event: CpgFragment) -> bytes:
+    return _encode_message(event, wire.PARTIAL_DELIVER_CALLBACK, msglen=event.msglen, type=event.type)
 
 
 class CpgService(ModelService):
     name = "cpg"
     number = 2
     max_outbox_bytes = MAX_GROUP_OUTBOX_BYTES
+    # corosync rejects a join during a membership change, so new clients have to wait in any case.
+    serves_new_clients_during_sync = False
 
     def __init__(self, local: LocalNode) -> None:
         super().__init__(local)
-        self._iterations: WeakKeyDictionary[ServerConnection, dict[int, Iterator[Process]]]
-        self._iterations = WeakKeyDictionary()
+        self._iterators: dict[ServerConnection, dict[int, Iterator[Process]]] = {}
         self._handles = itertools.count(1)
 
+    def connected(self, client: ServerConnection) -> None:
+        self._iterators[client] = {}
+        super().connected(client)
+
+    def disconnected(self, client: ServerConnection) -> None:
+        super().disconnected(client)
+        del self._iterators[client]
+
     def _membership(self, client: ServerConnection, request: Any) -> Reply:
-        members = [
-            wire.ADDRESS.build({"nodeid": nodeid, "pid": pid, "reason": 0})
-            for nodeid, pid, group in self.node.groups.processes
-            if group == request.group_name
-        ][:PROCESSOR_COUNT_MAX]
-        raw = b"".join(members).ljust(PROCESSOR_COUNT_MAX * wire.ADDRESS.sizeof(), b"\0")
-        return {"member_count": len(members), "member_list": raw}
+        members = []
+        for nodeid, pid, group in self.node.groups.processes:
+            if group == request.group_name and len(members) < PROCESSOR_COUNT_MAX:
+                members.append(wire.ADDRESS.build({"nodeid": nodeid, "pid": pid, "reason": 0}))
+        member_list = b"".join(members).ljust(PROCESSOR_COUNT_MAX * wire.ADDRESS.sizeof(), b"\0")
+        return {"member_count": len(members), "member_list": member_list}
+
+    def _local_get(self, client: ServerConnection, request: Any) -> Reply:
+        return {"local_nodeid": self.nodeid}
 
     def _iteration_initialize(self, client: ServerConnection, request: Any) -> Reply:
-        iterations = self._iterations.setdefault(client, {})
-        if len(iterations) >= MAX_HANDLES:
+        iterators = self._iterators[client]
+        if len(iterators) >= MAX_HANDLES:
             return CsErrorCode.NO_MEMORY
         handle = next(self._handles)
-        iterations[handle] = iter(_listed(self.node.groups.processes, request))
+        iterators[handle] = iter(_iteration_items(self.node.groups.processes, request))
         return {"iteration_handle": handle}
 
     def _iteration_next(self, client: ServerConnection, request: Any) -> Reply:
-        iteration = self._iterations.setdefault(client, {}).get(request.iteration_handle)
-        for nodeid, pid, group in iteration or ():
-            return {"group": group, "nodeid": nodeid, "pid": pid}
-        return CsErrorCode.LIBRARY if iteration is None else CsErrorCode.NO_SECTIONS
+        iterator = self._iterators[client].get(request.iteration_handle)
+        if iterator is None:
+            return CsErrorCode.LIBRARY
+        process = next(iterator, None)
+        if process is None:
+            return CsErrorCode.NO_SECTIONS
+        return {"group": process.group, "nodeid": process.nodeid, "pid": process.pid}
 
     def _iteration_finalize(self, client: ServerConnection, request: Any) -> Reply:
-        iteration = self._iterations.setdefault(client, {}).pop(request.iteration_handle, None)
-        return CsErrorCode.LIBRARY if iteration is None else CsErrorCode.OK
+        if self._iterators[client].pop(request.iteration_handle, None) is None:
+            return CsErrorCode.LIBRARY
+        return CsErrorCode.OK
 
     routes: ClassVar[dict[int, Route]] = routes(
-        ask(
-            wire.JOIN, lambda m: CpgJoin(m.group_name, m.pid, bool(m.flags & wire.DELIVER_INITIAL_TOTEM_CONF))
-        ),
-        ask(wire.LEAVE, lambda m: CpgLeave(m.group_name, m.pid)),
-        ask(wire.MCAST, lambda m: CpgMcast(m.message)),
-        ask(wire.PARTIAL_MCAST, lambda m: CpgMcast(m.message, m.msglen, m.type)),
+        forward(wire.JOIN, _convert_join),
+        forward(wire.LEAVE, lambda m: CpgLeave(m.group_name, m.pid)),
+        forward(wire.MCAST, lambda m: CpgMcast(m.message)),
+        forward(wire.PARTIAL_MCAST, lambda m: CpgMcast(m.message, m.msglen, m.type)),
         reply(wire.MEMBERSHIP, _membership),
-        reply(wire.LOCAL_GET, lambda self, *_: {"local_nodeid": self.nodeid}),
+        reply(wire.LOCAL_GET, _local_get),
         reply(wire.ITERATION_INITIALIZE, _iteration_initialize),
         reply(wire.ITERATION_NEXT, _iteration_next),
         reply(wire.ITERATION_FINALIZE, _iteration_finalize),
@@ -93,22 +109,26 @@ class CpgService(ModelService):
     )
 
     events: ClassVar = {
-        CpgConfchg: _confchg,
-        CpgMessage: _message,
-        CpgFragment: _fragment,
-        CpgTotemConfchg: encoder(wire.TOTEM_CONFCHG_CALLBACK, "ring_id member_list"),
+        CpgConfchg: _encode_confchg,
+        CpgMessage: _encode_message,
+        CpgFragment: _encode_fragment,
+        CpgTotemConfchg: encoder(wire.TOTEM_CONFCHG_CALLBACK, ["ring_id", "member_list"]),
     }
 
 
-def _listed(processes: Iterable[Process], request: Any) -> list[Process]:
-    """Return what an iteration goes through. As in corosync, the members of a group come together."""
+def _iteration_items(processes: Iterable[Process], request: Any) -> list[Process]:
+    """Return the items of an iteration in corosync's order."""
+    # corosync prepends each new group, and inserts further members right after a group's first one.
     groups: dict[str, list[Process]] = {}
     for process in processes:
         groups.setdefault(process.group, []).insert(1, process)
+
     if request.iteration_type == wire.ITERATION_NAME_ONLY:
         return [Process(0, 0, group) for group in reversed(groups)]
     if request.iteration_type == wire.ITERATION_ONE_GROUP:
-        with contextlib.suppress(MessageError):
-            return groups.get(wire.GROUP_NAME.parse(request.group_name), [])
-        return []
-    return [process for members in reversed(groups.values()) for process in members]
+        try:
+            name = wire.GROUP_NAME.parse(request.group_name)
+        except MessageError:
+            return []
+        return groups.get(name, [])
+    return list(itertools.chain.from_iterable(reversed(groups.values())))

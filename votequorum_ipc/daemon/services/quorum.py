@@ -1,4 +1,4 @@
-"""The quorum service: the model's, spoken in bytes. Source: exec/vsf_quorum.c of corosync 3.1.7."""
+"""The wire interface of the model's quorum service. Source: exec/vsf_quorum.c of corosync 3.1.7."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ...cluster import messages
 from ...types import QuorumNodelistNotification, QuorumV0Notification, QuorumV1Notification
 from ...wire import quorum as wire
 from ..service import Route, routes
-from .base import ModelService, ask, encoder, track_flags
+from .base import ModelService, encoder, forward, track_flags
 
 
 class QuorumService(ModelService):
@@ -16,17 +16,17 @@ class QuorumService(ModelService):
     number = 3
 
     routes: ClassVar[dict[int, Route]] = routes(
-        ask(wire.GETQUORATE, lambda m: messages.GetQuorate()),
-        ask(wire.TRACKSTART, lambda m: messages.TrackStart(track_flags(m.track_flags))),
-        ask(wire.TRACKSTOP, lambda m: messages.TrackStop()),
-        ask(wire.GETTYPE, lambda m: messages.GetType()),
-        ask(wire.MODEL_GETTYPE, lambda m: messages.ModelGetType(m.model)),
+        forward(wire.GETQUORATE, lambda m: messages.GetQuorate()),
+        forward(wire.TRACKSTART, lambda m: messages.TrackStart(track_flags(m.track_flags))),
+        forward(wire.TRACKSTOP, lambda m: messages.TrackStop()),
+        forward(wire.GETTYPE, lambda m: messages.GetType()),
+        forward(wire.MODEL_GETTYPE, lambda m: messages.ModelGetType(m.model)),
     )
 
     events: ClassVar = {
-        QuorumV0Notification: encoder(wire.NOTIFICATION, "quorate ring_seq view_list"),
-        QuorumV1Notification: encoder(wire.V1_QUORUM_NOTIFICATION, "ring_id quorate view_list"),
+        QuorumV0Notification: encoder(wire.NOTIFICATION, ["quorate", "ring_seq", "view_list"]),
+        QuorumV1Notification: encoder(wire.V1_QUORUM_NOTIFICATION, ["ring_id", "quorate", "view_list"]),
         QuorumNodelistNotification: encoder(
-            wire.V1_NODELIST_NOTIFICATION, "ring_id member_list joined_list left_list"
+            wire.V1_NODELIST_NOTIFICATION, ["ring_id", "member_list", "joined_list", "left_list"]
         ),
     }
