@@ -544,7 +544,7 @@ def test_a_configuration_file_without_a_provider_gets_a_warning(tmp_path: Path, 
         (("--nodes", "3", "--config", "FILE"), "--config cannot be combined"),
         (("--device", "1", "--config", "FILE"), "--config cannot be combined"),
         (("--config", "BROKEN"), "line 1: Line is not opening or closing section or key value"),
-        (("--config", "BINARY"), "the file has NUL bytes"),
+        (("--config", "BINARY"), "the file contains NUL bytes"),
         (("--device", "0"), "0 is not in the range"),
     ],
 )

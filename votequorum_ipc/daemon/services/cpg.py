@@ -63,7 +63,7 @@ class CpgService(ModelService):
         del self._iterators[client]
 
     def _membership(self, client: ServerConnection, request: Any) -> Reply:
-        members = []
+        members: list[bytes] = []
         for nodeid, pid, group in self.node.groups.processes:
             if group == request.group_name and len(members) < PROCESSOR_COUNT_MAX:
                 members.append(wire.ADDRESS.build({"nodeid": nodeid, "pid": pid, "reason": 0}))
