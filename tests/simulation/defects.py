@@ -167,7 +167,7 @@ def _undying_decision() -> contextlib.AbstractContextManager[Any]:
             answer = True
         return run.Ballot(answer, run.SAID_YES, view.ring_id)
 
-    return mock.patch.object(run._Rounds, "_ask", ask)
+    return mock.patch.object(run._VotingLoop, "_call_vote", ask)
 
 
 def _no_withdrawal() -> contextlib.AbstractContextManager[Any]:
@@ -176,7 +176,7 @@ def _no_withdrawal() -> contextlib.AbstractContextManager[Any]:
     async def nothing(*_: Any) -> str:
         return ""
 
-    return mock.patch.object(withdrawal, "_take_back", nothing)
+    return mock.patch.object(withdrawal, "_run_step", nothing)
 
 
 def _sleepy_schedule() -> contextlib.AbstractContextManager[Any]:
