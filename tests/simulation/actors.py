@@ -80,7 +80,8 @@ class Watching:
                 QuorumState.QUORATE if world.model.node(program.node).quorate else QuorumState.NOT_QUORATE
             )
             if self.last is None or self.last.state is not quorate:
-                self.claims.violate(f"the last view of `async for` is {self.last and self.last.state.value}")
+                state = None if self.last is None else self.last.state.value
+                self.claims.violate(f"the last view of `async for` is {state}")
 
     async def conclude(self) -> None:
         """A query now must return the truth."""

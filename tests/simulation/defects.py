@@ -36,13 +36,13 @@ def _stale() -> contextlib.AbstractContextManager[Any]:
 
 def _undrained() -> contextlib.AbstractContextManager[Any]:
     """Announcements that arrive while the daemon answers are ignored."""
-    ask = Follower._ask
+    ask = Follower._query
 
     async def asked(self: Follower) -> ClusterStatus | None:
         with mock.patch.object(self, "drain", return_value=False):
             return await ask(self)
 
-    return mock.patch.object(Follower, "_ask", asked)
+    return mock.patch.object(Follower, "_query", asked)
 
 
 def _mixed() -> contextlib.AbstractContextManager[Any]:
@@ -87,7 +87,7 @@ def _repeated_change() -> contextlib.AbstractContextManager[Any]:
 
 def _lost_by_cancelling() -> contextlib.AbstractContextManager[Any]:
     """A cancelled query loses the changes."""
-    ask = QuorumWatcher._ask
+    ask = QuorumWatcher._query
 
     async def asked(self: QuorumWatcher) -> ClusterStatus | CsError:
         try:
@@ -96,7 +96,7 @@ def _lost_by_cancelling() -> contextlib.AbstractContextManager[Any]:
             self._changes.clear()
             raise
 
-    return mock.patch.object(QuorumWatcher, "_ask", asked)
+    return mock.patch.object(QuorumWatcher, "_query", asked)
 
 
 def _impatient() -> contextlib.AbstractContextManager[Any]:
@@ -117,14 +117,14 @@ def _believes_without_provider() -> contextlib.AbstractContextManager[Any]:
 
 def _never_again() -> contextlib.AbstractContextManager[Any]:
     """The watcher does not look for a lost daemon again."""
-    answer = QuorumWatcher._answer
+    answer = QuorumWatcher._read_status
 
     async def answered(self: QuorumWatcher, decision: float, follower: Follower) -> ClusterStatus:
         if self._connected is False:
             raise Library
         return await answer(self, decision, follower)
 
-    return mock.patch.object(QuorumWatcher, "_answer", answered)
+    return mock.patch.object(QuorumWatcher, "_read_status", answered)
 
 
 def _optimistic() -> contextlib.AbstractContextManager[Any]:
@@ -133,7 +133,8 @@ def _optimistic() -> contextlib.AbstractContextManager[Any]:
 
     def optimistic(self: QuorumWatcher, answer: ClusterStatus | CsError) -> QuorumView:
         made = view(self, answer)
-        if made.state is QuorumState.NOT_QUORATE and self._last and self._last.state is QuorumState.QUORATE:
+        was_quorate = self._last is not None and self._last.state is QuorumState.QUORATE
+        if made.state is QuorumState.NOT_QUORATE and was_quorate:
             return QuorumView(
                 QuorumState.QUORATE, made.since, made.status, made.changes, made.dropped, made.error
             )
