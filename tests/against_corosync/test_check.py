@@ -9,9 +9,9 @@ import pytest
 
 from tests.conftest import cannot
 from votequorum_ipc.check import Bounds, DeviceKind, check
-from votequorum_ipc.check.story import depends_on_who_speaks_first
+from votequorum_ipc.check.scenario import depends_on_message_order
 from votequorum_ipc.check.vqsim_process import why_unavailable
-from votequorum_ipc.cli.check.stories import confirmed
+from votequorum_ipc.cli.check.counterexamples import confirm
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, TieBreaker
 
 LOWEST = TieBreaker.LOWEST
@@ -49,17 +49,17 @@ def test_corosyncs_own_code_confirms_the_stories(name: str, capsys: pytest.Captu
     assert told
     for what, story in told:
         # in vqsim other nodes may speak first, and nodes decide before they have heard all others
-        if not depends_on_who_speaks_first(config, story):
-            assert confirmed(config, what, story)
-            assert capsys.readouterr() == (f"{what}: corosync-vqsim confirms it\n", "")
+        if not depends_on_message_order(config, story):
+            assert confirm(config, what, story)
+            assert capsys.readouterr() == (f"{what}: confirmed by corosync-vqsim\n", "")
 
 
 @pytest.mark.parametrize(
     ("ends", "agrees", "said"),
     [
-        (["10", "11"], True, "confirms it"),
+        (["10", "11"], True, "confirmed by"),
         (["10", "01", "10"], True, "not confirmed"),
-        (["10", "10", "10"], False, "DISAGREES: at the end 1 quorate, not 1 2"),
+        (["10", "10", "10"], False, "DISAGREES: the quorate nodes are {1}, expected {1 2}"),
     ],
 )
 def test_only_an_end_that_chance_does_not_explain_is_a_disagreement(
@@ -70,10 +70,10 @@ def test_only_an_end_that_chance_does_not_explain_is_a_disagreement(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     answers = (f"0:1: q={one} \n0:2: q={two} \n" for one, two in ends)
-    monkeypatch.setattr("votequorum_ipc.cli.check.stories.played", lambda *_: next(answers))
+    monkeypatch.setattr("votequorum_ipc.cli.check.counterexamples.run_vqsim", lambda *_: next(answers))
     config = ClusterConfig.of(2, two_node=True)
     (split,) = check(config).bad
-    assert confirmed(config, "split brain", split.stories[0]) is agrees
+    assert confirm(config, "split brain", split.stories[0]) is agrees
     assert said in capsys.readouterr().out
 
 
@@ -86,5 +86,5 @@ def test_a_vqsim_that_ends_at_once_confirms_nothing_and_says_why(
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     config = ClusterConfig.of(2, two_node=True)
     (split,) = check(config).bad
-    assert confirmed(config, "split brain", split.stories[0])
-    assert "not confirmed: corosync-vqsim did not answer: the reason" in capsys.readouterr().err
+    assert confirm(config, "split brain", split.stories[0])
+    assert "not confirmed: corosync-vqsim failed: the reason" in capsys.readouterr().err

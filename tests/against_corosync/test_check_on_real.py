@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import pytest
 
-from tests.real.cluster import Cluster, cluster
+from tests.conftest import StartCluster
+from tests.real.cluster import Cluster
 from tests.real.config import Config, Device, Node
 from tests.real.waiting import eventually
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.check import Bounds, DeviceKind, StoryStep, check
 from votequorum_ipc.check.events import Network, Start, Votes, Window
-from votequorum_ipc.check.story import depends_on_who_speaks_first, folded
+from votequorum_ipc.check.scenario import collapse_starts, depends_on_message_order
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, TieBreaker
 from votequorum_ipc.errors import CsError
 from votequorum_ipc.types import RingId
@@ -136,13 +136,11 @@ def case(request: pytest.FixtureRequest) -> Case:
 
 
 @pytest.fixture
-def stage(case: Case, tmp_path: Path) -> Iterator[Stage]:
+def stage(case: Case, start_cluster: StartCluster) -> Iterator[Stage]:
     device = Device(votes=case.device_votes) if case.device else None
     nodes = tuple(Node(nodeid) for nodeid in case.config.nodeids)
-    with (
-        cluster(Config(nodes=nodes, quorum=case.quorum, device=device), tmp_path) as real,
-        ExitStack() as stack,
-    ):
+    real = start_cluster(Config(nodes=nodes, quorum=case.quorum, device=device))
+    with ExitStack() as stack:
         yield Stage(real, stack)
 
 
@@ -156,9 +154,9 @@ def moves(before: StoryStep, after: StoryStep) -> bool:
 def test_a_split_brain_that_the_check_finds_is_real(case: Case, stage: Stage) -> None:
     report = check(case.config, device=case.device, bounds=Bounds(faults=case.faults))
     (verdict,) = [one for one in report.verdicts if one.name == "split brain"]
-    first, *steps = folded(verdict.stories[0])
+    first, *steps = collapse_starts(verdict.stories[0])
     # corosync decides who speaks first in a ring, and whether a moving node is alone on the way
-    stage.sides_only = depends_on_who_speaks_first(case.config, verdict.stories[0]) or any(
+    stage.sides_only = depends_on_message_order(case.config, verdict.stories[0]) or any(
         map(moves, (first, *steps), steps)
     )
     if not first.sides:

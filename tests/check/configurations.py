@@ -30,3 +30,26 @@ def write(directory: Path, text: str, name: str = "corosync.conf") -> Path:
     file = directory / name
     file.write_text(text)
     return file
+
+
+def with_totem(text: str, *lines: str) -> str:
+    """The file with more lines in its totem section."""
+    return text.replace("version: 2", "\n".join(["version: 2", *lines]))
+
+
+def interface(link: int, *lines: str) -> tuple[str, ...]:
+    """The lines of an interface section."""
+    return ("interface {", f"linknumber: {link}", *lines, "}")
+
+
+SPELLED_OUT_DEFAULTS = [
+    with_totem(conf(3), "transport: knet"),
+    with_totem(conf(3), "ip_version: ipv6-4", "netmtu: 65536", "link_mode: passive"),
+    with_totem(conf(3), "ip_version: ipv4"),
+    with_totem(conf(3), "token: 3000", "consensus: 4380", "join: 0"),
+    with_totem(conf(3), "secauth: off", "crypto_cipher: none", "keyfile: /etc/unused"),
+    with_totem(conf(3), *interface(0, "mcastport: 5405", "knet_transport: udp", "bindnetaddr: 10.0.0.0")),
+    conf(3, "two_node: 0", "wait_for_all: 0", "auto_tie_breaker: 0", "last_man_standing_window: 5"),
+    conf(3) + "system {\nsched_rr: yes\n}\n",
+]
+"""Files with the same effective settings as `conf(3)`."""

@@ -200,7 +200,7 @@ def test_the_nodes_that_a_large_cluster_needs_to_start_are_found_even_if_ids_bre
 def test_many_uneven_votes_leave_the_cold_start_undecided_instead_of_impossible(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("votequorum_ipc.check.failures._SETS", 100)
+    monkeypatch.setattr("votequorum_ipc.check.failures._MAX_NODE_SETS", 100)
     nodes = tuple(NodeConfig(at, votes=1 + at % 3) for at in range(1, 10))
     report = check(ClusterConfig((*nodes, NodeConfig(10, votes=9))), bounds=Bounds(faults=1, states=20))
     assert verdict(report, "cold start").outcome is Reachability.UNSETTLED

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from votequorum_ipc.check import check
-from votequorum_ipc.check.qdevice_keys import kind_of
+from votequorum_ipc.check.qdevice_keys import device_kind
 from votequorum_ipc.check.remedies import with_remedies
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
@@ -21,5 +21,5 @@ def test_a_device_gets_the_vote_that_it_needs_if_nothing_else_keeps_it_from_star
     config = parse_corosync_conf(
         conf(3, "device {", "model: net", "net {", "port: 5403", *net, "}", "}")
     ).cluster
-    [bad] = with_remedies(check(config, device=kind_of(config)), seconds=5).bad
+    [bad] = with_remedies(check(config, device=device_kind(config)), seconds=5).bad
     assert ("set votes: 1 in the device section" in [one.text for one in bad.remedies]) is helps

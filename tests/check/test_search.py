@@ -22,14 +22,14 @@ from votequorum_ipc.check import (
     check,
 )
 from votequorum_ipc.check.events import Event
+from votequorum_ipc.check.healthy_cluster import HealthyCluster
+from votequorum_ipc.check.proofs import ruled_out
 from votequorum_ipc.check.properties import BUILT_IN
-from votequorum_ipc.check.reasoning import ruled_out
 from votequorum_ipc.check.remedies import with_remedies
+from votequorum_ipc.check.scenario import SearchDisagreesError, replay, story_from_path
 from votequorum_ipc.check.search import Search
 from votequorum_ipc.check.states import State
-from votequorum_ipc.check.story import SearchDisagreesError, replay, story_of
 from votequorum_ipc.check.successors import Successors
-from votequorum_ipc.check.whole import Whole
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 
 LOWEST = TieBreaker.LOWEST
@@ -63,8 +63,8 @@ NOTHING = Property("nothing", "no search ends before it has seen everything", la
 
 
 @cache
-def searched(name: str, *, off: bool = False) -> Search:
-    search = Search(Successors(Whole(*CONFIGS[name]), off=off), [NOTHING], Bounds()).run()
+def searched(name: str, *, reduce: bool = True) -> Search:
+    search = Search(Successors(HealthyCluster(*CONFIGS[name]), reduce=reduce), [NOTHING], Bounds()).run()
     assert search.stopped is Stopped.COMPLETE
     return search
 
@@ -82,8 +82,8 @@ def renamed(view: View, names: dict[int, int]) -> View:
 
 def renamings(successors: Successors) -> Iterator[dict[int, int]]:
     """The renamings for which the search treats two states as one."""
-    nodeids = successors.whole.nodeids
-    groups = successors.symmetry.down_alike(nodeids)
+    nodeids = successors.cluster.nodeids
+    groups = successors.symmetry.interchangeable_when_down(nodeids)
     for order in permutations(nodeids):
         names = dict(zip(nodeids, order, strict=True))
         if all({names[nodeid] for nodeid in group} == set(group) for group in groups):
@@ -110,7 +110,7 @@ some_of_them = pytest.mark.parametrize(
 
 @some_of_them
 def test_symmetry_and_reduced_states_reach_the_same_as_a_search_without_them(name: str) -> None:
-    search, plain = searched(name), searched(name, off=True)
+    search, plain = searched(name), searched(name, reduce=False)
     names = list(renamings(search.successors))
     assert {renamed(view, way) for view in views(search) for way in names} == views(plain)
     assert search.seen <= plain.seen
@@ -120,20 +120,20 @@ def test_symmetry_and_reduced_states_reach_the_same_as_a_search_without_them(nam
 @pytest.mark.parametrize("name", CONFIGS)
 def test_walks_through_the_search_are_walks_of_the_model(name: str, walks: int) -> None:
     """The model is driven from the start, without snapshots, and must agree at each step."""
-    whole = Whole(*CONFIGS[name])
+    whole = HealthyCluster(*CONFIGS[name])
     successors, chance = Successors(whole), random.Random(name)
     for _ in range(walks):
         steps: list[tuple[Event | None, State]] = [(None, State(()))]
         for _ in range(25):
-            moves = [move for move in successors.of(steps[-1][1]) if move.after != steps[-1][1]]
+            moves = [move for move in successors.moves(steps[-1][1]) if move.after != steps[-1][1]]
             move = chance.choice(moves)
             steps.append((move.event, move.after))
-        assert list(replay(whole.config, story_of(whole.config, steps)))
+        assert list(replay(whole.config, story_from_path(whole.config, steps)))
 
 
 @some_of_them
 def test_what_reasoning_rules_out_is_in_no_state(name: str) -> None:
-    whole = Whole(*CONFIGS[name])
+    whole = HealthyCluster(*CONFIGS[name])
     reasons = ruled_out(whole)
     search = Search(Successors(whole), [one for one in BUILT_IN if one.name in reasons], Bounds()).run()
     assert (search.found, search.stopped) == ({}, Stopped.COMPLETE)
@@ -144,7 +144,7 @@ def test_a_story_that_the_model_contradicts_is_noticed() -> None:
     *before, last = one.stories[0]
     wrong = replace(last, sides=tuple(replace(side, quorate=()) for side in last.sides))
     assert list(replay(CONFIGS["two_node"][0], (*before, last)))
-    with pytest.raises(SearchDisagreesError, match=re.escape(f"{last.text}: quorate should be []")):
+    with pytest.raises(SearchDisagreesError, match=re.escape(f"{last.text!r} with quorate nodes []")):
         list(replay(CONFIGS["two_node"][0], (*before, wrong)))
 
 
@@ -156,7 +156,7 @@ def test_long_walks_reach_nothing_that_the_search_has_not_seen(name: str) -> Non
     known = set(map(identity, search.states))
     state = State(())
     for _ in range(1000):
-        state = chance.choice([move.after for move in successors.of(state)])
+        state = chance.choice([move.after for move in successors.moves(state)])
         assert identity(state) in known
         if sum(bool(one.quorate) for one in state.parts) > 1:
             state = State(())

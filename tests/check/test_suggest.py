@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.bench import quorate, started
-from votequorum_ipc.check.suggest import Suggestion, Wanted, Wish, quorum_section, suggestions
+from votequorum_ipc.check.suggest import Goal, Requirement, Suggestion, quorum_section, suggestions
 from votequorum_ipc.cluster import QdevicePoll, QdeviceRegister, ServiceKind
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 
@@ -20,16 +20,16 @@ FOUR = (1, 2, 3, 4)
 SITES = ((1, 2), (3, 4))
 
 WANTED = {
-    "any of two": Wanted(Wish.ANY_NODE, TWO),
-    "any two of three": Wanted(Wish.ANY_2_NODES, (1, 2, 3)),
-    "any two of five": Wanted(Wish.ANY_2_NODES, (1, 2, 3, 4, 5)),
-    "one of two sites": Wanted(Wish.SITE, FOUR, SITES),
-    "one of two uneven sites": Wanted(Wish.SITE, (1, 2, 3), ((1, 2), (3,))),
+    "any of two": Requirement(Goal.ANY_NODE, TWO),
+    "any two of three": Requirement(Goal.ANY_2_NODES, (1, 2, 3)),
+    "any two of five": Requirement(Goal.ANY_2_NODES, (1, 2, 3, 4, 5)),
+    "one of two sites": Requirement(Goal.SITE, FOUR, SITES),
+    "one of two uneven sites": Requirement(Goal.SITE, (1, 2, 3), ((1, 2), (3,))),
 }
 
 
 @functools.cache
-def found(wanted: Wanted) -> list[Suggestion]:
+def found(wanted: Requirement) -> list[Suggestion]:
     """The suggestions, each with a bounded check."""
     return suggestions(wanted, seconds=0.1)
 
@@ -61,7 +61,7 @@ def test_suggestions_that_need_fencing_come_after_those_that_cannot_split() -> N
 
 
 def test_the_cheapest_of_equally_safe_configurations_comes_first() -> None:
-    assert found(Wanted(Wish.ANY_NODE, (1, 2, 3)))[0].name == "votes alone"
+    assert found(Requirement(Goal.ANY_NODE, (1, 2, 3)))[0].name == "votes alone"
 
 
 def test_two_equal_sites_need_something_at_a_third() -> None:
@@ -79,13 +79,13 @@ def test_the_suggestion_says_how_many_nodes_may_fail_without_the_device() -> Non
 
 
 def test_if_no_option_helps_more_nodes_do() -> None:
-    (suggestion,) = found(Wanted(Wish.ANY_2_NODES, TWO))
+    (suggestion,) = found(Requirement(Goal.ANY_2_NODES, TWO))
     assert suggestion.nodeids_to_add == (3, 4, 5)
 
 
 def test_one_node_cannot_survive_its_own_loss() -> None:
-    with pytest.raises(ValueError, match="two nodes or more"):
-        Wanted(Wish.ANY_NODE, (1,))
+    with pytest.raises(ValueError, match="at least two nodes"):
+        Requirement(Goal.ANY_NODE, (1,))
 
 
 @pytest.mark.parametrize("name", WANTED)
@@ -108,12 +108,12 @@ def test_the_printed_section_is_the_configuration_that_was_checked(name: str) ->
 )
 def test_invalid_sites_are_refused(sites: tuple[tuple[int, ...], ...]) -> None:
     with pytest.raises(ValueError, match="site"):
-        Wanted(Wish.SITE, FOUR, sites)
+        Requirement(Goal.SITE, FOUR, sites)
 
 
 def test_the_command_prints_suggestions_for_the_nodes_of_a_file(tmp_path: Path) -> None:
     result = run("--suggest", "any-node", "--seconds", "0.1", write(tmp_path, conf(2)))
-    assert "Wanted: 2 nodes, to survive the loss of any one node" in result.stdout
+    assert "Goal: 2 nodes that survive the loss of any one node" in result.stdout
     assert "1. quorum device, ffsplit\n   - needs a machine for corosync-qnetd" in result.stdout
     assert "     quorum {\n         provider: corosync_votequorum\n" in result.stdout
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
 
@@ -68,7 +67,7 @@ def test_options_of_corosync_qdevice_are_not_taken_for_misspellings(tmp_path: Pa
     [
         (("votes: 1", "net {", "algorithm: ffsplit", "}"), "net.host is not set"),
         (("net {", "host: q", "}"), "ffsplit needs votes: 1"),
-        (("votes: 1", "net {", "host: q", "algorithm: FFSPLIT", "}"), "net.algorithm is 'FFSPLIT'"),
+        (("votes: 1", "net {", "host: q", "algorithm: FFSPLIT", "}"), "net.algorithm must be ffsplit"),
         (("votes: 1", "net {", "host: q", "tie_breaker: first", "}"), "net.tie_breaker must be"),
     ],
 )
@@ -158,9 +157,63 @@ def test_a_custom_property_may_have_the_name_of_a_built_in_one_and_no_docstring(
     assert (found["stuck"], found["named_alike:stuck"]) == ("CANNOT_HAPPEN", "HAPPENS")
 
 
-@pytest.mark.parametrize("options", [("--address", "@other"), ("--json", "--replay", "stuck")])
-def test_an_option_that_would_have_no_effect_is_refused(options: tuple[str, ...], tmp_path: Path) -> None:
-    assert run(*options, write(tmp_path, conf(3))).exit_code == 64
+@pytest.mark.parametrize(
+    ("options", "warning"),
+    [
+        ("--address @other", "--address is ignored without --running"),
+        ("--json --replay stuck", "--replay is ignored with --json"),
+        ("--json --vqsim stuck", "--vqsim is ignored with --json"),
+        ("--from FILE --site 1,2", "--site is ignored with --from"),
+        ("--from FILE --down node9=0.1", "--down is ignored with --from"),
+        ("--from FILE --confirm", "--confirm is ignored with --from"),
+        ("--from FILE --accept typo", "--accept: unknown property 'typo'"),
+        ("--together FILE --site 1,2", "--site is ignored without --down"),
+    ],
+)
+def test_an_option_without_effect_causes_a_warning(options: str, warning: str, tmp_path: Path) -> None:
+    file = write(tmp_path, conf(3))
+    result = run(*(file if word == "FILE" else word for word in options.split()), file)
+    assert result.exit_code == 0
+    assert result.stderr.startswith(f"votequorum-ipc check: warning: {warning}")
+
+
+@pytest.mark.parametrize(("option", "prefix"), [("--replay", ""), ("--vqsim", "# ")])
+def test_a_counterexample_is_followed_by_the_estimate(option: str, prefix: str, tmp_path: Path) -> None:
+    file = write(tmp_path, conf(2, "two_node: 1"))
+    result = run("--no-remedies", "--down", "0.01", option, "split brain", file)
+    assert result.stdout.splitlines()[-1].startswith(f"{prefix}{file}: quorum with probability 0.999900")
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "last_line"),
+    [
+        (conf(2, "two_node: 1"), (), "exit status 2: split brain possible"),
+        (conf(2), (), "exit status 2: does not survive every single failure"),
+        (conf(3, "two_node: 1"), ("--accept", "split brain"), "exit status 3: not settled: flapping"),
+        (conf(3), (), "no search was needed"),
+    ],
+)
+def test_the_last_line_explains_a_nonzero_exit_status(
+    text: str, options: tuple[str, ...], last_line: str, tmp_path: Path
+) -> None:
+    assert run("--no-remedies", *options, write(tmp_path, text)).stdout.splitlines()[-1] == last_line
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "node_votes", "summary", "code"),
+    [
+        ("ffsplit", 1, "a single node that depends on its quorum device;", 2),
+        ("lms", 2, "a single node;", 0),
+    ],
+)
+def test_a_single_node_may_depend_on_its_device(
+    algorithm: str, node_votes: int, summary: str, code: int, tmp_path: Path
+) -> None:
+    device = ("device {", "model: net", "votes: 1", "net {", "host: q", f"algorithm: {algorithm}", "}", "}")
+    text = conf(1, *device).replace("nodeid: 1", f"nodeid: 1\nquorum_votes: {node_votes}")
+    result = run("--no-remedies", write(tmp_path, text))
+    assert result.stdout.startswith(summary)
+    assert result.exit_code == code
 
 
 def test_the_rules_name_the_quorum_of_the_model_and_the_half_that_the_device_prefers(tmp_path: Path) -> None:
@@ -169,7 +222,7 @@ def test_the_rules_name_the_quorum_of_the_model_and_the_half_that_the_device_pre
     device = run("--no-remedies", write(tmp_path, conf(2, *ffsplit))).stdout
     assert "Expected votes 2: quorum is 1 vote." in two_node
     assert "Expected votes 3: quorum is 2 votes." in device
-    assert "else the one with node 2." in device
+    assert "else the half with node 2." in device
 
 
 def test_a_property_that_cannot_be_imported_is_wrong_usage(tmp_path: Path) -> None:
@@ -203,10 +256,12 @@ def test_an_accepted_property_does_not_decide_the_exit_code(accepted: str, code:
 def test_a_misspelt_property_is_refused_before_the_search(
     option: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("votequorum_ipc.cli.check.check", None)
+    monkeypatch.setattr("votequorum_ipc.cli.check.results.check", None)
     result = run(option, "splitbrain", write(tmp_path, conf(3)))
     assert result.exit_code == 64
-    assert "'splitbrain': the properties are split brain, stuck, flapping" in result.stderr
+    assert (
+        f"{option}: unknown property 'splitbrain'; choose from split brain, stuck, flapping" in result.stderr
+    )
 
 
 def test_several_processes_give_the_output_of_one(tmp_path: Path) -> None:
@@ -227,52 +282,6 @@ def test_help_lists_every_option_once() -> None:
     listed = re.findall(r"^  (--(?!help)[\w-]+)", run("--help").stdout, re.MULTILINE)
     options = [max(param.opts, key=len) for param in command.params if isinstance(param, click.Option)]
     assert sorted(listed) == sorted(options)
-
-
-class Elements(HTMLParser):
-    """Checks that elements are closed in order, and collects their names and links."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.open: list[str] = []
-        self.seen: list[str] = []
-        self.links: list[str | None] = []
-        self.text = ""
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.seen.append(tag)
-        self.links += [value for key, value in attrs if key in ("src", "href")]
-        if tag not in ("meta", "br"):  # the two that are never closed
-            self.open.append(tag)
-
-    def handle_startendtag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.seen.append(tag)
-
-    def handle_data(self, data: str) -> None:
-        self.text += data
-
-    def handle_endtag(self, tag: str) -> None:
-        assert self.open.pop() == tag
-
-
-def test_the_page_is_the_report_as_well_formed_html_that_needs_nothing_else(tmp_path: Path) -> None:
-    target = tmp_path / "page.html"
-    file = write(tmp_path, conf(2, "two_node: 1"), "<b>{x}.conf")
-    printed = run("--no-remedies", "--html", target, "--down", "0.01", file).stdout
-    elements = Elements()
-    elements.feed(target.read_text())
-    assert (elements.open, elements.links) == ([], [])
-    assert not {"script", "b"} & set(elements.seen)
-    shown = [line.rstrip() for line in elements.text.splitlines()]
-    assert [line for line in printed.splitlines()[1:] if line not in shown] == []
-    assert f"What {file} survives" in elements.text
-
-
-def test_a_page_about_several_files_is_wrong_usage(tmp_path: Path) -> None:
-    files = [write(tmp_path, conf(3), name) for name in ("one.conf", "other.conf")]
-    target = tmp_path / "page.html"
-    assert run("--no-remedies", "--html", target, *files).exit_code == 64
-    assert not target.exists()
 
 
 def test_a_running_cluster_is_read_back_from_its_cmap() -> None:

@@ -19,23 +19,24 @@ FILES = {
     "two.conf": TWO,
     "three.conf": TWO.replace("}\nquorum {", NODE + "}\nquorum {").replace("two_node: 1", "two_node: 0"),
 }
-EXAMPLES: list[tuple[str, str, str]] = re.findall(
-    r"^```console\n\$ votequorum-ipc (.*)\n((?:.*\n)*?)```\n\nIt exits with (\d)", TEXT, re.MULTILINE
+EXAMPLES: list[tuple[str, str]] = re.findall(
+    r"^```console\n\$ votequorum-ipc (.*)\n((?:.*\n)*?)```$", TEXT, re.MULTILINE
 )
 
 
-@pytest.mark.parametrize(("command", "output", "code"), EXAMPLES, ids=[example[0] for example in EXAMPLES])
+@pytest.mark.parametrize(("command", "output"), EXAMPLES, ids=[example[0] for example in EXAMPLES])
 def test_the_output_is_the_documented_one(
-    command: str, output: str, code: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    command: str, output: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, text in FILES.items():
         (tmp_path / name).write_text(text)
     monkeypatch.chdir(tmp_path)
     result = CliRunner().invoke(app, shlex.split(command))
-    begins, has_more, _ = output.partition("...\n")
+    begins, has_more, ends = output.partition("...\n")
     assert result.stdout.startswith(begins)
+    assert result.stdout.endswith(ends)
     assert has_more or result.stdout == output
-    assert result.exit_code == int(code)
+    assert result.exit_code == (2 if "exit status 2" in output else 0)
 
 
 def test_the_command_of_the_ci_recipe_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

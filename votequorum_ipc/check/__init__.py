@@ -1,4 +1,6 @@
-"""What a quorum configuration survives: a model checker for votequorum's rules.
+"""A model checker for votequorum: which failures does a quorum configuration survive?
+
+Example::
 
     from votequorum_ipc.check import check
     from votequorum_ipc.cluster import ClusterConfig
@@ -7,19 +9,22 @@
     for verdict in report.verdicts:
         print(verdict.name, verdict.outcome, verdict.text)
 
-`report` asks the questions, `search` visits all states, `successors` has the possible events, `partitions`
-asks the model (`votequorum_ipc.cluster`, the only place that knows the rules), `states` decides which states
-are equivalent, `failures` answers questions that need no search, and `story` describes and replays. No I/O.
-docs/checking.md says what is checked and what is not.
+Start reading at `checker`, which combines three sources of results into a `Report`: `proofs` (vote counting),
+`failures` (simultaneous failures) and `search` (state space exploration). The search uses `successors` to
+enumerate events, `states` for symmetry reduction and `partitions` to query the model. `scenario` replays
+counterexamples. The quorum rules themselves are only implemented in `votequorum_ipc.cluster`.
+
+See docs/checking.md for what is and is not checked.
 """
 
+from .checker import check
 from .devices import DeviceKind
 from .failures import Failure
 from .partitions import Side
 from .properties import BUILT_IN, Property, Situation
-from .report import Effort, Reachability, Report, Verdict, check
+from .report import Effort, Reachability, Report, Verdict
+from .scenario import SearchDisagreesError, Story, StoryStep, replay
 from .search import Bounds, Progress, Stopped
-from .story import SearchDisagreesError, Story, StoryStep, replay
 
 __all__ = [
     "BUILT_IN",

@@ -1,14 +1,15 @@
-"""How a quorum device may vote: for which nodes of which partitions, after each membership change.
+"""Models of quorum devices: which nodes can get the device's vote after a membership change.
 
-A device is any program that registers as one, and votequorum trusts it. So there are several kinds, from a
-device that keeps its promise to one that votes like an adversary. `exclusive` covers every device that never
-votes for two partitions.
+Any program can register as a quorum device, and votequorum trusts it. The models therefore range from a
+well-behaved device to an adversarial one. `exclusive` covers every device that never votes for two
+partitions.
 
-`ffsplit` and `lms` decide as corosync-qnetd does, without heuristics, and with all nodes connected to it or
-none. Source: qnetd-algo-ffsplit.c, qnetd-algo-lms.c and qdevice-net-algo-lms.c of corosync-qdevice 3.0.3.
+`ffsplit` and `lms` follow corosync-qnetd, assuming that there are no heuristics and that either all nodes or
+none can reach it. See qnetd-algo-ffsplit.c, qnetd-algo-lms.c and qdevice-net-algo-lms.c in corosync-qdevice
+3.0.3.
 
-qnetd's lms answers a node when that node's ring changes, and never takes a vote back otherwise. So a small
-partition keeps the vote while a larger one forms beside it, and gets it too.
+qnetd's lms algorithm only reconsiders a node's vote when that node's ring changes. A small partition
+therefore keeps the vote while a larger partition forms elsewhere and gets the vote as well.
 """
 
 from __future__ import annotations
@@ -21,31 +22,34 @@ from itertools import chain
 from ..cluster import ClusterConfig, TieBreaker
 
 Groups = tuple[tuple[int, ...], ...]
-"""The partitions by their members, in the order of their first members."""
+"""The members of each partition. Partitions are sorted by their first member."""
 
 
 class DeviceKind(enum.StrEnum):
-    """How the device votes."""
+    """How the quorum device votes."""
 
     NONE = "none"
-    """A device is configured, but none runs, or it never votes."""
+    """A device is configured, but it is not running or never votes."""
     FFSPLIT = "ffsplit"
-    """qnetd's ffsplit: the partition with more than half of the nodes, or one half of a fifty-fifty split."""
+    """qnetd's ffsplit: votes for a partition with more than half of the nodes, or for one of two halves."""
     LMS = "lms"
-    """qnetd's last man standing: the largest partition."""
+    """qnetd's last man standing: votes for the largest partition."""
     EXCLUSIVE = "exclusive"
-    """Any device that votes for at most one partition, whichever it is, and may change its mind."""
+    """Votes for at most one partition, which it may choose and change freely."""
     CARELESS = "careless"
-    """A device that decides separately for each node, and may vote for all or for none."""
+    """Decides for each node independently, so it may vote for several partitions."""
 
 
 @dataclass(frozen=True)
 class DeviceModel:
-    """A quorum device for a cluster with these nodes.
+    """The voting behavior of a quorum device in a particular cluster.
 
-    `tie_breaker` is the lowest or the highest node, or a node id. With `keeps_active`, the half that had the
-    vote before is preferred. With `keeps_vote`, nodes that lose contact to the device keep lms's vote until
-    their ring changes.
+    Attributes:
+        kind: The voting algorithm.
+        nodeids: All nodes of the cluster.
+        tie_breaker: The node that breaks ties: the lowest, the highest, or a node id.
+        keeps_active: Whether ffsplit prefers the half that previously had the vote.
+        keeps_vote: Whether nodes that lose contact with an lms device keep its vote until their ring changes.
     """
 
     kind: DeviceKind
@@ -55,104 +59,132 @@ class DeviceModel:
     keeps_vote: bool = False
 
     @classmethod
-    def of(cls, kind: DeviceKind, config: ClusterConfig) -> DeviceModel:
-        """Return the device of a configuration, with the settings in its file if there is one."""
-        keys = {name.removeprefix("quorum.device.net."): one.value for name, one in config.file_keys.items()}
-        named = str(keys.get("tie_breaker", "lowest"))
-        ties = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST}
-        keeps = str(keys.get("keep_active_partition_tie_breaker", "on")).lower() in ("on", "yes", "1")
-        return cls(
-            kind,
-            config.nodeids,
-            ties.get(named) or (int(named) if named.isdecimal() else TieBreaker.LOWEST),
-            keeps_active=keeps,
-            keeps_vote=kind is DeviceKind.LMS and bool(config.wait_for_all),
-        )
+    def from_config(cls, kind: DeviceKind, config: ClusterConfig) -> DeviceModel:
+        """Create a model, using the `quorum.device.net` settings if `config` was read from a file."""
+
+        def setting(name: str, default: str) -> str:
+            entry = config.file_keys.get(f"quorum.device.net.{name}")
+            return default if entry is None else str(entry.value)
+
+        configured = setting("tie_breaker", "lowest")
+        tie_breaker: TieBreaker | int = TieBreaker.LOWEST
+        if configured == "highest":
+            tie_breaker = TieBreaker.HIGHEST
+        elif configured.isdecimal():
+            tie_breaker = int(configured)
+        keeps_active = setting("keep_active_partition_tie_breaker", "on").lower() in ("on", "yes", "1")
+        keeps_vote = kind is DeviceKind.LMS and bool(config.wait_for_all)
+        return cls(kind, config.nodeids, tie_breaker, keeps_active, keeps_vote)
 
     @property
-    def apart(self) -> tuple[int, ...]:
-        """The nodes that this device treats differently from the others: those that break ties."""
-        has_ties = self.kind is DeviceKind.LMS or (
-            self.kind is DeviceKind.FFSPLIT and len(self.nodeids) % 2 == 0
-        )
-        return (self._breaks_ties(self.nodeids),) if has_ties else ()
+    def special_nodes(self) -> tuple[int, ...]:
+        """The tie breaker node if ties are possible. The device treats all other nodes equally."""
+        can_split_evenly = len(self.nodeids) % 2 == 0
+        if self.kind is DeviceKind.LMS or (self.kind is DeviceKind.FFSPLIT and can_split_evenly):
+            return (self._tie_breaker_node(self.nodeids),)
+        return ()
 
     @property
-    def can_fail(self) -> bool:
-        """Whether its failure is a separate event. Devices of other kinds can stop voting at any time."""
+    def is_qnetd(self) -> bool:
+        """Whether this models corosync-qnetd, whose failure is a separate event.
+
+        The other kinds need no failure event, because they may stop voting at any time.
+        """
         return self.kind in (DeviceKind.FFSPLIT, DeviceKind.LMS)
 
     def choices(
-        self, groups: Groups, works: bool, before: frozenset[int], rings: Groups = ()
+        self, groups: Groups, works: bool, voted_for: frozenset[int], old_groups: Groups = ()
     ) -> Iterator[frozenset[int]]:
-        """Yield each set of nodes that it may vote for, once these partitions have formed.
+        """Yield each set of nodes that the device may vote for after a membership change.
 
-        `before` are the nodes that it voted for until now. `rings` are the partitions until now, or none if
-        the device has just come back.
+        Args:
+            groups: The new partitions.
+            works: False if the device has failed.
+            voted_for: The nodes that had the vote before the change.
+            old_groups: The partitions before the change; empty if the device has just recovered.
         """
         if self.kind is DeviceKind.LMS:
-            yield from self._lms(groups, works, before, rings)
-        elif self.kind is DeviceKind.FFSPLIT:
-            yield from self._ffsplit(groups, before) if works else (frozenset(),)
+            yield from self._lms(groups, works, voted_for, old_groups)
+        elif self.kind is DeviceKind.FFSPLIT and works:
+            yield from self._ffsplit(groups, voted_for)
         elif self.kind is DeviceKind.EXCLUSIVE:
             yield frozenset()
             yield from map(frozenset, groups)
         elif self.kind is DeviceKind.CARELESS:
-            # Its vote may change before and after the partition forms, so it need not change here.
-            yield before.intersection(chain.from_iterable(groups))
+            # `spontaneous_changes` already covers vote changes just before and after the membership change.
+            yield voted_for.intersection(chain.from_iterable(groups))
         else:
             yield frozenset()
 
-    def changes(self, groups: Groups, works: bool, now: frozenset[int]) -> Iterator[frozenset[int]]:
-        """Yield the sets of nodes that it may vote for next, without a change of the partitions."""
+    def spontaneous_changes(
+        self, groups: Groups, works: bool, voted_for: frozenset[int]
+    ) -> Iterator[frozenset[int]]:
+        """Yield each set of nodes that the device may vote for next, without a membership change."""
         if self.kind is DeviceKind.CARELESS:
             for nodeid in chain.from_iterable(groups):
-                yield now ^ {nodeid}
+                yield voted_for ^ {nodeid}
         elif self.kind is DeviceKind.EXCLUSIVE:
-            yield from self.choices(groups, works, now)
+            yield from self.choices(groups, works, voted_for)
 
-    def _ffsplit(self, groups: Groups, before: frozenset[int]) -> Iterator[frozenset[int]]:
-        half = len(self.nodeids) / 2
-        best = [group for group in groups if len(group) > half] or [one for one in groups if len(one) == half]
-        if len(best) > 1 and self.keeps_active:
-            best = [group for group in best if not before.isdisjoint(group)] or best
-        if len(best) > 1:
-            best = [group for group in best if self._breaks_ties(self.nodeids) in group] or best
-        yield from map(frozenset, best or [()])
+    def _ffsplit(self, groups: Groups, voted_for: frozenset[int]) -> Iterator[frozenset[int]]:
+        # The candidates are either one majority or up to two halves.
+        candidates = [group for group in groups if 2 * len(group) >= len(self.nodeids)]
+        if not candidates:
+            yield frozenset()
+            return
+        if len(candidates) > 1 and self.keeps_active:
+            active = [group for group in candidates if not voted_for.isdisjoint(group)]
+            candidates = active or candidates
+        if len(candidates) > 1:
+            tie_breaker = self._tie_breaker_node(self.nodeids)
+            winners = [group for group in candidates if tie_breaker in group]
+            candidates = winners or candidates
+        yield from map(frozenset, candidates)
 
     def _lms(
-        self, groups: Groups, works: bool, before: frozenset[int], rings: Groups
+        self, groups: Groups, works: bool, voted_for: frozenset[int], old_groups: Groups
     ) -> Iterator[frozenset[int]]:
-        kept = before.intersection(chain.from_iterable(set(groups).intersection(rings)))
+        changed_nodes: set[int] = set()
+        unchanged_nodes: set[int] = set()
+        for group in groups:
+            if group in old_groups:
+                unchanged_nodes.update(group)
+            else:
+                changed_nodes.update(group)
+        retained = voted_for & unchanged_nodes
+
         if not works:
-            yield kept if self.keeps_vote else frozenset()
+            yield retained if self.keeps_vote else frozenset()
             return
-        changed = [group for group in groups if group not in rings]
         if len(groups) < 2:
-            yield kept.union(*changed)
+            yield retained | changed_nodes
             return
-        if not rings:
-            # The device knows no node yet, and the first node that connects is alone.
+        if not old_groups:
+            # The device has no clients yet, so the first partition to connect gets the vote.
             yield from map(frozenset, groups)
-        chosen = kept.union(*(self._largest(groups).intersection(group) for group in changed))
+        chosen = retained | (self._lms_winners(groups) & changed_nodes)
         yield chosen
-        if new := chosen.difference(chain.from_iterable(rings)):
-            # The device may refuse a node that has just started while others have the vote.
-            yield chosen - new
+        if just_started := chosen.difference(*old_groups):
+            # The device may reject a node that has just started while other nodes have the vote.
+            yield chosen - just_started
 
-    def _largest(self, groups: Groups) -> frozenset[int]:
-        """Return the largest partition. Of several, it is the one with the node that breaks ties. If that is
-        a certain node, only this node gets the vote."""
-        most = max(map(len, groups))
-        best = [group for group in groups if len(group) == most]
-        if len(best) > 1:
-            breaker = self._breaks_ties(chain.from_iterable(groups))
-            if not isinstance(self.tie_breaker, TieBreaker):
-                return frozenset((breaker,))
-            best = [group for group in groups if breaker in group]
-        return frozenset(best[0])
+    def _lms_winners(self, groups: Groups) -> frozenset[int]:
+        """Return the largest partition or, in a tie, the partition that contains the tie breaker.
 
-    def _breaks_ties(self, nodeids: Iterable[int]) -> int:
-        if isinstance(self.tie_breaker, TieBreaker):
-            return max(nodeids) if self.tie_breaker is TieBreaker.HIGHEST else min(nodeids)
-        return self.tie_breaker
+        If the tie breaker is configured as a node id, only that node wins a tie.
+        """
+        max_size = max(map(len, groups))
+        largest = [group for group in groups if len(group) == max_size]
+        if len(largest) == 1:
+            return frozenset(largest[0])
+        tie_breaker = self._tie_breaker_node(chain.from_iterable(groups))
+        if not isinstance(self.tie_breaker, TieBreaker):
+            return frozenset([tie_breaker])
+        return frozenset(next(group for group in groups if tie_breaker in group))
+
+    def _tie_breaker_node(self, nodeids: Iterable[int]) -> int:
+        if not isinstance(self.tie_breaker, TieBreaker):
+            return self.tie_breaker
+        if self.tie_breaker is TieBreaker.HIGHEST:
+            return max(nodeids)
+        return min(nodeids)

@@ -1,30 +1,29 @@
-"""The events that can happen to a cluster, each in an administrator's words."""
+"""The events that make up a scenario."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from .words import ids_in_words
+from .descriptions import format_nodeids
 
 Group = tuple[int, ...]
 
 
 @dataclass(frozen=True)
 class Event:
-    """Something that happens to a cluster. `str` says what."""
+    """Base class of all events. `str(event)` is the description shown in reports."""
 
 
 @dataclass(frozen=True)
-class _OfNodes(Event):
-    """An event that concerns these nodes."""
-
+class _NodesEvent(Event):
     nodeids: Group
 
 
-class Crash(_OfNodes):
+class Crash(_NodesEvent):
     def __str__(self) -> str:
-        verb = "crashes" if len(self.nodeids) == 1 else "crash at the same moment"
-        return f"{_nodes(self.nodeids)} {verb}"
+        if len(self.nodeids) == 1:
+            return f"{_name_nodes(self.nodeids)} crashes"
+        return f"{_name_nodes(self.nodeids)} crash simultaneously"
 
 
 class PowerCut(Event):
@@ -32,46 +31,50 @@ class PowerCut(Event):
         return "the power fails: all nodes stop"
 
 
-class Leave(_OfNodes):
+class Leave(_NodesEvent):
     def __str__(self) -> str:
-        return f"{_nodes(self.nodeids)} is shut down cleanly"
+        return f"{_name_nodes(self.nodeids)} is shut down cleanly"
 
 
 @dataclass(frozen=True)
 class Start(Event):
-    """A node starts and finds the nodes `others`."""
+    """A node starts and joins the partition whose members are `others`."""
 
     nodeid: int
     others: Group
 
     def __str__(self) -> str:
-        found = f"and joins {_nodes(self.others)}" if self.others else "and reaches no other node"
-        return f"node {self.nodeid} starts {found}"
+        if self.others:
+            return f"node {self.nodeid} starts and joins {_name_nodes(self.others)}"
+        return f"node {self.nodeid} starts and reaches no other node"
 
 
 @dataclass(frozen=True)
 class Network(Event):
-    """From here on, the nodes of each group see each other. `heals` is true if no connection was cut."""
+    """The running nodes regroup into these partitions. `heals` is true if no connection is lost."""
 
     groups: tuple[Group, ...]
     heals: bool
 
     def __str__(self) -> str:
         if len(self.groups) == 1:
-            return "the network heals: all running nodes see each other"
-        verb = "heals in part" if self.heals else "splits"
-        return f"the network {verb}: {' | '.join(map(ids_in_words, self.groups))}"
+            return "the network heals: all running nodes are connected"
+        partitions = " | ".join(map(format_nodeids, self.groups))
+        if self.heals:
+            return f"the network partially heals: {partitions}"
+        return f"the network splits: {partitions}"
 
 
-class Window(_OfNodes):
+class Window(_NodesEvent):
     def __str__(self) -> str:
-        return f"the last_man_standing window of {_nodes(self.nodeids)} passes"
+        return f"the last_man_standing window expires on {_name_nodes(self.nodeids)}"
 
 
-class Votes(_OfNodes):
+class Votes(_NodesEvent):
     def __str__(self) -> str:
-        now = f"now votes for {_nodes(self.nodeids)}" if self.nodeids else "votes for no node"
-        return f"the device {now}"
+        if self.nodeids:
+            return f"the device now votes for {_name_nodes(self.nodeids)}"
+        return "the device stops voting"
 
 
 class DeviceFails(Event):
@@ -79,29 +82,34 @@ class DeviceFails(Event):
         return "the quorum device fails"
 
 
-class DeviceReturns(_OfNodes):
+class DeviceReturns(_NodesEvent):
     def __str__(self) -> str:
-        return f"the quorum device is back{f', and votes for {_nodes(self.nodeids)}' if self.nodeids else ''}"
+        if self.nodeids:
+            return f"the quorum device recovers and votes for {_name_nodes(self.nodeids)}"
+        return "the quorum device recovers"
 
 
-class CancelWaitForAll(_OfNodes):
+class CancelWaitForAll(_NodesEvent):
     def __str__(self) -> str:
-        return f"the operator cancels wait_for_all on {_nodes(self.nodeids)}"
+        return f"the operator cancels wait_for_all on {_name_nodes(self.nodeids)}"
 
 
 @dataclass(frozen=True)
 class ExpectedVotes(Event):
-    """The operator sets expected votes on a node, which tells the others of its partition."""
+    """The operator sets the expected votes on a node, which propagates them to its partition."""
 
     nodeid: int
     expected_votes: int
 
     def __str__(self) -> str:
-        return f"the operator sets expected votes {self.expected_votes} on node {self.nodeid}"
+        return f"the operator sets expected votes to {self.expected_votes} on node {self.nodeid}"
 
 
-def _nodes(nodeids: Group) -> str:
+def _name_nodes(nodeids: Group) -> str:
+    """Return a phrase such as "node 1" or "nodes 1, 2 and 5"."""
     if len(nodeids) == 1:
         return f"node {nodeids[0]}"
-    *most, last = ids_in_words(nodeids).split()
-    return f"nodes {', '.join(most)} and {last}" if most else f"nodes {last}"
+    *leading, last = format_nodeids(nodeids).split()
+    if not leading:
+        return f"nodes {last}"
+    return f"nodes {', '.join(leading)} and {last}"

@@ -1,222 +1,249 @@
-"""The results of given failures, without a search.
+"""The outcomes of simultaneous failures and cold starts, computed without a search.
 
-Strategy: the cluster is complete before the failure, or completely down before a start. `Whole` computes the
-result. Of equivalent sets of nodes, only the first is examined. Only failures one after another (`memory`)
-are simulated node by node.
+Each failure hits a healthy cluster and each start follows a power cut, so `HealthyCluster` can compute the
+outcome directly. Only one representative of each class of equivalent node sets is examined. Sequential
+failures are the exception: they are simulated in the full model.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain, permutations, product
+from itertools import chain, permutations
 from math import comb, prod
 from typing import Final
 
 from ..cluster import Cluster
+from .descriptions import format_nodeids
 from .devices import Groups
 from .events import Crash, DeviceFails, Event, Network, PowerCut
-from .networks import selections
+from .healthy_cluster import HealthyCluster
+from .networks import distinct_subsets
 from .partitions import Side
-from .story import Story, StoryStep, as_seen, windows_pass
-from .whole import Whole
-from .words import ids_in_words
+from .scenario import Story, StoryStep, expire_windows, observe
 
-_SETS: Final = 4096
-"""The most sets of nodes to examine for one question. If there are more, only small sets are examined."""
+_MAX_NODE_SETS: Final = 4096
+"""If a cluster has more distinct node sets than this, only the small ones are examined."""
 
-MOST_ORDERED: Final = 3
-"""The most nodes whose failures `memory` tries in every order."""
+_MAX_SMALL_SET: Final = 2
+
+MAX_ORDERED_FAILURES: Final = 3
+"""The maximum number of node failures that are tried in every order."""
 
 
 @dataclass(frozen=True)
 class Failure:
-    """Things that fail at the same moment, and the nodes that stay quorate. `alike` is how many sets of
-    nodes, this one included, have the same outcome."""
+    """A set of simultaneous failures and its outcome."""
 
     nodeids: tuple[int, ...]
+    """The nodes that fail."""
     device: bool
+    """Whether the quorum device fails."""
     cut_off: bool
+    """True if the nodes are isolated from the network, False if they crash."""
     goes_on: tuple[int, ...]
+    """The nodes that stay quorate."""
     alike: int
+    """The number of equivalent node sets, including this one."""
     story: Story
+    """The failure as a scenario."""
 
     @property
     def is_fatal(self) -> bool:
-        """No node is quorate."""
+        """Whether no node stays quorate."""
         return not self.goes_on
 
     @property
     def size(self) -> int:
-        """How many things fail."""
-        return len(self.nodeids) + self.device
+        """The number of failed components, counting nodes and the device."""
+        return len(self.nodeids) + int(self.device)
 
     def __str__(self) -> str:
-        things = ["the device"] if self.device else []
+        components = []
         if self.nodeids:
             noun = "node" if len(self.nodeids) == 1 else "nodes"
-            things.insert(0, f"{noun} {ids_in_words(self.nodeids)}{' (cut off)' if self.cut_off else ''}")
-        return " and ".join(things)
+            nodes = f"{noun} {format_nodeids(self.nodeids)}"
+            if self.cut_off:
+                nodes += " (isolated)"
+            components.append(nodes)
+        if self.device:
+            components.append("the device")
+        return " and ".join(components)
 
 
-class Failures:
-    """Answers questions about the failures that one configuration survives."""
+class FailureAnalysis:
+    """Computes which failures a cluster survives.
 
-    def __init__(self, whole: Whole) -> None:
-        self._whole = whole
-        self._nodeids = whole.nodeids
-        self._groups = whole.alike
-        self.is_limited = prod(len(group) + 1 for group in self._groups) > _SETS
-        """Whether there are too many sets of nodes to examine all of them."""
+    Attributes:
+        has_device: Whether the cluster has a quorum device with at least one vote.
+        is_limited: True if there are too many node sets to examine all of them.
+    """
 
-    def up_to_two(self) -> list[Failure]:
-        """List what one or two simultaneous failures of nodes do, with and without the device."""
-        return self._listed(product(self._sets(2), self._device))
+    def __init__(self, cluster: HealthyCluster) -> None:
+        self._cluster = cluster
+        self._nodeids = cluster.nodeids
+        self._classes = tuple(cluster.node_classes())
+        self.has_device = cluster.device is not None and bool(cluster.rules.device_votes)
+        self.is_limited = prod(len(members) + 1 for members in self._classes) > _MAX_NODE_SETS
+        self._device_cases = (False, True) if self.has_device else (False,)
 
-    def quorate_in(self, groups: Groups, *, device: bool = False) -> int:
-        """Return how many partitions are quorate after a whole cluster breaks into these groups at one
-        moment. Nodes in no group have failed. With `device`, the quorum device has failed too."""
-        quorate = self._whole.broken(groups, device=not device).quorate
+    def count_quorate(self, groups: Groups, *, device_fails: bool = False) -> int:
+        """Return the number of quorate partitions after a split. Nodes in no group have failed."""
+        quorate = self._cluster.split(groups, device_works=not device_fails).quorate
         return sum(not quorate.isdisjoint(group) for group in groups)
 
-    def goes_on(self, nodeids: tuple[int, ...], *, device: bool = False) -> bool:
-        """Whether any node stays quorate if these nodes fail together, and the device too if `device`."""
-        left = self._without(nodeids)
-        return bool(left) and self.quorate_in((left,), device=device) > 0
+    def survives(self, nodeids: tuple[int, ...], *, device_fails: bool = False) -> bool:
+        """Return whether any node stays quorate when `nodeids` fail simultaneously."""
+        survivors = self._survivors(nodeids)
+        if not survivors:
+            return False
+        return self.count_quorate((survivors,), device_fails=device_fails) > 0
 
-    def tolerated(self, *, device: bool = False) -> int:
-        """Return how many nodes may fail at one moment, whichever they are, without ending quorum.
+    def tolerated(self, *, device_fails: bool = False) -> int:
+        """Return how many arbitrary nodes can fail simultaneously without loss of quorum.
 
-        With `device`, the quorum device has failed too; -1 if its failure alone ends quorum. The result is at
-        most 2 if the cluster has very many kinds of nodes.
+        The result is -1 if quorum is lost even without a node failure, and at most 2 if `is_limited`.
         """
-        fatal = [len(nodeids) for nodeids in self._sets() if not self.goes_on(nodeids, device=device)]
-        return min(fatal, default=3) - 1
+        for nodeids in self._node_sets():
+            if not self.survives(nodeids, device_fails=device_fails):
+                return len(nodeids) - 1
+        return _MAX_SMALL_SET
 
-    def cut_off(self) -> list[Failure]:
-        """List what happens when one node loses its network."""
-        alone = sorted(self._sets(1)) if len(self._nodeids) > 1 else []
-        return [self._failure(nodeids, cut_off=True) for nodeids in alone if nodeids]
+    def up_to_two(self) -> list[Failure]:
+        """Return the outcomes of up to two node failures, with and without a device failure."""
+        failures = []
+        for nodeids in distinct_subsets(self._classes, 2):
+            for device_fails in self._device_cases:
+                if nodeids or device_fails:
+                    failures.append(self._failure(nodeids, device_fails=device_fails))
+        return sorted(failures, key=_report_order)
+
+    def isolations(self) -> list[Failure]:
+        """Return the outcomes of isolating one node from the network."""
+        if len(self._nodeids) < 2:
+            return []
+        return [self._failure((members[0],), isolated=True) for members in self._classes]
 
     def fatal_sets(self) -> list[Failure]:
-        """List the smallest sets of failures after which no node is quorate."""
-        found: list[tuple[tuple[int, ...], bool]] = []
-        for device, nodeids in product(self._device, sorted(self._sets(), key=_size)):
-            is_smallest = not any(self._fits(smaller, nodeids) for smaller, _ in found)
-            if (nodeids or device) and is_smallest and not self.goes_on(nodeids, device=device):
-                found.append((nodeids, device))
-        return self._listed(found)
-
-    def _listed(self, failures: Iterable[tuple[tuple[int, ...], bool]]) -> list[Failure]:
-        listed = [self._failure(nodeids, device=device) for nodeids, device in failures if nodeids or device]
-        return sorted(listed, key=lambda failure: (failure.size, failure.device, failure.nodeids))
+        """Return the minimal sets of failures that leave no node quorate."""
+        fatal: list[Failure] = []
+        node_sets = self._node_sets()
+        for device_fails in self._device_cases:
+            for nodeids in node_sets:
+                if not nodeids and not device_fails:
+                    continue
+                if any(self._includes(nodeids, failure.nodeids) for failure in fatal):
+                    continue
+                if not self.survives(nodeids, device_fails=device_fails):
+                    fatal.append(self._failure(nodeids, device_fails=device_fails))
+        return sorted(fatal, key=_report_order)
 
     def cold_start(self) -> list[tuple[int, ...]]:
-        """List the smallest sets of nodes that become quorate when they start after a power cut."""
-        found: list[tuple[int, ...]] = []
-        for nodeids in sorted(self._sets(), key=_size):
-            if nodeids and not any(self._fits(one, nodeids) for one in found) and self._whole.start(nodeids):
-                found.append(nodeids)
-        return found
+        """Return the minimal sets of nodes that gain quorum after a power cut."""
+        minimal: list[tuple[int, ...]] = []
+        for nodeids in self._node_sets():
+            if not nodeids or any(self._includes(nodeids, smaller) for smaller in minimal):
+                continue
+            if self._cluster.can_cold_start(nodeids):
+                minimal.append(nodeids)
+        return minimal
 
-    def memory(self) -> tuple[Story, ...]:
-        """Return two stories in which the same nodes fail with different results, or () without any."""
-        most = min(MOST_ORDERED, len(self._nodeids) - 1)
-        for nodeids in sorted(one for one in self._sets(most) if len(one) > 1):
-            ways = self._ways(nodeids)
-            first = next(ways)
-            for other in ways:
-                if other[-1].quorate != first[-1].quorate:
-                    return first, other
+    def order_dependent_stories(self) -> tuple[Story, ...]:
+        """Find a set of nodes whose failure has a different outcome depending on order or timing.
+
+        Returns:
+            The simultaneous and the sequential scenario, or an empty tuple if there is no such set.
+        """
+        max_size = min(MAX_ORDERED_FAILURES, len(self._nodeids) - 1)
+        for nodeids in sorted(distinct_subsets(self._classes, max_size)):
+            if len(nodeids) < 2:
+                continue
+            simultaneous = self._simulate([nodeids], wait_for_windows=True)
+            for sequential in self._sequential_stories(nodeids):
+                if sequential[-1].quorate != simultaneous[-1].quorate:
+                    return simultaneous, sequential
         return ()
 
-    @property
-    def has_device(self) -> bool:
-        """Whether a device is configured and has votes."""
-        return self._whole.device is not None and bool(self._whole.rules.device_votes)
+    def count_equivalent(self, nodeids: tuple[int, ...]) -> int:
+        """Return the number of node sets that are equivalent to `nodeids`, including itself."""
+        count = 1
+        for members in self._classes:
+            count *= comb(len(members), len(set(members).intersection(nodeids)))
+        return count
 
-    @property
-    def _device(self) -> tuple[bool, ...]:
-        """Whether the device fails: both if there is one."""
-        return (False, True) if self.has_device else (False,)
+    def _node_sets(self) -> list[tuple[int, ...]]:
+        """Return a representative of each class of node sets, smallest first."""
+        max_size = _MAX_SMALL_SET if self.is_limited else None
+        return sorted(distinct_subsets(self._classes, max_size), key=lambda nodeids: (len(nodeids), nodeids))
 
-    def _without(self, nodeids: tuple[int, ...]) -> tuple[int, ...]:
-        lost = set(nodeids)
-        return tuple([nodeid for nodeid in self._nodeids if nodeid not in lost])
+    def _includes(self, larger: tuple[int, ...], smaller: tuple[int, ...]) -> bool:
+        """Return whether `larger` has a subset that is equivalent to `smaller`."""
+        for members in map(set, self._classes):
+            if len(members.intersection(smaller)) > len(members.intersection(larger)):
+                return False
+        return True
 
-    def _sets(self, most: int | None = None) -> Iterator[tuple[int, ...]]:
-        """Yield one of each kind of equivalent sets of nodes; only small sets if there are many."""
-        return selections(tuple(self._groups), 2 if self.is_limited and most is None else most)
+    def _survivors(self, nodeids: tuple[int, ...]) -> tuple[int, ...]:
+        return tuple(sorted(set(self._nodeids).difference(nodeids)))
 
-    def alike(self, nodeids: tuple[int, ...]) -> int:
-        """Return how many sets are equivalent to this one, itself included."""
-        counts = (len(set(group).intersection(nodeids)) for group in self._groups)
-        return prod(map(comb, map(len, self._groups), counts))
-
-    def _failure(self, nodeids: tuple[int, ...], *, device: bool = False, cut_off: bool = False) -> Failure:
+    def _failure(
+        self, nodeids: tuple[int, ...], *, device_fails: bool = False, isolated: bool = False
+    ) -> Failure:
         story = [self._step(None, (self._nodeids,))]
-        if device:
-            story.append(self._step(DeviceFails(), (self._nodeids,), device=False))
-        left = self._without(nodeids)
-        if cut_off:
-            groups = tuple(sorted((left, nodeids)))
+        if device_fails:
+            story.append(self._step(DeviceFails(), (self._nodeids,), device_works=False))
+        survivors = self._survivors(nodeids)
+        if isolated:
+            groups = tuple(sorted((survivors, nodeids)))
             story.append(self._step(Network(groups, heals=False), groups))
+        elif not survivors:
+            story.append(self._step(PowerCut(), (), device_works=not device_fails))
         elif nodeids:
-            event = Crash(nodeids) if left else PowerCut()
-            story.append(self._step(event, (left,) if left else (), device=not device))
-        goes_on = tuple(sorted(story[-1].quorate))
-        return Failure(nodeids, device, cut_off, goes_on, self.alike(nodeids), tuple(story))
+            story.append(self._step(Crash(nodeids), (survivors,), device_works=not device_fails))
+        quorate = tuple(sorted(story[-1].quorate))
+        return Failure(nodeids, device_fails, isolated, quorate, self.count_equivalent(nodeids), tuple(story))
 
-    def _step(self, event: Event | None, groups: Groups, *, device: bool = True) -> StoryStep:
-        quorate, voted_for = self._whole.broken(groups, device=device)
-        waits = self._whole.rules.wait_for_all
-        sides = (
-            Side(
-                group,
-                tuple([nodeid for nodeid in group if nodeid in quorate]),
-                group if waits and quorate.isdisjoint(group) else (),
-                tuple([nodeid for nodeid in group if nodeid in voted_for]),
-            )
-            for group in groups
-        )
-        return StoryStep.of(event, sides, self._whole.config)
+    def _step(self, event: Event | None, groups: Groups, *, device_works: bool = True) -> StoryStep:
+        outcome = self._cluster.split(groups, device_works=device_works)
+        sides = []
+        for group in groups:
+            quorate = tuple(sorted(outcome.quorate.intersection(group)))
+            voted_for = tuple(sorted(outcome.voted_for.intersection(group)))
+            is_waiting = self._cluster.rules.wait_for_all and not quorate
+            sides.append(Side(group, quorate, group if is_waiting else (), voted_for))
+        return StoryStep.of(event, sides, self._cluster.config)
 
-    def _fits(self, smaller: tuple[int, ...], larger: tuple[int, ...]) -> bool:
-        return all(
-            len(set(group).intersection(smaller)) <= len(set(group).intersection(larger))
-            for group in self._groups
-        )
-
-    # -- the same failures in other orders ----------------------------------------------------------------
-
-    def _ways(self, nodeids: tuple[int, ...]) -> Iterator[Story]:
-        """Yield what happens if all fail at once, and one by one in every order, with and without pauses."""
-        yield self._played([nodeids], waits=True)
+    def _sequential_stories(self, nodeids: tuple[int, ...]) -> Iterator[Story]:
+        """Crash the nodes one by one in every order, both in quick succession and with long delays."""
         for order in permutations(nodeids):
-            for waits in (False, True):
-                yield self._played([(nodeid,) for nodeid in order], waits=waits)
+            crashes: list[tuple[int, ...]] = [(nodeid,) for nodeid in order]
+            yield self._simulate(crashes, wait_for_windows=False)
+            yield self._simulate(crashes, wait_for_windows=True)
 
-    def _played(self, crashes: list[tuple[int, ...]], *, waits: bool) -> Story:
-        cluster = Cluster(self._whole.config)
+    def _simulate(self, crashes: list[tuple[int, ...]], *, wait_for_windows: bool) -> Story:
+        cluster = Cluster(self._cluster.config)
         cluster.up(*self._nodeids)
-        story = [as_seen(cluster, None), *windows_pass(cluster)]
+        story = [observe(cluster, None), *expire_windows(cluster)]
         for nodeids in crashes:
             cluster.kill(*nodeids)
-            story.append(as_seen(cluster, Crash(nodeids)))
-            if waits or nodeids == crashes[-1]:
-                story += windows_pass(cluster)
+            story.append(observe(cluster, Crash(nodeids)))
+            if wait_for_windows or nodeids == crashes[-1]:
+                story.extend(expire_windows(cluster))
         return tuple(story)
 
 
-def _size(nodeids: tuple[int, ...]) -> tuple[int, tuple[int, ...]]:
-    return len(nodeids), nodeids
+def _report_order(failure: Failure) -> tuple[int, bool, tuple[int, ...]]:
+    return failure.size, failure.device, failure.nodeids
 
 
-def check_sites(nodeids: Sequence[int], sites: Sequence[Sequence[int]]) -> None:
-    """Raise `ValueError` unless every node is at exactly one site, or there are no sites."""
-    listed = list(chain.from_iterable(sites))
-    for nodeid in {*listed, *nodeids} if sites else ():
+def validate_sites(nodeids: Sequence[int], sites: Sequence[Sequence[int]]) -> None:
+    """Raise `ValueError` if there are sites, but they do not contain every node exactly once."""
+    if not sites:
+        return
+    assigned = list(chain.from_iterable(sites))
+    for nodeid in sorted({*assigned, *nodeids}):
         if nodeid not in nodeids:
-            raise ValueError(f"node {nodeid} is at a site, and not in the cluster")
-        if listed.count(nodeid) != 1:
-            raise ValueError(f"node {nodeid} must be at one site, and is at {listed.count(nodeid)}")
+            raise ValueError(f"node {nodeid} is assigned to a site but is not in the cluster")
+        count = assigned.count(nodeid)
+        if count != 1:
+            raise ValueError(f"node {nodeid} must belong to exactly one site, but belongs to {count}")

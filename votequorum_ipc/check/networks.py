@@ -1,11 +1,11 @@
-"""How a network can regroup the running nodes. Equivalent ways count once.
+"""Enumerate the ways in which a network change can regroup the running nodes.
 
-Strategy: some nodes of a partition are interchangeable (`Symmetry.alike`). Two ways to regroup are equivalent
-if their groups take the same number of nodes from each set of interchangeable ones. The result depends only
-on the partitions and these sets, so it is computed once for each combination.
+Some nodes are interchangeable (see `Symmetry.interchangeable`). Two regroupings are equivalent if their
+partitions take the same number of nodes from each class of interchangeable nodes, and only one of them is
+returned. The result depends only on the partitions and the classes, so it is cached.
 
-Up to six nodes, the network regroups in every way. In larger clusters, one partition splits in two, two
-merge, all merge, or a single node moves (`by_two`).
+Small clusters are regrouped in every possible way. Large ones use *simple* changes only: one partition splits
+in two, two partitions merge, all partitions merge, or a single node moves.
 """
 
 from __future__ import annotations
@@ -17,72 +17,96 @@ from itertools import chain, combinations
 from .devices import Groups
 from .events import Group
 
-Kinds = tuple[Group, ...]
-"""Groups of interchangeable nodes: it makes no difference which node of a group is meant."""
+NodeClasses = tuple[Group, ...]
+"""Groups of interchangeable nodes."""
 
 Regrouping = tuple[Groups, bool]
-"""The new groups, and whether the network only healed, so that no connection was cut."""
+"""The new partitions, and whether the change only restores connections."""
 
 
 @lru_cache(4096)
-def regroupings(groups: Groups, kinds: Kinds, by_two: bool) -> tuple[Regrouping, ...]:
-    """Return every way to regroup the nodes of these groups, or only those `by_two`."""
-    every = map(ordered, _by_two(groups, kinds)) if by_two else _groupings(tuple(sorted(chain(*groups))))
-    kind_of = {nodeid: number for number, kind in enumerate(kinds) for nodeid in kind}
-    found: dict[object, Regrouping] = {}
-    for new in every:
-        takes = tuple(sorted(tuple(sorted(kind_of[nodeid] for nodeid in group)) for group in new))
-        if new != groups and takes not in found:
-            found[takes] = new, all(any(set(group) <= set(target) for target in new) for group in groups)
-    return tuple(found.values())
+def regroupings(groups: Groups, classes: NodeClasses, simple_only: bool) -> tuple[Regrouping, ...]:
+    """Return the distinct ways to regroup the nodes of the partitions `groups`."""
+    candidates: Iterable[Groups]
+    if simple_only:
+        candidates = map(normalize, _simple_changes(groups, classes))
+    else:
+        candidates = _set_partitions(tuple(sorted(chain.from_iterable(groups))))
+
+    class_of: dict[int, int] = {}
+    for index, members in enumerate(classes):
+        class_of.update(dict.fromkeys(members, index))
+
+    distinct: dict[Groups, Regrouping] = {}
+    for candidate in candidates:
+        signature = normalize([class_of[nodeid] for nodeid in group] for group in candidate)
+        if candidate != groups and signature not in distinct:
+            distinct[signature] = (candidate, _only_merges(groups, candidate))
+    return tuple(distinct.values())
 
 
-def selections(kinds: Kinds, most: int | None = None) -> Iterator[Group]:
-    """Yield the sets of up to `most` nodes that are not equivalent, the empty set first."""
-    for counts in _counts([len(kind) for kind in kinds], len(set().union(*kinds)) if most is None else most):
-        chosen = (kind[:count] for kind, count in zip(kinds, counts, strict=True))
-        yield tuple(sorted(chain.from_iterable(chosen)))
+def distinct_subsets(classes: NodeClasses, max_size: int | None = None) -> Iterator[Group]:
+    """Yield a representative of each class of equivalent node sets, starting with the empty set."""
+    sizes = [len(members) for members in classes]
+    if max_size is None:
+        max_size = sum(sizes)
+    for counts in _count_vectors(sizes, max_size):
+        subset: list[int] = []
+        for members, count in zip(classes, counts, strict=True):
+            subset.extend(members[:count])
+        yield tuple(sorted(subset))
 
 
-def _counts(sizes: list[int], most: int) -> Iterator[tuple[int, ...]]:
-    """Yield each way to take some of each kind, and up to `most` in all."""
-    if not sizes:
-        yield ()
-        return
-    for count in range(min(sizes[0], most) + 1):
-        for rest in _counts(sizes[1:], most - count):
-            yield (count, *rest)
-
-
-def ordered(groups: Iterable[Collection[int]]) -> Groups:
-    """Sort the nodes in each group, and the groups by their first nodes. Leave out empty groups."""
+def normalize(groups: Iterable[Collection[int]]) -> Groups:
+    """Sort the nodes in each group, drop empty groups, and sort the groups."""
     return tuple(sorted([tuple(sorted(group)) for group in groups if group]))
 
 
-def _by_two(groups: Groups, kinds: Kinds) -> Iterator[Iterable[Group]]:
-    for at, group in enumerate(groups):
-        rest = (*groups[:at], *groups[at + 1 :])
-        for side in selections(tuple(tuple(filter(group.__contains__, kind)) for kind in kinds)):
-            other = tuple(nodeid for nodeid in group if nodeid not in side)
-            if side and other:
-                yield (*rest, side, other)
-            if len(side) == 1:
-                for to in rest:
-                    yield (*(one for one in rest if one != to), other, (*to, *side))
-    for one, two in combinations(groups, 2):
-        yield (*(group for group in groups if group not in (one, two)), (*one, *two))
+def _only_merges(before: Groups, after: Groups) -> bool:
+    for group in map(set, before):
+        if not any(group.issubset(target) for target in after):
+            return False
+    return True
+
+
+def _count_vectors(sizes: list[int], max_total: int) -> Iterator[tuple[int, ...]]:
+    """Yield every tuple of counts that is bounded by `sizes` and sums to at most `max_total`."""
+    if not sizes:
+        yield ()
+        return
+    for count in range(min(sizes[0], max_total) + 1):
+        for rest in _count_vectors(sizes[1:], max_total - count):
+            yield (count, *rest)
+
+
+def _simple_changes(groups: Groups, classes: NodeClasses) -> Iterator[list[Group]]:
+    for group in groups:
+        others = [other for other in groups if other != group]
+        local_classes = tuple(tuple(nodeid for nodeid in members if nodeid in group) for members in classes)
+        for leaving in distinct_subsets(local_classes):
+            staying = tuple(nodeid for nodeid in group if nodeid not in leaving)
+            if leaving and staying:
+                yield [*others, leaving, staying]
+            if len(leaving) == 1:
+                for target in others:
+                    unaffected = [other for other in others if other != target]
+                    yield [*unaffected, staying, target + leaving]
+    for first, second in combinations(groups, 2):
+        unaffected = [group for group in groups if group not in (first, second)]
+        yield [*unaffected, first + second]
     if len(groups) > 2:
-        yield (tuple(chain.from_iterable(groups)),)
+        yield [tuple(chain.from_iterable(groups))]
 
 
 @cache
-def _groupings(nodeids: Group) -> tuple[Groups, ...]:
-    """Return all ways to put nodes into groups."""
+def _set_partitions(nodeids: Group) -> tuple[Groups, ...]:
+    """Return every way to divide the nodes into nonempty groups."""
     if not nodeids:
         return ((),)
-    first, rest = nodeids[0], nodeids[1:]
-    found: list[Groups] = []
-    for smaller in _groupings(rest):
-        found.append(((first,), *smaller))
-        found += [((first, *group), *smaller[:at], *smaller[at + 1 :]) for at, group in enumerate(smaller)]
-    return tuple(sorted(map(ordered, found)))
+    first = nodeids[0]
+    results: list[Groups] = []
+    for groups in _set_partitions(nodeids[1:]):
+        results.append(((first,), *groups))
+        for index, group in enumerate(groups):
+            results.append(((first, *group), *groups[:index], *groups[index + 1 :]))
+    return tuple(sorted(map(normalize, results)))

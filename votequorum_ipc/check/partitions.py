@@ -1,42 +1,59 @@
-"""What happens to a partition. The model is asked once for each question, and the answers are remembered.
+"""Memoized queries to the model about a single partition.
 
-Strategy: the result of a membership change depends only on the states of its members. A search asks millions
-of times what nodes in certain states become in a ring, and the model has to answer only thousands of times.
-Every answer comes from `cluster`, so the rules are not repeated here.
+The result of a membership change depends only on the states of the members. A search evaluates millions of
+membership changes, but only thousands of them are distinct, so caching them avoids most calls to the model.
 
-Equal partitions are the same object, and so are equal nodes, which makes comparisons fast.
+Partitions and nodes are interned, so they can be compared and hashed by identity.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Final
 
-from ..cluster import Cluster, ClusterConfig, QdevicePoll, QdeviceRegister, ServiceKind, SetExpected
+from ..cluster import (
+    Cluster,
+    ClusterConfig,
+    QdevicePoll,
+    QdeviceRegister,
+    ServiceKind,
+    SetExpected,
+    effective_rules,
+)
 from ..cluster.messages import NodeFlags
 from ..cluster.snapshot import NO_TIMER, NodeSnapshot, Placed, Workbench
 
 _DEVICE_NAME: Final = "device"
 
 VotedFor = frozenset[int] | None
-"""The nodes that a quorum device votes for; None if there is no device."""
+"""The nodes that have the quorum device's vote, or None if there is no device."""
 
 
 @dataclass(frozen=True)
 class Side:
-    """A partition as reports show it."""
+    """A network partition, as shown in reports. All fields are tuples of node ids."""
 
     members: tuple[int, ...]
+    """The nodes in the partition."""
     quorate: tuple[int, ...]
+    """The members that are quorate."""
     waiting_for_all: tuple[int, ...] = ()
+    """The members that are blocked by wait_for_all."""
     voted_for: tuple[int, ...] = ()
+    """The members that have the quorum device's vote."""
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Partition(Side):
-    """Nodes of one ring, after its membership is complete. `timers` has the rank of each node's timer, or is
-    () if none runs. Timers of rank 0 go off first, in all partitions."""
+    """The complete state of a ring after its members have synchronized.
+
+    Attributes:
+        nodes: The state of each member.
+        timers: The rank of each member's last_man_standing timer, or () if no timer is running. Ranks are
+            global across partitions, and timers of rank 0 expire first.
+    """
 
     nodes: tuple[Placed, ...]
     timers: tuple[int, ...]
@@ -45,128 +62,155 @@ class Partition(Side):
     __hash__ = object.__hash__
 
 
-def poll_devices(cluster: Cluster, votes: frozenset[int]) -> None:
-    """Let a quorum device on each node register if it has not, and vote for the nodes in `votes`."""
+def poll_devices(cluster: Cluster, voted_for: frozenset[int]) -> None:
+    """Poll the quorum device on every node, registering it first if necessary."""
     for nodeid, node in cluster.nodes.items():
         conn = cluster.connect(nodeid, ServiceKind.VOTEQUORUM)
         if not node.votequorum.has_flags(NodeFlags.QDEVICE_REGISTERED):
             cluster.request(conn, QdeviceRegister(_DEVICE_NAME))
-        cluster.request(conn, QdevicePoll(_DEVICE_NAME, nodeid in votes, node.ring_id))
+        cluster.request(conn, QdevicePoll(_DEVICE_NAME, nodeid in voted_for, node.ring_id))
 
 
 def set_expected(cluster: Cluster, nodeid: int, expected_votes: int) -> None:
-    """Let the operator set expected votes on a node. votequorum may refuse that."""
+    """Set the expected votes on a node. Nothing changes if votequorum rejects the value."""
     cluster.request(cluster.connect(nodeid, ServiceKind.VOTEQUORUM), SetExpected(expected_votes))
 
 
-class Partitions:
-    """Remembers what becomes of each partition. Unless `reduced`, states keep what the rules ignore."""
+class PartitionCache:
+    """Computes and caches state transitions of partitions.
+
+    Args:
+        config: The cluster's configuration.
+        reduced: Whether to strip node states of data that cannot affect quorum.
+
+    Attributes:
+        tick: Called frequently during long computations, so that a search can enforce its time limit.
+    """
 
     def __init__(self, config: ClusterConfig, *, reduced: bool = True) -> None:
         self.config = config
-        self.rules = (bench := Workbench(config, reduced=reduced)).rules
+        self.rules = effective_rules(config)
         self.tick: Callable[[], None] = lambda: None
-        """Called often while a ring forms, so that a search can check the time."""
-        self._bench = bench
+        self._reduced = reduced
         self._nodes: dict[tuple[int, tuple[int, ...], NodeSnapshot, int], Placed] = {}
         self._partitions: dict[tuple[Placed, ...], Partition] = {}
         self._rings: dict[tuple[tuple[Placed, ...], VotedFor], tuple[Partition, ...]] = {}
         self._changes: dict[tuple[object, ...], Partition] = {}
         self._started: dict[int, Placed] = {}
 
-    def rings(self, nodes: tuple[Placed, ...], votes: VotedFor) -> tuple[Partition, ...]:
-        """Return what these nodes can become when they form a ring and a device votes for the nodes in
-        `votes`.
+    @cached_property
+    def _workbench(self) -> Workbench:
+        # Created on demand: it is expensive for large clusters, which often need no search.
+        return Workbench(self.config, reduced=self._reduced)
 
-        There are several results if it matters which member speaks first. `nodes` are sorted by id. New
-        timers get a rank above all others: see `ranked`.
+    def form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> tuple[Partition, ...]:
+        """Return the possible results of forming a ring from `nodes`, which must be sorted by id.
+
+        There are several results if it matters which member sends its state first. Newly started timers
+        rank above all others until `renumber_timers` is called.
         """
-        key = nodes, votes
+        key = (nodes, voted_for)
         if key not in self._rings:
-            self._rings[key] = tuple(dict.fromkeys(self._form(nodes, votes)))
+            self._rings[key] = tuple(dict.fromkeys(self._form_ring(nodes, voted_for)))
         return self._rings[key]
 
-    def _form(self, nodes: tuple[Placed, ...], votes: VotedFor) -> Iterator[Partition]:
-        """Yield the result for each member that may speak first.
-
-        The rules start and stop timers without checking whether they run. So the model is asked with all
-        timers running, and one answer covers all cases: a timer that it did not touch stays as it was.
-        """
+    def _form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> Iterator[Partition]:
         if self.rules.config.last_man_standing and any(node.timer != 0 for node in nodes):
-            running = tuple([self._same(replace(node, timer=0)) for node in nodes])
-            for ring in self.rings(running, votes):
-                pairs = zip(nodes, ring.nodes, strict=True)
-                yield self._with_timers(ring, [now.timer or was.timer for was, now in pairs])
+            # votequorum starts and stops timers without checking whether they are running, so one query
+            # with all timers at rank 0 covers every combination. A timer that still has rank 0 afterwards
+            # was not touched, and gets its original rank back.
+            all_running = tuple([self._intern_node(replace(node, timer=0)) for node in nodes])
+            for ring in self.form_ring(all_running, voted_for):
+                timers = [new.timer or old.timer for old, new in zip(nodes, ring.nodes, strict=True)]
+                yield self._with_timers(ring, timers)
             return
         members = tuple([node.nodeid for node in nodes])
-        for first in range(len(members)):
+        for first_sender in range(len(members)):
             self.tick()
-            self._bench.place(nodes)
-            self._bench.speaks_first = {members: first}
-            self._bench.partition()
-            if votes is not None:
-                poll_devices(self._bench, votes)
-            self._bench.speaks_first = {}
-            yield self._settled()
+            self._workbench.place(nodes)
+            self._workbench.speaks_first = {members: first_sender}
+            self._workbench.partition()
+            if voted_for is not None:
+                poll_devices(self._workbench, voted_for)
+            self._workbench.speaks_first = {}
+            yield self._read_workbench()
 
-    def after(self, partition: Partition, change: Callable[..., object], *args: object) -> Partition:
-        """Return a partition after a change that leaves it in one piece: `change(cluster, *args)`."""
+    def apply(self, partition: Partition, change: Callable[..., object], *args: object) -> Partition:
+        """Return the partition after `change(cluster, *args)`, which must not split it."""
         key = (partition, change, *args)
         if key not in self._changes:
-            self._bench.place(partition.nodes)
-            change(self._bench, *args)
-            self._changes[key] = self._settled()
+            self._workbench.place(partition.nodes)
+            change(self._workbench, *args)
+            self._changes[key] = self._read_workbench()
         return self._changes[key]
 
-    def started(self, nodeid: int) -> Placed:
-        """Return a node that has just started, alone in its first ring. corosync 3.1.7 loses the expected
-        votes that it tracks, so the node starts with none."""
+    def started_node(self, nodeid: int) -> Placed:
+        """Return the state of a node that has just started and is alone in its first ring."""
         if nodeid not in self._started:
             self.tick()
-            self._bench.place(())
-            self._bench.disks[nodeid].tracked_expected_votes = 0
-            self._bench.up(nodeid)
-            (self._started[nodeid],) = self._settled().nodes
+            self._workbench.place(())
+            # corosync 3.1.7 fails to persist tracked expected votes.
+            self._workbench.disks[nodeid].tracked_expected_votes = 0
+            self._workbench.up(nodeid)
+            (self._started[nodeid],) = self._read_workbench().nodes
         return self._started[nodeid]
 
-    def ranked(self, parts: tuple[Partition, ...], *, in_order: bool) -> tuple[Partition, ...]:
-        """Renumber the ranks of timers from 0 on, without gaps. If not `in_order`, all get rank 0."""
-        running = {rank for one in parts for rank in one.timers if rank != NO_TIMER}
-        ranks = {rank: at * in_order for at, rank in enumerate(sorted(running))}
-        if all(rank == new for rank, new in ranks.items()):
-            return parts
-        ranks[NO_TIMER] = NO_TIMER
-        return tuple(
-            [
-                self._with_timers(one, [ranks[rank] for rank in one.timers]) if one.timers else one
-                for one in parts
-            ]
-        )
+    def renumber_timers(self, partitions: tuple[Partition, ...], *, in_order: bool) -> tuple[Partition, ...]:
+        """Give the running timers consecutive ranks from 0, or all rank 0 if `in_order` is false."""
+        old_ranks: set[int] = set()
+        for partition in partitions:
+            old_ranks.update(partition.timers)
+        if not old_ranks:
+            return partitions
+        old_ranks.discard(NO_TIMER)
+        new_ranks = {NO_TIMER: NO_TIMER}
+        for index, rank in enumerate(sorted(old_ranks)):
+            new_ranks[rank] = index if in_order else 0
+        if all(old == new for old, new in new_ranks.items()):
+            return partitions
+
+        renumbered = []
+        for partition in partitions:
+            if partition.timers:
+                renumbered.append(self._with_timers(partition, map(new_ranks.__getitem__, partition.timers)))
+            else:
+                renumbered.append(partition)
+        return tuple(renumbered)
 
     def _with_timers(self, partition: Partition, timers: Iterable[int]) -> Partition:
-        nodes = zip(partition.nodes, timers, strict=True)
-        return self._partition([replace(node, timer=timer) for node, timer in nodes])
+        pairs = zip(partition.nodes, timers, strict=True)
+        return self._intern_partition([replace(node, timer=timer) for node, timer in pairs])
 
-    def _settled(self) -> Partition:
-        """Return the partition that the nodes on the workbench form."""
-        return self._partition([self._bench.read(nodeid) for nodeid in self._bench.nodes])
+    def _read_workbench(self) -> Partition:
+        return self._intern_partition([self._workbench.read(nodeid) for nodeid in self._workbench.nodes])
 
-    def _partition(self, placed: Iterable[Placed]) -> Partition:
-        nodes = tuple(map(self._same, placed))
+    def _intern_partition(self, members: Iterable[Placed]) -> Partition:
+        nodes = tuple(map(self._intern_node, members))
         if nodes not in self._partitions:
-            known = {node.nodeid: node.snapshot for node in nodes}
-            own = {nodeid: one.row[at].flags for at, (nodeid, one) in enumerate(known.items())}
-            timers = tuple([node.timer for node in nodes])
-            self._partitions[nodes] = Partition(
-                members=tuple(known),
-                quorate=tuple([nodeid for nodeid, one in known.items() if one.quorate]),
-                waiting_for_all=tuple([nodeid for nodeid, one in known.items() if one.wait_for_all_status]),
-                voted_for=tuple([one for one, flags in own.items() if flags & NodeFlags.QDEVICE_CAST_VOTE]),
-                nodes=nodes,
-                timers=timers if max(timers) > NO_TIMER else (),
-            )
+            self._partitions[nodes] = _new_partition(nodes)
         return self._partitions[nodes]
 
-    def _same(self, node: Placed) -> Placed:
-        """Return the same object for all equal nodes."""
+    def _intern_node(self, node: Placed) -> Placed:
         return self._nodes.setdefault((node.nodeid, node.members, node.snapshot, node.timer), node)
+
+
+def _new_partition(nodes: tuple[Placed, ...]) -> Partition:
+    quorate = []
+    waiting_for_all = []
+    voted_for = []
+    for index, node in enumerate(nodes):
+        if node.snapshot.quorate:
+            quorate.append(node.nodeid)
+        if node.snapshot.wait_for_all_status:
+            waiting_for_all.append(node.nodeid)
+        if node.snapshot.row[index].flags & NodeFlags.QDEVICE_CAST_VOTE:
+            voted_for.append(node.nodeid)
+    timers = tuple(node.timer for node in nodes)
+    return Partition(
+        members=tuple(node.nodeid for node in nodes),
+        quorate=tuple(quorate),
+        waiting_for_all=tuple(waiting_for_all),
+        voted_for=tuple(voted_for),
+        nodes=nodes,
+        timers=timers if max(timers) > NO_TIMER else (),
+    )

@@ -1,16 +1,4 @@
-"""What may be wrong with a state, or with a change from one state to the next.
-
-A `Property` has a name, a one-line meaning and a function. You can make your own:
-
-    def lonely(situation):
-        for partition in situation.partitions:
-            if partition.quorate and len(partition.members) == 1:
-                return f"node {partition.members[0]} works alone"
-
-    check(config, properties=[Property("lonely", "a node works alone", lonely)])
-
-The function is called once for each state and returns what is wrong, in words, or None.
-"""
+"""Properties of states and state transitions that the search looks for."""
 
 from __future__ import annotations
 
@@ -18,111 +6,138 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ..cluster import ClusterConfig, Rules
+from .descriptions import format_nodeids
+from .healthy_cluster import HealthyCluster
 from .partitions import Side
+from .scenario import StoryStep
 from .states import State
-from .story import StoryStep
-from .whole import Whole
-from .words import ids_in_words
 
 
 @dataclass(frozen=True)
 class Situation:
-    """A state for a property to examine. `down` leaves out nodes on which corosync never starts."""
+    """A state of the cluster, as passed to a `Property`."""
 
     config: ClusterConfig
+    """The configuration that is being checked."""
     rules: Rules
+    """The rules that votequorum derives from the configuration."""
     partitions: tuple[Side, ...]
+    """The partitions of the running nodes."""
     down: tuple[int, ...]
+    """The nodes that are down, except for those on which corosync never starts."""
     timers_run: bool
+    """Whether a last_man_standing timer is running on any node."""
     device_works: bool
+    """False while the quorum device is down."""
 
     @classmethod
-    def of(cls, whole: Whole, state: State) -> Situation:
-        """Describe a state of a search."""
+    def of(cls, whole: HealthyCluster, state: State) -> Situation:
+        """Create a situation from a state of the search."""
         up = {nodeid for partition in state.parts for nodeid in partition.members}
         down = tuple([nodeid for nodeid in whole.nodeids if nodeid not in up])
         timers_run = any(partition.timers for partition in state.parts)
         return cls(whole.config, whole.rules, state.parts, down, timers_run, state.device_works)
 
     @classmethod
-    def told(cls, whole: Whole, step: StoryStep) -> Situation:
-        """Describe the situation after a step of a story in which the device works."""
+    def told(cls, whole: HealthyCluster, step: StoryStep) -> Situation:
+        """Create a situation from a step of a scenario, assuming a working device and no running timers."""
         return cls(whole.config, whole.rules, step.sides, step.down, timers_run=False, device_works=True)
 
     @property
     def is_whole(self) -> bool:
-        """Whether all nodes are up, see each other, and no timer runs."""
+        """Whether all nodes are up and connected, and no timer is running."""
         return not self.down and len(self.partitions) == 1 and not self.timers_run
 
 
 @dataclass(frozen=True)
 class Property:
-    """Something that may go wrong, or is only worth knowing if not `is_bad`. `concerns` has no effect."""
+    """A condition for `check` to search for.
+
+    Example::
+
+        def lonely(situation):
+            for partition in situation.partitions:
+                if partition.quorate and len(partition.members) == 1:
+                    return f"node {partition.members[0]} is quorate on its own"
+
+        check(config, properties=[Property("lonely", "a node is quorate on its own", lonely)])
+    """
 
     name: str
+    """A short name that identifies the property in reports."""
     meaning: str
+    """A one-line definition."""
     look: Callable[[Situation], str | None]
+    """Called for each state. Returns a description if the state has the property, and None otherwise."""
     look_at_change: Callable[[Situation, Situation], str | None] | None = None
+    """Like `look`, but called for each transition with the states before and after it."""
     is_bad: bool = True
+    """False for an informational property, which does not affect the exit code."""
     concerns: Callable[[Situation, Side], bool] | None = None
+    """Ignored; accepted for compatibility."""
 
 
-def two_are_quorate(situation: Situation) -> str | None:
-    """Report a split brain."""
+def _find_split_brain(situation: Situation) -> str | None:
     quorate = [partition for partition in situation.partitions if partition.quorate]
     if len(quorate) < 2:
         return None
-    sides = " and ".join(f"{{{ids_in_words(partition.quorate)}}}" for partition in quorate)
-    apart = [
-        f"of {{{ids_in_words(partition.members)}}} only {ids_in_words(partition.quorate)}"
-        for partition in quorate
-        if partition.quorate != partition.members
-    ]
-    return f"{sides} are quorate at the same time" + (f"; {'; '.join(apart)}" if apart else "")
+    sides = " and ".join(f"{{{format_nodeids(partition.quorate)}}}" for partition in quorate)
+    text = f"{sides} are quorate at the same time"
+    for partition in quorate:
+        if partition.quorate != partition.members:
+            text += f"; only part of partition {{{format_nodeids(partition.members)}}} is quorate"
+    return text
 
 
-def whole_but_not_quorate(situation: Situation) -> str | None:
-    """Report a complete cluster that is not quorate."""
-    if not situation.is_whole:
+def _find_stuck_cluster(situation: Situation) -> str | None:
+    if not situation.is_whole or not situation.device_works:
         return None
     partition = situation.partitions[0]
-    without = [nodeid for nodeid in partition.members if nodeid not in partition.quorate]
-    if not without or not situation.device_works:
+    inquorate = [nodeid for nodeid in partition.members if nodeid not in partition.quorate]
+    if not inquorate:
         return None
-    waits = " (they wait for all nodes)" if partition.waiting_for_all else ""
-    return f"all nodes are up and connected, and {ids_in_words(without)} of them not quorate{waits}"
+    text = f"all nodes are up and connected, but there is no quorum on {{{format_nodeids(inquorate)}}}"
+    if partition.waiting_for_all:
+        text += " (blocked by wait_for_all)"
+    return text
 
 
-def majority_loses_quorum(before: Situation, after: Situation) -> str | None:
-    """Report a majority that loses quorum."""
+def _find_flapping(before: Situation, after: Situation) -> str | None:
     for partition in after.partitions:
-        if _is_majority(after, partition):
-            had = [nodeid for one in before.partitions if _is_majority(before, one) for nodeid in one.quorate]
-            if lost := set(had).intersection(partition.members).difference(partition.quorate):
-                where = f"in a partition of {ids_in_words(partition.members)}, which is a majority"
-                return f"{ids_in_words(sorted(lost))} lose quorum {where}"
+        if not _is_majority(after, partition):
+            continue
+        previously_quorate: set[int] = set()
+        for previous in before.partitions:
+            if _is_majority(before, previous):
+                previously_quorate.update(previous.quorate)
+        lost = previously_quorate.intersection(partition.members).difference(partition.quorate)
+        if lost:
+            return (
+                f"quorum is lost on {{{format_nodeids(sorted(lost))}}}, although partition "
+                f"{{{format_nodeids(partition.members)}}} has a majority"
+            )
     return None
 
 
 def _is_majority(situation: Situation, partition: Side) -> bool:
     votes = {node.nodeid: node.votes for node in situation.config.nodes}
     present = sum(votes[nodeid] for nodeid in partition.members)
-    device = situation.rules.device_votes or 0
-    return 2 * present > sum(votes.values()) + device
+    total = sum(votes.values()) + (situation.rules.device_votes or 0)
+    return 2 * present > total
 
 
-SPLIT_BRAIN = Property("split brain", "two partitions are quorate at the same time", two_are_quorate)
+SPLIT_BRAIN = Property("split brain", "two partitions are quorate at the same time", _find_split_brain)
 STUCK = Property(
     "stuck",
-    "all nodes are up and connected, time has passed, and the cluster is not quorate",
-    whole_but_not_quorate,
+    "the cluster stays without quorum although all nodes are up and connected",
+    _find_stuck_cluster,
 )
 FLAPPING = Property(
     "flapping",
-    "nodes with a majority before and after a change lose quorum by it",
-    lambda _: None,
-    majority_loses_quorum,
+    "nodes lose quorum although they are in a majority both before and after a change",
+    look=lambda _: None,
+    look_at_change=_find_flapping,
 )
 
 BUILT_IN = (SPLIT_BRAIN, STUCK, FLAPPING)
-"""The properties that a search looks for. The others follow from `failures`."""
+"""The built-in properties that may require a search: split brain, stuck and flapping."""

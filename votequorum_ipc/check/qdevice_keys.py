@@ -1,79 +1,101 @@
-"""How corosync-qdevice reads a corosync.conf: how the device votes, or why it does not start.
+"""corosync-qdevice's view of a corosync.conf: which algorithm it uses, or why it fails to start.
 
-corosync starts either way, and waits for a device that never votes. A device section without a net section
-belongs to the user's own program. Source: qdevice-net-instance.c and qdevice-net-algo-ffsplit.c of
-corosync-qdevice 3.0.3, in the order of its checks.
+corosync starts even if corosync-qdevice does not, and then never receives the device's vote. A `device`
+section without a `net` section is assumed to belong to a custom device program.
+
+The checks and their order follow qdevice-net-instance.c and qdevice-net-algo-ffsplit.c in corosync-qdevice
+3.0.3.
 """
 
 from __future__ import annotations
 
+from typing import Final
+
 from ..cluster import ClusterConfig
 from .devices import DeviceKind
 
-_NET = "quorum.device.net."
-_SWITCH = ("yes", "on", "1", "no", "off", "0")
+_NET_PREFIX: Final = "quorum.device.net."
+_BOOLEANS: Final = ("yes", "on", "1", "no", "off", "0")
 
 
-def kind_of(config: ClusterConfig) -> DeviceKind | None:
-    """Return how the device in this file votes; None without one, or if the user's own program votes."""
-    keys = _keys(config)
-    if not keys:
+def device_kind(config: ClusterConfig) -> DeviceKind | None:
+    """Return how corosync-qdevice votes, or None if the configuration does not use corosync-qdevice."""
+    net = _net_settings(config)
+    if not net:
         return None
-    if why_not_started(config):
+    if startup_error(config):
         return DeviceKind.NONE
-    algorithm = keys.get(_NET + "algorithm", "ffsplit")
-    # 2nodelms votes for one of two nodes.
-    return DeviceKind(algorithm) if algorithm in ("ffsplit", "lms") else DeviceKind.EXCLUSIVE
+    algorithm = net.get("algorithm", "ffsplit")
+    if algorithm == "2nodelms":
+        # It votes for at most one of the two nodes.
+        return DeviceKind.EXCLUSIVE
+    return DeviceKind(algorithm)
 
 
-def why_not_started(config: ClusterConfig) -> str:
-    """Explain why corosync-qdevice does not start with this file, and what to write; "" if it starts."""
-    keys = _keys(config)
-    if not keys:
-        return ""
-    net = {name.removeprefix(_NET): value for name, value in keys.items() if name.startswith(_NET)}
-    algorithm, breaker = net.get("algorithm", "ffsplit"), net.get("tie_breaker", "lowest")
-    splits = algorithm == "ffsplit"
-    faults = {
-        "net.tls is not valid: write on, off or required": (
-            net.get("tls", "on").lower() not in (*_SWITCH, "required")
-        ),
-        "net.host is not set: write the address of corosync-qnetd": "host" not in net,
-        "net.port must be 1 to 65535": not _is_within(net.get("port"), 1, 65535),
-        "totem.cluster_name is not set: add it to the totem section": not config.cluster_name,
-        f"net.algorithm is {algorithm!r}: write ffsplit or lms": (
-            algorithm not in ("ffsplit", "lms", "2nodelms")
-        ),
-        "net.tie_breaker must be lowest, highest or a node id": (
-            breaker not in ("lowest", "highest") and not _is_within(breaker, 1, 2**32 - 1)
-        ),
-        "net.connect_timeout must be 1000 to 120000": (
-            not _is_within(net.get("connect_timeout"), 1000, 120_000)
-        ),
-        "net.force_ip_version must be 0, 4 or 6": net.get("force_ip_version", "0") not in ("0", "4", "6"),
-        "net.keep_active_partition_tie_breaker must be on or off": (
-            net.get("keep_active_partition_tie_breaker", "on").lower() not in _SWITCH
-        ),
-        "ffsplit needs votes: 1 in the device section": splits and getattr(config.device, "votes", 0) != 1,
-        "ffsplit needs nodes with one vote each": splits and any(node.votes != 1 for node in config.nodes),
-    }
-    return next((text for text, is_so in faults.items() if is_so), "")
+def startup_error(config: ClusterConfig) -> str | None:
+    """Return why corosync-qdevice fails to start, or None if it starts or is not configured."""
+    net = _net_settings(config)
+    if not net:
+        return None
+    return _connection_error(net, config) or _option_error(net) or _ffsplit_error(net, config)
 
 
-def what_else_decides(config: ClusterConfig) -> list[str]:
-    """List what also decides how the device votes, and is not checked."""
+def unchecked_device_settings(config: ClusterConfig) -> list[str]:
+    """List the settings that affect the device's vote but are not modeled."""
     mode = config.file_keys.get("quorum.device.heuristics.mode")
     if config.device is None or mode is None or mode.value not in ("on", "sync"):
         return []
-    return ["the heuristics of the quorum device, which can prefer another half"]
+    return ["the quorum device's heuristics, which can make it vote for a different partition"]
 
 
-def _keys(config: ClusterConfig) -> dict[str, str]:
-    """Return the file's keys; empty if it does not configure corosync-qdevice."""
-    keys = {name: str(value) for name, (_, value) in config.file_keys.items()}
-    is_net = config.device is not None and config.device.model == "net"
-    return keys if is_net and any(name.startswith(_NET) for name in keys) else {}
+def _net_settings(config: ClusterConfig) -> dict[str, str]:
+    """Return the keys of the `net` section, or an empty dict if corosync-qdevice is not configured."""
+    if config.device is None or config.device.model != "net":
+        return {}
+    settings = {}
+    for name, entry in config.file_keys.items():
+        if name.startswith(_NET_PREFIX):
+            settings[name.removeprefix(_NET_PREFIX)] = str(entry.value)
+    return settings
 
 
-def _is_within(text: str | None, least: int, most: int) -> bool:
-    return text is None or (text.strip().isdecimal() and least <= int(text) <= most)
+def _connection_error(net: dict[str, str], config: ClusterConfig) -> str | None:
+    if net.get("tls", "on").lower() not in (*_BOOLEANS, "required"):
+        return f"net.tls must be on, off or required, got {net['tls']!r}"
+    if "host" not in net:
+        return "net.host is not set; set it to the address of corosync-qnetd"
+    if "port" in net and not _is_in_range(net["port"], 1, 65535):
+        return f"net.port must be between 1 and 65535, got {net['port']!r}"
+    if not config.cluster_name:
+        return "totem.cluster_name is not set; add it to the totem section"
+    return None
+
+
+def _option_error(net: dict[str, str]) -> str | None:
+    if net.get("algorithm", "ffsplit") not in ("ffsplit", "lms", "2nodelms"):
+        return f"net.algorithm must be ffsplit, lms or 2nodelms, got {net['algorithm']!r}"
+    tie_breaker = net.get("tie_breaker", "lowest")
+    if tie_breaker not in ("lowest", "highest") and not _is_in_range(tie_breaker, 1, 2**32 - 1):
+        return f"net.tie_breaker must be lowest, highest or a node id, got {tie_breaker!r}"
+    if "connect_timeout" in net and not _is_in_range(net["connect_timeout"], 1000, 120_000):
+        return f"net.connect_timeout must be between 1000 and 120000, got {net['connect_timeout']!r}"
+    if net.get("force_ip_version", "0") not in ("0", "4", "6"):
+        return f"net.force_ip_version must be 0, 4 or 6, got {net['force_ip_version']!r}"
+    keep_active = net.get("keep_active_partition_tie_breaker", "on")
+    if keep_active.lower() not in _BOOLEANS:
+        return f"net.keep_active_partition_tie_breaker must be on or off, got {keep_active!r}"
+    return None
+
+
+def _ffsplit_error(net: dict[str, str], config: ClusterConfig) -> str | None:
+    if net.get("algorithm", "ffsplit") != "ffsplit":
+        return None
+    if config.device is None or config.device.votes != 1:
+        return "ffsplit needs votes: 1 in the device section"
+    if any(node.votes != 1 for node in config.nodes):
+        return "ffsplit needs every node to have exactly one vote"
+    return None
+
+
+def _is_in_range(text: str, minimum: int, maximum: int) -> bool:
+    return text.strip().isdecimal() and minimum <= int(text) <= maximum

@@ -1,8 +1,8 @@
-"""Changes of a configuration that prevent something bad. Each is checked before it is suggested.
+"""Find configuration changes that prevent the problems in a report.
 
-Strategy: a table has the changes that administrators make. The whole check runs with each of them. A change
-is a remedy if the property can then not happen, and the report lists what is still bad. A change whose check
-does not end in time is not suggested. The checks are independent, so several processes can share them.
+Each candidate change is applied to the configuration, and the full check is run again. A change is a remedy
+for a property only if that check rules the property out, so a check that times out yields no remedy. The
+checks are independent and can run in several processes.
 """
 
 from __future__ import annotations
@@ -10,124 +10,142 @@ from __future__ import annotations
 import multiprocessing
 import signal
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import replace
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 from typing import Any, Final
 
 from ..cluster import ClusterConfig, ConfigurationError, DeviceConfig, TieBreaker
 from ..types import FEATURES
+from .checker import check
 from .devices import DeviceKind
-from .qdevice_keys import why_not_started
-from .report import Reachability, Remedy, Report, check
-from .search import Bounds, Stopped
+from .qdevice_keys import startup_error
+from .report import Reachability, Remedy, Report
+from .search import MIN_SECONDS, Bounds, Stopped
 
-ConfigChange = Callable[[ClusterConfig], ClusterConfig]
-
-
-def _with_device(config: ClusterConfig) -> ClusterConfig:
-    """Add a device with ffsplit, unless the number of nodes is odd: it does not help there."""
-    return config if len(config.nodes) % 2 else ClusterConfig(config.nodes, device=DeviceConfig(votes=1))
+_MAX_REMEDIES: Final = 3
+"""The maximum number of remedies per property."""
 
 
-def _with_one_vote(config: ClusterConfig) -> ClusterConfig:
-    """Give the device one vote, as ffsplit needs it, if that lets corosync-qdevice start."""
-    changed = replace(config, device=config.device and replace(config.device, votes=1))
-    return changed if why_not_started(config) and not why_not_started(changed) else config
-
-
-def _without(option: str, config: ClusterConfig) -> ClusterConfig:
-    """Return the configuration with an option switched off."""
-    off = TieBreaker.NONE if option == "auto_tie_breaker" else False
-    changed: dict[str, Any] = {option: getattr(config, option) and off}
-    return replace(config, **changed)
-
-
-CHANGES: Final[dict[str, ConfigChange]] = {
-    "set votes: 1 in the device section": _with_one_vote,
-    "remove expected_votes": lambda config: replace(config, expected_votes=None),
-    "set wait_for_all: 1": lambda config: replace(config, wait_for_all=True),
-    **{f"set {feature.key}: 0": partial(_without, feature.key) for feature in FEATURES},
-    "set auto_tie_breaker: 0 and last_man_standing: 0": lambda config: _without(
-        "auto_tie_breaker", _without("last_man_standing", config)
-    ),
-    "use a quorum device with one vote that runs ffsplit (and no other option)": _with_device,
-}
-"""Changes that administrators make, the cheapest first."""
-
-_Changed = tuple[ClusterConfig, DeviceKind | None]
-"""A changed configuration, and how its device votes."""
-
-_MOST: Final = 3
-"""The most changes to suggest for a property."""
+@dataclass(frozen=True)
+class _Candidate:
+    description: str
+    config: ClusterConfig
+    device: DeviceKind | None
 
 
 def with_remedies(
-    report: Report, *, seconds: float, processes: int = 1, within: float = inf, absent: Collection[int] = ()
+    report: Report,
+    *,
+    seconds: float,
+    processes: int = 1,
+    total_seconds: float = inf,
+    absent: Collection[int] = (),
 ) -> Report:
-    """Return the report with changes that prevent what is bad.
+    """Return a copy of the report with remedies for its problems.
 
-    Each change is checked for up to `seconds`, and all for about `within` seconds. `KeyboardInterrupt` ends
-    the checks, and what was found stays. `absent` are nodes on which corosync never starts.
+    A `KeyboardInterrupt` stops the checks, and the remedies found so far are returned.
+
+    Args:
+        report: The result of checking the original configuration.
+        seconds: The time limit for each candidate change.
+        processes: The number of processes that check candidates.
+        total_seconds: The approximate time limit for all candidates together.
+        absent: The ids of nodes on which corosync never starts.
     """
-    until = time.monotonic() + within
-    found: dict[str, list[Remedy]] = {one.name: [] for one in report.bad}
-    changes = _changes(report.config, report.device) if found else {}
-    tried = partial(_tried, seconds=seconds, until=until, absent=absent)
+    if not report.bad:
+        return report
+    deadline = time.monotonic() + total_seconds
+    remedies: dict[str, list[Remedy]] = {verdict.name: [] for verdict in report.bad}
+    candidates = _candidates(report.config, report.device)
+    check_candidate = partial(_check_candidate, seconds=seconds, deadline=deadline, absent=absent)
     try:
-        for text, trial in zip(changes, _in_order(tried, changes.values(), processes), strict=True):
-            if trial is None:
+        for candidate, result in zip(candidates, _map(check_candidate, candidates, processes), strict=True):
+            if result is None:
                 continue
-            for name, known in found.items():
-                if len(known) < _MOST and trial.verdicts_on(name, Reachability.CANNOT_HAPPEN):
-                    known.append(Remedy(text, tuple(one.name for one in trial.bad)))
-            is_enough = all(len(known) == _MOST for known in found.values())
-            if is_enough or trial.effort.stopped is Stopped.INTERRUPTED:
+            remedy = Remedy(candidate.description, tuple(verdict.name for verdict in result.bad))
+            for name, found in remedies.items():
+                if len(found) < _MAX_REMEDIES and result.verdicts_on(name, Reachability.CANNOT_HAPPEN):
+                    found.append(remedy)
+            is_complete = all(len(found) == _MAX_REMEDIES for found in remedies.values())
+            if is_complete or result.effort.stopped is Stopped.INTERRUPTED:
                 break
     except KeyboardInterrupt:
         pass
-    verdicts = (replace(one, remedies=tuple(found.get(one.name, ()))) for one in report.verdicts)
+
+    verdicts = []
+    for verdict in report.verdicts:
+        verdicts.append(replace(verdict, remedies=tuple(remedies.get(verdict.name, ()))))
     return replace(report, verdicts=tuple(verdicts))
 
 
-def _changes(config: ClusterConfig, device: DeviceKind | None) -> dict[str, _Changed]:
-    """Return the changes that make a difference, by their names."""
-    found: dict[str, _Changed] = {}
-    tried = [config]
-    for text, change in CHANGES.items():
-        changed = change(config)
-        if changed not in tried and not _is_advised_against(changed):
-            tried.append(changed)
-            found[text] = changed, device if changed.device is config.device else DeviceKind.FFSPLIT
-    return found
+def _candidates(config: ClusterConfig, device: DeviceKind | None) -> list[_Candidate]:
+    """Return the changes that are worth checking, without duplicates."""
+    candidates = []
+    seen = [config]
+    for description, changed in _common_changes(config):
+        if changed in seen or _lacks_wait_for_all(changed):
+            continue
+        seen.append(changed)
+        kind = device if changed.device is config.device else DeviceKind.FFSPLIT
+        candidates.append(_Candidate(description, changed, kind))
+    return candidates
 
 
-def _is_advised_against(config: ClusterConfig) -> bool:
-    """Whether votequorum(5) advises against it: last_man_standing and two_node need wait_for_all."""
-    return not config.wait_for_all and (
-        config.last_man_standing or (config.two_node and config.wait_for_all is False)
-    )
+def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]]:
+    """Yield the changes that administrators commonly make, cheapest first."""
+    if config.device is not None and startup_error(config):
+        one_vote = replace(config, device=replace(config.device, votes=1))
+        if not startup_error(one_vote):
+            yield "set votes: 1 in the device section", one_vote
+    yield "remove expected_votes", replace(config, expected_votes=None)
+    yield "set wait_for_all: 1", replace(config, wait_for_all=True)
+    for feature in FEATURES:
+        yield f"set {feature.key}: 0", _disable(config, feature.key)
+    both_disabled = _disable(_disable(config, "auto_tie_breaker"), "last_man_standing")
+    yield "set auto_tie_breaker: 0 and last_man_standing: 0", both_disabled
+    # ffsplit only helps with an even number of nodes.
+    if len(config.nodes) % 2 == 0:
+        with_device = ClusterConfig(config.nodes, device=DeviceConfig(votes=1))
+        yield "use an ffsplit quorum device with one vote, and no other options", with_device
 
 
-def _tried(changed: _Changed, seconds: float, until: float, absent: Collection[int]) -> Report | None:
-    """Check a changed configuration; None if votequorum refuses it."""
-    config, device = changed
-    bounds = Bounds(seconds=max(0.1, min(seconds, until - time.monotonic())))
+def _disable(config: ClusterConfig, option: str) -> ClusterConfig:
+    if not getattr(config, option):
+        return config
+    changes: dict[str, Any] = {option: TieBreaker.NONE if option == "auto_tie_breaker" else False}
+    return replace(config, **changes)
+
+
+def _lacks_wait_for_all(config: ClusterConfig) -> bool:
+    """Return whether last_man_standing or two_node is used without wait_for_all, against votequorum(5)."""
+    if config.last_man_standing:
+        return not config.wait_for_all
+    # two_node implies wait_for_all unless it is explicitly disabled.
+    return config.two_node and config.wait_for_all is False
+
+
+def _check_candidate(
+    candidate: _Candidate, seconds: float, deadline: float, absent: Collection[int]
+) -> Report | None:
+    """Check a changed configuration. Return None if votequorum rejects it."""
+    seconds = min(seconds, deadline - time.monotonic())
+    bounds = Bounds(seconds=max(MIN_SECONDS, seconds))
     try:
-        return check(config, device=device, bounds=bounds, absent=absent)
+        return check(candidate.config, device=candidate.device, bounds=bounds, absent=absent)
     except ConfigurationError:
         return None
 
 
-def _in_order(
-    tried: Callable[[_Changed], Report | None], changes: Iterable[_Changed], processes: int
+def _map(
+    function: Callable[[_Candidate], Report | None], candidates: Sequence[_Candidate], processes: int
 ) -> Iterator[Report | None]:
-    """Check each change, in this many processes. With one process, check a change when its result is asked
-    for. The processes end when the iterator is closed."""
+    """Like `map`, but in a process pool if `processes` > 1. Closing the iterator terminates the pool."""
     if processes == 1:
-        yield from map(tried, changes)
+        yield from map(function, candidates)
         return
-    ignored = signal.SIGINT, signal.SIG_IGN
-    with multiprocessing.get_context("fork").Pool(processes, signal.signal, ignored) as pool:
-        yield from pool.imap(tried, changes)
+    context = multiprocessing.get_context("fork")
+    # Only the parent process handles Ctrl-C.
+    with context.Pool(processes, initializer=signal.signal, initargs=(signal.SIGINT, signal.SIG_IGN)) as pool:
+        yield from pool.imap(function, candidates)

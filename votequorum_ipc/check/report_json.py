@@ -1,36 +1,39 @@
-"""A report as `check --json` prints it: a list with one object for each file.
+"""`check --json` prints a list with one object per file.
 
-No key comes or goes; what is unknown is null.
+All keys are always present. Values that do not apply are null.
 
-- `name`, `summary`, `exit_code`: the file, the first line of the report, and the exit code for this file
+- `name`, `summary`, `exit_code`: the file name, the first line of the report, and the exit code for this file
   alone.
-- `rules`, `ignored`, `warnings`, `not_looked_at`: sentences: the rules in force, what votequorum ignores,
-  what looks wrong, what the check leaves out.
-- `before_upgrade`: what the file needs before an upgrade beyond corosync 3.1.10; empty if nothing.
-- `device`: how the quorum device is taken to vote.
-- `failures`: what fails at the same moment: `nodes`, `device`, or `cut_off` instead of down; `goes_on`: the
-  nodes that stay quorate; `alike`: how many sets of nodes have this outcome.
-- `fatal_sets`: the same for the smallest sets of failures that end quorum.
-- `cold_start`: the smallest sets of nodes that can start the cluster.
-- `verdicts`: `name`, `meaning`, `outcome` (CANNOT_HAPPEN, HAPPENS, NOT_WITHIN for "not found", UNSETTLED),
-  `text`, `bad`, `not_looked_at`, `stories` and `remedies`. A story is a list of steps: `event`,
-  `partitions` with `members` and `quorate`, `down`. A remedy has its `text`, and what is `still_bad` with
-  it.
-- `effort`: `states`, `changes`, `seconds`, why it `stopped`, the `faults` within which it is complete, the
-  `network` changes, `windows_in_order` and `symmetry`.
-- `running`: with `--running`, what `status --json` prints.
-- `availability`: with `--down`, the `probability` of quorum, that of a `split_brain`, their standard
-  `error`, `nines` and `minutes_a_year`.
+- `rules`, `ignored`, `warnings`, `not_looked_at`: lists of sentences that describe the effective rules, the
+  settings that votequorum ignores, likely mistakes, and what was not checked.
+- `before_upgrade`: the changes required before an upgrade beyond corosync 3.1.10, or an empty string.
+- `device`: the assumed behavior of the quorum device.
+- `failures`: simultaneous failures. `nodes` and `device` are the failed components, and `cut_off` is true if
+  the nodes are isolated rather than down. `goes_on` lists the nodes that stay quorate. `alike` is the number
+  of equivalent node sets.
+- `fatal_sets`: the minimal sets of failures that cause loss of quorum, in the same format.
+- `cold_start`: the minimal sets of nodes that gain quorum after a power cut.
+- `verdicts`: for each property, its `name`, `meaning`, `outcome` (CANNOT_HAPPEN, HAPPENS, NOT_WITHIN for "not
+  found", or UNSETTLED), `text`, `bad`, `not_looked_at`, `stories` and `remedies`. A story is a
+  counterexample, given as a list of steps. Each step has an `event`, the `partitions` with their `members`
+  and `quorate` nodes, and the nodes that are `down`. Each remedy has a `text` and lists the properties that
+  are `still_bad`.
+- `effort`: search statistics: the numbers of `states` and `changes` (transitions), the duration in `seconds`,
+  why the search `stopped`, the number of `faults` up to which it is exhaustive, the `network` changes that it
+  covers, `windows_in_order` and `symmetry`.
+- `running`: with `--running`, the output of `status --json`.
+- `availability`: with `--down`, the `probability` of quorum, the probability of a `split_brain`, their
+  standard `error`, the availability in `nines`, and the downtime in `minutes_a_year`.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from .availability import Availability
 from .failures import Failure
-from .likely import Availability
-from .report import Report, Verdict
-from .story import Story
+from .report import Remedy, Report, Verdict
+from .scenario import Story, StoryStep
 
 
 def report_json(report: Report) -> dict[str, Any]:
@@ -40,9 +43,9 @@ def report_json(report: Report) -> dict[str, Any]:
         "rules": list(report.in_words),
         "ignored": list(report.ignored),
         "device": report.device,
-        "failures": [_failure(one) for one in report.failures],
-        "fatal_sets": [_failure(one) for one in report.fatal_sets],
-        "cold_start": [list(nodeids) for nodeids in report.cold_start],
+        "failures": list(map(_failure_json, report.failures)),
+        "fatal_sets": list(map(_failure_json, report.fatal_sets)),
+        "cold_start": list(map(list, report.cold_start)),
         "verdicts": list(map(verdict_json, report.verdicts)),
         "effort": {
             "states": report.effort.states,
@@ -57,18 +60,13 @@ def report_json(report: Report) -> dict[str, Any]:
     }
 
 
-def availability_json(found: Availability) -> dict[str, Any]:
-    names = ("probability", "split_brain", "error", "nines", "minutes_a_year")
-    return {name: getattr(found, name) for name in names}
-
-
-def _failure(failure: Failure) -> dict[str, Any]:
+def availability_json(availability: Availability) -> dict[str, Any]:
     return {
-        "nodes": list(failure.nodeids),
-        "device": failure.device,
-        "cut_off": failure.cut_off,
-        "goes_on": list(failure.goes_on),
-        "alike": failure.alike,
+        "probability": availability.probability,
+        "split_brain": availability.split_brain,
+        "error": availability.error,
+        "nines": availability.nines,
+        "minutes_a_year": availability.minutes_a_year,
     }
 
 
@@ -80,19 +78,29 @@ def verdict_json(verdict: Verdict) -> dict[str, Any]:
         "text": verdict.text,
         "not_looked_at": list(verdict.not_looked_at),
         "bad": verdict.is_bad,
-        "stories": [_story(story) for story in verdict.stories],
-        "remedies": [{"text": one.text, "still_bad": list(one.still_bad)} for one in verdict.remedies],
+        "stories": list(map(_story_json, verdict.stories)),
+        "remedies": list(map(_remedy_json, verdict.remedies)),
     }
 
 
-def _story(story: Story) -> list[dict[str, Any]]:
-    return [
-        {
-            "event": step.text,
-            "partitions": [
-                {"members": list(side.members), "quorate": list(side.quorate)} for side in step.sides
-            ],
-            "down": list(step.down),
-        }
-        for step in story
-    ]
+def _failure_json(failure: Failure) -> dict[str, Any]:
+    return {
+        "nodes": list(failure.nodeids),
+        "device": failure.device,
+        "cut_off": failure.cut_off,
+        "goes_on": list(failure.goes_on),
+        "alike": failure.alike,
+    }
+
+
+def _remedy_json(remedy: Remedy) -> dict[str, Any]:
+    return {"text": remedy.text, "still_bad": list(remedy.still_bad)}
+
+
+def _story_json(story: Story) -> list[dict[str, Any]]:
+    return list(map(_step_json, story))
+
+
+def _step_json(step: StoryStep) -> dict[str, Any]:
+    partitions = [{"members": list(side.members), "quorate": list(side.quorate)} for side in step.sides]
+    return {"event": step.text, "partitions": partitions, "down": list(step.down)}

@@ -1,10 +1,8 @@
-"""Visits all states that a cluster can reach, the nearest first.
+"""Explore the reachable states of a cluster with Dijkstra's algorithm.
 
-Strategy: the states wait in a heap. Those that take the fewest faults come first, and then those that take
-the fewest events. So a story has as few faults as possible. When the time is up, everything that takes fewer
-faults is settled. The search ends as soon as it has found everything that it looks for.
-
-Every state remembers its predecessor and the event between them. This makes a story.
+States are ordered by the number of faults needed to reach them, and then by the number of events. As a
+result, counterexamples contain as few faults as possible, and a search that times out is still exhaustive up
+to some number of faults. The search stops as soon as it has a counterexample for every property.
 """
 
 from __future__ import annotations
@@ -20,77 +18,102 @@ from typing import Final
 from .events import Event
 from .properties import Property, Situation
 from .states import Identity, State
-from .successors import Successors
+from .successors import Move, Successors
 
-_REPORT_EVERY: Final = 0.2
-"""Seconds between two reports of progress."""
+MIN_SECONDS: Final = 0.1
+"""The time that a search gets even if a shared time budget is already used up."""
 
-FAULT: Final = 1 << 32
-"""The cost of a fault; an event costs 1."""
+_PROGRESS_INTERVAL: Final = 0.2
+"""Seconds between progress reports."""
+
+_FAULT_COST: Final = 1 << 32
+"""The cost of a fault. An event costs 1, so a path's cost encodes both counts."""
+
+# After a finding, the search for the other properties stops once the number of expanded states exceeds
+# _EXTRA_STATES + _EXTRA_FACTOR * (the number of states expanded before the finding).
+_EXTRA_STATES: Final = 2500
+_EXTRA_FACTOR: Final = 10
 
 
 class Stopped(enum.StrEnum):
-    """Why a search ended."""
+    """Why a search stopped."""
 
     COMPLETE = "all states were looked at"
+    """Every reachable state was examined."""
     SETTLED = "everything was found that was looked for"
+    """A counterexample was found for every property."""
     ENOUGH = "something was found, and the rest was looked for as well"
+    """A counterexample was found, and a limited search for the other properties found none."""
     FAULTS = "all states within the bound on faults were looked at"
+    """Every state within `Bounds.faults` was examined."""
     STATES = "the bound on states was reached"
+    """The search reached `Bounds.states`."""
     TIME = "the time was up"
+    """The search reached `Bounds.seconds`."""
     INTERRUPTED = "it was interrupted"
-
-
-_ENOUGH: Final = 2500
-"""Once something was found, the search goes on for this many states, and ten times those until then."""
+    """The search received a `KeyboardInterrupt`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """How far a search may go; None means no limit. `seconds` is wall-clock time."""
+    """Limits for a search. None means unlimited."""
 
     faults: int | None = None
+    """The maximum number of faults in a scenario."""
     states: int | None = None
+    """The maximum number of states."""
     seconds: float | None = None
+    """The maximum wall-clock time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """The progress of a search.
-
-    `states` were seen, `waiting` of them are still to be examined, and `depth` is the number of events from
-    the start. `found` has what is wrong so far, by the names of the properties.
-    """
+    """A progress report from a running search."""
 
     states: int
+    """The number of states found so far."""
     waiting: int
+    """The number of states that have not been expanded yet."""
     depth: int
+    """The number of events that lead to the current state."""
     seconds: float
+    """The time since the search started."""
     found: tuple[tuple[str, str], ...] = ()
+    """A (property name, description) pair for each finding so far."""
 
 
 @dataclass(slots=True, eq=False)
 class Visit:
-    """A state, and the shortest way to it so far."""
+    """A state and the last step of the cheapest known path to it."""
 
     state: State
     number: int
     cost: int = 0
-    before: Visit | None = None
+    parent: Visit | None = None
     event: Event | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
-    """Where something was found, and how far that is from the start."""
+class Finding:
+    """A state or transition that has a property, and the cost of the path to it."""
 
     visit: Visit
     detail: str
     cost: int
 
 
+class _TimeLimitError(Exception):
+    """Unwinds the search when it exceeds `Bounds.seconds`."""
+
+
 class Search:
-    """Searches for states and changes that have one of these properties."""
+    """A search for states and transitions that have any of the given properties.
+
+    Attributes:
+        found: The cheapest finding for each property, by name.
+        changes: The number of transitions examined.
+        split_brain_states: The number of states that were not expanded because they are split brains.
+    """
 
     def __init__(
         self,
@@ -101,140 +124,164 @@ class Search:
     ) -> None:
         self.successors = successors
         self.bounds = bounds
-        self.found: dict[str, Found] = {}
+        self.found: dict[str, Finding] = {}
         self.stopped = Stopped.COMPLETE
         self.changes = 0
-        self.ends = 0
-        """How many states were not followed further."""
+        self.split_brain_states = 0
         self.seconds = 0.0
-        self._properties = {one.name: one for one in properties}
-        self._situation = lru_cache(4)(partial(Situation.of, successors.whole))
-        self._cost = 0
-        """The cost of the states that are being examined."""
+        self._properties = {prop.name: prop for prop in properties}
+        self._situation = lru_cache(4)(partial(Situation.of, successors.cluster))
+        self._current_cost = 0
         self._expanded = 0
-        self._last_found = 0
-        """How many states had been examined when something was last found."""
-        self._seen: dict[Identity, Visit] = {}
-        self._waiting: list[tuple[int, int, Visit]] = []
-        """A heap by cost and number. It may have outdated entries."""
+        self._expanded_at_last_finding = 0
+        self._hit_fault_limit = False
+        self._visits: dict[Identity, Visit] = {}
+        # A heap of (cost, visit number, visit). An entry is stale if its visit has become cheaper since.
+        self._queue: list[tuple[int, int, Visit]] = []
         self._progress = progress
-        self._began = self._reported = time.monotonic()
+        self._start_time = time.monotonic()
+        self._last_progress_time = self._start_time
 
     @property
     def states(self) -> list[State]:
-        """All known states, in the order of their discovery."""
-        return [visit.state for visit in self._seen.values()]
+        """All states found so far, in order of discovery."""
+        return [visit.state for visit in self._visits.values()]
 
     @property
     def seen(self) -> int:
-        """How many states are known."""
-        return len(self._seen)
+        """The number of states found so far."""
+        return len(self._visits)
 
     @property
     def settled_faults(self) -> int | None:
-        """The number of faults up to which everything was examined; None if that is everything or nothing."""
+        """The number of faults up to which a partial search is exhaustive. See `Effort.faults`."""
         if self.stopped in (Stopped.COMPLETE, Stopped.SETTLED):
             return None
-        settled = self.bounds.faults if self.stopped is Stopped.FAULTS else self._cost // FAULT - 1
-        return settled if settled and settled > 0 else None
+        if self.stopped is Stopped.FAULTS:
+            faults = self.bounds.faults or 0
+        else:
+            faults = self._current_cost // _FAULT_COST - 1
+        return faults if faults > 0 else None
 
     def run(self) -> Search:
-        """Search from a complete cluster on. After `KeyboardInterrupt`, the results so far stay."""
+        """Search from the healthy cluster. On `KeyboardInterrupt`, stop and keep the results so far."""
         self.successors.partitions.tick = self._tick
         try:
-            for start in self.successors.starts() if self._properties else ():
-                self._reach(start, 0, None, None)
-            self.stopped = self._search()
-        except _TimeIsUpError:
+            if self._properties:
+                for state in self.successors.initial_states():
+                    self._visit(state, 0, None, None)
+            self.stopped = self._explore()
+        except _TimeLimitError:
             self.stopped = Stopped.TIME
         except KeyboardInterrupt:
             self.stopped = Stopped.INTERRUPTED
-        self.seconds = time.monotonic() - self._began
+        self.seconds = time.monotonic() - self._start_time
         return self
 
-    def story(self, found: Found) -> list[tuple[Event | None, State]]:
-        """Return the events and states that lead from the start to what was found."""
-        way: list[tuple[Event | None, State]] = []
-        visit: Visit | None = found.visit
+    def path_to(self, finding: Finding) -> list[tuple[Event | None, State]]:
+        """Return the events and states that lead from an initial state to a finding."""
+        path: list[tuple[Event | None, State]] = []
+        visit: Visit | None = finding.visit
         while visit is not None:
-            way.append((visit.event, visit.state))
-            visit = visit.before
-        return way[::-1]
+            path.append((visit.event, visit.state))
+            visit = visit.parent
+        path.reverse()
+        return path
 
-    def _reach(self, state: State, cost: int, before: Visit | None, event: Event | None) -> None:
-        identity = self.successors.symmetry.identity(state)
-        visit = self._seen.get(identity)
-        if visit is None:
-            visit = self._seen[identity] = Visit(state, len(self._seen), cost, before, event)
-        elif cost < visit.cost:
-            visit.state, visit.cost, visit.before, visit.event = state, cost, before, event
-        else:
-            return
-        heapq.heappush(self._waiting, (cost, visit.number, visit))
-        self._look(visit, cost, lambda one: one.look(self._situation(state)))
-
-    def _look(self, visit: Visit, cost: int, look: Callable[[Property], str | None]) -> None:
-        """Look for each property that was not found yet, or only further from the start."""
-        for one in self._properties.values():
-            known = self.found.get(one.name)
-            if (known is None or cost < known.cost) and (detail := look(one)):
-                self.found[one.name] = Found(visit, detail, cost)
-                self._last_found = self._expanded
-
-    def _search(self) -> Stopped:
-        cut = False
-        while self._waiting:
-            cost, _, visit = heapq.heappop(self._waiting)
+    def _explore(self) -> Stopped:
+        while self._queue:
+            cost, _, visit = heapq.heappop(self._queue)
             if cost != visit.cost:
                 continue
-            if self.found.keys() == self._properties.keys() and (
-                # No shorter way is possible, or the search has looked for one long enough.
-                cost >= max(one.cost for one in self.found.values()) or self._expanded > 2 * self._last_found
-            ):
-                return Stopped.SETTLED
-            if self.found and self._expanded > _ENOUGH + 10 * self._last_found:
-                return Stopped.ENOUGH
-            if self.bounds.states is not None and self.seen > self.bounds.states:
-                return Stopped.STATES
-            self._cost = cost
-            cut |= self._expand(visit)
-        return Stopped.FAULTS if cut else Stopped.COMPLETE
+            if reason := self._reason_to_stop(cost):
+                return reason
+            self._current_cost = cost
+            self._expand(visit)
+        if self._hit_fault_limit:
+            return Stopped.FAULTS
+        return Stopped.COMPLETE
 
-    def _expand(self, visit: Visit) -> bool:
-        """Add the states that follow this one. Return whether the limit on faults excluded any."""
-        state, cost, most, cut = visit.state, visit.cost, self.bounds.faults, False
+    def _reason_to_stop(self, next_cost: int) -> Stopped | None:
+        if self.found.keys() == self._properties.keys():
+            # Continue for a while only if a shorter counterexample is still possible.
+            is_optimal = next_cost >= max(finding.cost for finding in self.found.values())
+            if is_optimal or self._expanded > 2 * self._expanded_at_last_finding:
+                return Stopped.SETTLED
+        if self.found and self._expanded > _EXTRA_STATES + _EXTRA_FACTOR * self._expanded_at_last_finding:
+            return Stopped.ENOUGH
+        if self.bounds.states is not None and self.seen > self.bounds.states:
+            return Stopped.STATES
+        return None
+
+    def _expand(self, visit: Visit) -> None:
+        """Visit all successors of a state."""
+        state = visit.state
         self._expanded += 1
-        if sum(bool(one.quorate) for one in state.parts) > 1:
-            self.ends += 1
-            return False
-        for move in self.successors.of(state):
+        if sum(1 for partition in state.parts if partition.quorate) > 1:
+            self.split_brain_states += 1
+            return
+        for move in self.successors.moves(state):
             if move.after == state:
                 continue
             self.changes += 1
             self._tick()
-            total = cost + 1 + move.faults * FAULT
-            if most is not None and total // FAULT > most:
-                cut = True
+            cost = visit.cost + 1 + move.faults * _FAULT_COST
+            if self.bounds.faults is not None and cost // _FAULT_COST > self.bounds.faults:
+                self._hit_fault_limit = True
                 continue
-            change = partial(self._look_at_change, state, move.after)
-            self._look(Visit(move.after, -1, total, visit, move.event), total, change)
-            self._reach(move.after, total, visit, move.event)
-        return cut
+            self._check_transition(visit, move, cost)
+            self._visit(move.after, cost, visit, move.event)
 
-    def _look_at_change(self, before: State, after: State, one: Property) -> str | None:
-        return one.look_at_change and one.look_at_change(self._situation(before), self._situation(after))
+    def _visit(self, state: State, cost: int, parent: Visit | None, event: Event | None) -> None:
+        """Queue and check a state, unless an equivalent state is already known at the same or lower cost."""
+        identity = self.successors.symmetry.identity(state)
+        visit = self._visits.get(identity)
+        if visit is None:
+            visit = Visit(state, len(self._visits), cost, parent, event)
+            self._visits[identity] = visit
+        elif cost < visit.cost:
+            visit.state = state
+            visit.cost = cost
+            visit.parent = parent
+            visit.event = event
+        else:
+            return
+        heapq.heappush(self._queue, (cost, visit.number, visit))
+        for prop in self._properties.values():
+            if self._would_improve(prop, cost) and (detail := prop.look(self._situation(state))):
+                self._record(prop, visit, detail)
+
+    def _check_transition(self, parent: Visit, move: Move, cost: int) -> None:
+        for prop in self._properties.values():
+            if prop.look_at_change is None or not self._would_improve(prop, cost):
+                continue
+            if detail := prop.look_at_change(self._situation(parent.state), self._situation(move.after)):
+                # The cheapest path to the target state may not use this transition, so the finding gets
+                # its own visit, which is never queued.
+                self._record(prop, Visit(move.after, -1, cost, parent, move.event), detail)
+
+    def _would_improve(self, prop: Property, cost: int) -> bool:
+        finding = self.found.get(prop.name)
+        return finding is None or cost < finding.cost
+
+    def _record(self, prop: Property, visit: Visit, detail: str) -> None:
+        self.found[prop.name] = Finding(visit, detail, visit.cost)
+        self._expanded_at_last_finding = self._expanded
 
     def _tick(self) -> None:
-        """Report progress when it is time to, and end the search when its time is up."""
+        """Enforce the time limit, and report progress if a report is due."""
         now = time.monotonic()
-        if self.bounds.seconds is not None and now - self._began > self.bounds.seconds:
-            raise _TimeIsUpError
-        if self._progress is not None and now - self._reported > _REPORT_EVERY:
-            self._reported = now
-            found = tuple((name, one.detail) for name, one in self.found.items())
-            waiting, depth = self.seen - self._expanded, self._cost % FAULT
-            self._progress(Progress(self.seen, waiting, depth, now - self._began, found))
-
-
-class _TimeIsUpError(Exception):
-    """The bound on time is reached."""
+        elapsed = now - self._start_time
+        if self.bounds.seconds is not None and elapsed > self.bounds.seconds:
+            raise _TimeLimitError
+        if self._progress is not None and now - self._last_progress_time > _PROGRESS_INTERVAL:
+            self._last_progress_time = now
+            self._progress(
+                Progress(
+                    states=self.seen,
+                    waiting=self.seen - self._expanded,
+                    depth=self._current_cost % _FAULT_COST,
+                    seconds=elapsed,
+                    found=tuple((name, finding.detail) for name, finding in self.found.items()),
+                )
+            )

@@ -1,12 +1,12 @@
-"""A state of the cluster, and which states are equivalent.
+"""Cluster states and symmetry reduction.
 
-Strategy: a state has the partitions with their timers, and whether the device works. Nodes in no partition
-are down. Nodes are interchangeable if they have the same votes and no rule asks for their ids. The *shape* of
-a partition describes its members without their names. States with the same shapes are equivalent.
+Two nodes are interchangeable if they have the same votes and no rule depends on their ids. The *shape* of a
+partition describes its members without their ids, and states that consist of the same shapes are equivalent.
 
-With any option, the order in which the members of a ring speak can matter. Then all nodes of a small cluster
-count as different. A larger cluster would have too many states, so a search of it is not complete
-(`is_exact`).
+With any quorum option enabled, the order in which the members of a ring send their messages can affect the
+result, so strictly no two nodes are interchangeable. Small clusters are then searched without symmetry
+reduction. Larger clusters would have too many states, so they are still reduced, and the search is not
+exhaustive (see `Symmetry.is_exact`).
 """
 
 from __future__ import annotations
@@ -15,41 +15,51 @@ from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from ..cluster import TieBreaker
-from .partitions import Partition, Partitions
+from .partitions import Partition, PartitionCache
 
-_DIFFERENT_NODES: Final = 4
-"""The most nodes that are all treated as different if their order matters."""
+_MAX_UNREDUCED_NODES: Final = 4
+"""The largest cluster that is searched without symmetry reduction when message order matters."""
 
-_ORDERED_NODES: Final = 6
-"""The same if the lowest or the highest node breaks ties, since any node may become that one."""
+_MAX_UNREDUCED_NODES_WITH_TIE_BREAKER: Final = 6
+"""The same limit for clusters in which any node can become the lowest or highest id and break ties."""
 
 Identity = tuple[tuple[object, ...], bool]
-"""A state without the names of its nodes."""
+"""A hashable value that is equal for equivalent states."""
 
 
 class State(NamedTuple):
-    """A state of the cluster. The partitions are sorted by their first members."""
+    """A state of the cluster. Partitions are sorted by their first member; nodes in none are down."""
 
     parts: tuple[Partition, ...]
     device_works: bool = True
 
 
 class Symmetry:
-    """Knows which nodes are interchangeable, and which states are therefore equivalent. `apart` are nodes
-    that differ for a reason outside the rules. With `off`, every node is different."""
+    """Determines which nodes are interchangeable and which states are equivalent.
 
-    def __init__(self, partitions: Partitions, *, apart: Iterable[int] = (), off: bool = False) -> None:
+    Args:
+        partitions: Provides the configuration and the rules.
+        special_nodes: Nodes that are unique for a reason unknown to votequorum, such as the quorum device's
+            tie breaker.
+        enabled: If False, no two nodes are interchangeable.
+
+    Attributes:
+        is_trivial: True if no two nodes are interchangeable.
+        is_exact: True if the reduction cannot hide any behavior.
+    """
+
+    def __init__(
+        self, partitions: PartitionCache, *, special_nodes: Iterable[int] = (), enabled: bool = True
+    ) -> None:
         rules = partitions.rules
-        # If only votes decide, it does not matter in which order members speak.
         order_matters = bool(rules.flags) or rules.expected_votes_tracking or rules.has_device
-        off = off or (order_matters and len(partitions.config.nodes) <= _DIFFERENT_NODES)
-        self._class = _classes(partitions, set(apart), off)
-        self.is_trivial = len(set(self._class.values())) == len(self._class)
-        """Whether no two nodes can be exchanged."""
+        if order_matters and len(partitions.config.nodes) <= _MAX_UNREDUCED_NODES:
+            enabled = False
+        self._class_of = _classify_nodes(partitions, set(special_nodes), enabled)
+        self.is_trivial = len(set(self._class_of.values())) == len(self._class_of)
         self.is_exact = self.is_trivial or not order_matters
-        """Whether a complete search covers all states."""
-        self._shapes: dict[tuple[Any, ...], int] = {}
-        self._of_partition: dict[Partition, int] = {}
+        self._shape_numbers: dict[tuple[Any, ...], int] = {}
+        self._shape_cache: dict[Partition, int] = {}
 
     def identity(self, state: State) -> Identity:
         """Return a value that is equal for all equivalent states."""
@@ -58,53 +68,64 @@ class Symmetry:
         return tuple(sorted(map(self.shape, state.parts))), state.device_works
 
     def shape(self, partition: Partition) -> int:
-        """Return a number that equivalent partitions share."""
-        if partition not in self._of_partition:
-            looks = tuple(sorted(self._looks(partition)))
-            self._of_partition[partition] = self._shapes.setdefault(looks, len(self._shapes))
-        return self._of_partition[partition]
+        """Return a number that is equal for all equivalent partitions."""
+        if partition not in self._shape_cache:
+            signatures = tuple(sorted(self._signatures(partition)))
+            number = self._shape_numbers.setdefault(signatures, len(self._shape_numbers))
+            self._shape_cache[partition] = number
+        return self._shape_cache[partition]
 
-    def alike(self, partition: Partition) -> tuple[tuple[int, ...], ...]:
-        """Return the members of a partition in groups of interchangeable nodes."""
-        groups: dict[object, list[int]] = {}
-        for nodeid, look in zip(partition.members, self._looks(partition), strict=True):
-            groups.setdefault(look, []).append(nodeid)
-        return tuple(map(tuple, groups.values()))
+    def interchangeable(self, partition: Partition) -> tuple[tuple[int, ...], ...]:
+        """Group the members of a partition into classes of interchangeable nodes."""
+        classes: dict[object, list[int]] = {}
+        for nodeid, signature in zip(partition.members, self._signatures(partition), strict=True):
+            classes.setdefault(signature, []).append(nodeid)
+        return tuple(map(tuple, classes.values()))
 
-    def down_alike(self, nodeids: Iterable[int]) -> list[tuple[int, ...]]:
-        """Return these nodes, which are down, in groups of interchangeable ones."""
-        by_class: dict[object, list[int]] = {}
+    def interchangeable_when_down(self, nodeids: Iterable[int]) -> list[tuple[int, ...]]:
+        """Group stopped nodes into classes of interchangeable nodes."""
+        classes: dict[object, list[int]] = {}
         for nodeid in nodeids:
-            by_class.setdefault(self._class[nodeid], []).append(nodeid)
-        return list(map(tuple, by_class.values()))
+            classes.setdefault(self._class_of[nodeid], []).append(nodeid)
+        return list(map(tuple, classes.values()))
 
-    def _looks(self, partition: Partition) -> list[tuple[Any, ...]]:
-        """Describe each member without names: what it is, what it knows, and what the others know of it."""
+    def _signatures(self, partition: Partition) -> list[tuple[Any, ...]]:
+        """Describe each member of a partition without using node ids."""
         rows = [node.snapshot.row for node in partition.nodes]
-        return [
-            (
-                self._class[node.nodeid],
-                node.timer,
-                rows[at][at],
-                tuple(sorted(rows[at])),
-                tuple(sorted(row[at] for row in rows)),
-                node.snapshot._replace(row=()),
+        signatures = []
+        for index, node in enumerate(partition.nodes):
+            own_entry = rows[index][index]
+            view_of_others = tuple(sorted(rows[index]))
+            view_by_others = tuple(sorted(row[index] for row in rows))
+            local_state = node.snapshot._replace(row=())
+            node_class = self._class_of[node.nodeid]
+            signatures.append(
+                (node_class, node.timer, own_entry, view_of_others, view_by_others, local_state)
             )
-            for at, node in enumerate(partition.nodes)
-        ]
+        return signatures
 
 
-def _classes(partitions: Partitions, apart: set[int], off: bool) -> dict[int, tuple[int, int]]:
-    """Return the class of each node. Nodes of the same class are interchangeable."""
-    config, rules = partitions.config, partitions.rules
-    special = {*apart, *rules.tie_breaker_nodes}
-    # last_man_standing asks for the lowest node even if a list of nodes breaks ties.
-    if rules.tie_breaker is not TieBreaker.NONE and (
-        rules.tie_breaker is not TieBreaker.LIST or rules.config.last_man_standing
-    ):
-        special |= {min(config.nodeids), max(config.nodeids)}
-        off = off or len(config.nodes) <= _ORDERED_NODES
-    return {
-        node.nodeid: (node.votes, node.nodeid if off or node.nodeid in special else 0)
-        for node in config.nodes
-    }
+def _classify_nodes(
+    partitions: PartitionCache, special_nodes: set[int], enabled: bool
+) -> dict[int, tuple[int, int]]:
+    """Map each node id to a value that is equal for interchangeable nodes."""
+    config = partitions.config
+    rules = partitions.rules
+    unique = special_nodes.union(rules.tie_breaker_nodes)
+    if rules.tie_breaker is TieBreaker.LIST:
+        # last_man_standing checks for the lowest node id even if a list of nodes breaks ties.
+        compares_ids = rules.config.last_man_standing
+    else:
+        compares_ids = rules.tie_breaker is not TieBreaker.NONE
+    if compares_ids:
+        unique.update([min(config.nodeids), max(config.nodeids)])
+        if len(config.nodes) <= _MAX_UNREDUCED_NODES_WITH_TIE_BREAKER:
+            enabled = False
+    if not enabled:
+        unique.update(config.nodeids)
+
+    classes = {}
+    for node in config.nodes:
+        identity = node.nodeid if node.nodeid in unique else 0
+        classes[node.nodeid] = (node.votes, identity)
+    return classes

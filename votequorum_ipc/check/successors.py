@@ -1,13 +1,12 @@
-"""Which states can follow a state: every possible event, and its results.
+"""The transition relation of the search: all events that can happen in a state, and their results.
 
-Strategy: an event regroups the nodes that are up. `_Here` holds the parts of one state, asks `Partitions` for
-the outcome of each new ring, lets the device vote, and puts the timers into one order again. Each generator
-of `Successors` is one kind of event. Interchangeable nodes are tried once: of three crashed nodes that are
-alike, the one with the lowest id stands for all.
+Most events regroup the running nodes. `_Transitions` looks up the result of each new ring in the
+`PartitionCache`, applies the quorum device's vote and renumbers the timers. `Successors` has one generator
+per kind of event. Among interchangeable nodes, only the one with the lowest id is tried.
 
-Small clusters (`Reach.ANY_NETWORK`) regroup in every way, which covers single cut links: if A sees B and B
-sees C but A does not see C, the membership protocol forms one ring after the other, and B goes from one to
-the other without being alone.
+Small clusters are regrouped in every possible way (`Reach.ANY_NETWORK`), which also covers the failure of a
+single link. If B can reach both A and C but A cannot reach C, the membership protocol forms one ring after
+another, and B moves between them without ever being alone.
 """
 
 from __future__ import annotations
@@ -23,24 +22,27 @@ from ..cluster.snapshot import Workbench
 from . import events
 from .devices import Groups
 from .events import Event, Group
-from .networks import Kinds, ordered, regroupings, selections
-from .partitions import Partition, Partitions, poll_devices, set_expected
+from .healthy_cluster import HealthyCluster
+from .networks import NodeClasses, distinct_subsets, normalize, regroupings
+from .partitions import Partition, PartitionCache, poll_devices, set_expected
 from .states import State, Symmetry
-from .whole import Whole
 
-SMALL: Final = 6
-"""The most nodes for which a search covers every change of the network, and every crash of several nodes."""
+MAX_SMALL_CLUSTER: Final = 6
+"""The largest cluster in which every network change and every combination of crashes is considered."""
 
-_MOST_CRASH: Final = 2
-"""The most nodes of a partition that may crash at once in larger clusters."""
+_MAX_SIMULTANEOUS_CRASHES: Final = 2
+"""The number of nodes in a partition that can crash simultaneously in larger clusters."""
 
-_WINDOWS_IN_ORDER_NODES: Final = 4
-"""The most nodes for which windows pass one after another. In larger clusters, all that run pass together."""
+_MAX_NODES_WITH_ORDERED_WINDOWS: Final = 4
+"""In larger clusters, all running last_man_standing windows are assumed to expire together."""
 
 
 class Move(NamedTuple):
-    """An event, a state that it leads to, and how many faults it takes. Each crashed node, broken network or
-    failed device is a fault. Repairs, restarts and the passing of time are not."""
+    """A state transition.
+
+    Each crashed node, network split and device failure counts as one fault. Repairs, restarts and timer
+    expiry are not faults.
+    """
 
     after: State
     faults: int
@@ -48,209 +50,245 @@ class Move(NamedTuple):
 
 
 class Reach(enum.StrEnum):
-    """Which changes of the network a search covers."""
+    """The network changes that a search covers."""
 
     ANY_NETWORK = "any change of the network"
     BY_TWO = "partitions that split or merge two at a time, and single nodes that move"
 
 
 class Successors:
-    """Knows which events can happen in a state of one configuration, and what they lead to."""
+    """Enumerates the transitions between the states of one cluster.
 
-    def __init__(self, whole: Whole, *, operator: bool = False, off: bool = False) -> None:
-        """With `operator`, an operator may set expected votes and cancel wait_for_all. `off` searches without
-        symmetry and without reducing states, for tests."""
-        # The operator's change makes nodes recompute quorum between two rings, when a tie breaker looks back.
-        off = off or (operator and whole.rules.tie_breaker is not TieBreaker.NONE)
-        self.whole = whole
-        self.partitions = partitions = Partitions(whole.config, reduced=not off)
-        self.device = device = whole.device
-        self.symmetry = Symmetry(partitions, apart=device.apart if device else (), off=off)
-        nodeids = whole.config.nodeids
-        is_small = len(nodeids) <= SMALL
-        self.reach = Reach.ANY_NETWORK if is_small else Reach.BY_TWO
-        self._most_crash = len(nodeids) if is_small else _MOST_CRASH
-        self._expectable = range(1, len(nodeids) + 1)
-        self.windows_in_order = len(nodeids) <= _WINDOWS_IN_ORDER_NODES
-        self._kinds = [self._crashes, self._power_cut, self._starts, self._windows, self._networks]
-        if whole.rules.config.allow_downscale:
-            self._kinds.append(self._leaves)
-        if device is not None:
-            self._kinds.append(self._votes)
+    Args:
+        cluster: The cluster to explore.
+        operator: Whether an operator may set expected votes and cancel wait_for_all.
+        reduce: If False, disable symmetry reduction and keep complete node states. Tests use this to verify
+            the reductions.
+    """
+
+    def __init__(self, cluster: HealthyCluster, *, operator: bool = False, reduce: bool = True) -> None:
+        if operator and cluster.rules.tie_breaker is not TieBreaker.NONE:
+            # An operator's command recalculates quorum without a membership change. The tie breaker then
+            # reads the previous membership, which reduced states omit.
+            reduce = False
+        self.cluster = cluster
+        self.device = cluster.device
+        self.partitions = PartitionCache(cluster.config, reduced=reduce)
+        special_nodes = self.device.special_nodes if self.device else ()
+        self.symmetry = Symmetry(self.partitions, special_nodes=special_nodes, enabled=reduce)
+
+        self._node_count = len(cluster.config.nodes)
+        if self._node_count <= MAX_SMALL_CLUSTER:
+            self.reach = Reach.ANY_NETWORK
+            self._max_crashes = self._node_count
+        else:
+            self.reach = Reach.BY_TWO
+            self._max_crashes = _MAX_SIMULTANEOUS_CRASHES
+        self.windows_in_order = self._node_count <= _MAX_NODES_WITH_ORDERED_WINDOWS
+
+        self._generators = [
+            self._crashes,
+            self._power_cut,
+            self._node_starts,
+            self._window_expiry,
+            self._network_changes,
+        ]
+        if cluster.rules.config.allow_downscale:
+            self._generators.append(self._clean_shutdowns)
+        if self.device is not None:
+            self._generators.append(self._device_events)
         if operator:
-            self._kinds += [self._cancels, self._expectations]
+            self._generators += [self._wait_for_all_cancellations, self._expected_votes_changes]
 
-    def of(self, state: State) -> Iterator[Move]:
-        """Yield all possible next moves. Different events may lead to the same state."""
-        here = _Here(self, state)
-        for kind in self._kinds:
-            yield from kind(here)
+    def moves(self, state: State) -> Iterator[Move]:
+        """Yield all transitions from a state. Different events may lead to the same state."""
+        current = _Transitions(self, state)
+        for generator in self._generators:
+            yield from generator(current)
 
-    def not_looked_at(self, faults: int | None) -> tuple[str, ...]:
-        """List what even a complete search leaves out, up to this many faults (None: any number)."""
-        is_large = self.reach is Reach.BY_TWO
-        left_out = {
-            "network changes that are more than one split, one merge or one node's move in one step": (
-                is_large
-            ),
-            f"more than {_MOST_CRASH} nodes of a partition that crash at the same moment": (
-                is_large and (faults is None or faults > _MOST_CRASH)
-            ),
-            "last_man_standing windows that pass one after another": (
-                self.whole.rules.config.last_man_standing and not self.windows_in_order
-            ),
-            "states that differ by which of several like nodes speaks in which place": (
-                not self.symmetry.is_exact
-            ),
-        }
-        return tuple(what for what, is_so in left_out.items() if is_so)
-
-    def starts(self) -> Iterator[State]:
-        """Yield the states in which all nodes are up and connected, and no timer runs."""
-        for state in _Here(self, State(())).regrouped((self.whole.nodeids,)):
-            while moves := list(self._windows(_Here(self, state))):
+    def initial_states(self) -> Iterator[State]:
+        """Yield the states in which all nodes are up and connected, and no timer is running."""
+        for state in _Transitions(self, State(())).regroup((self.cluster.nodeids,)):
+            while moves := list(self._window_expiry(_Transitions(self, state))):
                 state = moves[0].after
             yield state
 
-    # -- nodes -----------------------------------------------------------------------------------------
+    def omissions(self, faults: int | None) -> list[str]:
+        """Describe the cases that even a complete search omits, given a limit on faults (None: no limit)."""
+        omitted = []
+        if self.reach is Reach.BY_TWO:
+            omitted.append("network changes other than a single split, merge or node move")
+            if faults is None or faults > _MAX_SIMULTANEOUS_CRASHES:
+                omitted.append(f"more than {_MAX_SIMULTANEOUS_CRASHES} nodes of a partition crashing at once")
+        if self.cluster.rules.config.last_man_standing and not self.windows_in_order:
+            omitted.append("last_man_standing windows that expire at different times")
+        if not self.symmetry.is_exact:
+            omitted.append("states that differ only in the message order of interchangeable nodes")
+        return omitted
 
-    def _crashes(self, here: _Here) -> Iterator[Move]:
-        groups = here.groups
-        for at, partition in enumerate(here.state.parts):
-            for lost in selections(self.symmetry.alike(partition), self._most_crash):
-                left = set(partition.members).difference(lost)
-                for after in here.regrouped(ordered((*groups[:at], left, *groups[at + 1 :]))) if lost else ():
-                    yield Move(after, len(lost), events.Crash(lost))
+    # Nodes
 
-    def _power_cut(self, here: _Here) -> Iterator[Move]:
-        if here.state.parts:
-            yield Move(State((), here.state.device_works), 1, events.PowerCut())
+    def _crashes(self, current: _Transitions) -> Iterator[Move]:
+        for index, partition in enumerate(current.state.parts):
+            for crashed in distinct_subsets(self.symmetry.interchangeable(partition), self._max_crashes):
+                if not crashed:
+                    continue
+                survivors = set(partition.members).difference(crashed)
+                groups = normalize([*current.groups[:index], survivors, *current.groups[index + 1 :]])
+                for after in current.regroup(groups):
+                    yield Move(after, len(crashed), events.Crash(crashed))
 
-    def _starts(self, here: _Here) -> Iterator[Move]:
-        groups = here.groups
-        up = set(chain.from_iterable(groups))
-        down = [nodeid for nodeid in self.whole.nodeids if nodeid not in up]
-        for nodeid, *_ in self.symmetry.down_alike(down):
-            for at, group in enumerate(groups):
-                rest = (*groups[:at], (*group, nodeid), *groups[at + 1 :])
-                for after in here.regrouped(ordered(rest)):
+    def _power_cut(self, current: _Transitions) -> Iterator[Move]:
+        if current.state.parts:
+            yield Move(State((), current.state.device_works), 1, events.PowerCut())
+
+    def _node_starts(self, current: _Transitions) -> Iterator[Move]:
+        groups = current.groups
+        running = set(chain.from_iterable(groups))
+        down = [nodeid for nodeid in self.cluster.nodeids if nodeid not in running]
+        for nodeid, *_ in self.symmetry.interchangeable_when_down(down):
+            for index, group in enumerate(groups):
+                joined = normalize([*groups[:index], (*group, nodeid), *groups[index + 1 :]])
+                for after in current.regroup(joined):
                     yield Move(after, 0, events.Start(nodeid, group))
-            # If there is only one partition, the network must break for a starting node to be alone.
-            faults = int(len(groups) == 1)
-            for after in here.regrouped(ordered((*groups, (nodeid,)))):
+            # If all running nodes are connected, it takes a network fault for the new node to be alone.
+            faults = 1 if len(groups) == 1 else 0
+            for after in current.regroup(normalize([*groups, (nodeid,)])):
                 yield Move(after, faults, events.Start(nodeid, ()))
 
-    def _leaves(self, here: _Here) -> Iterator[Move]:
-        for at, partition in enumerate(here.state.parts):
-            for nodeid, *_ in self.symmetry.alike(partition) if len(partition.members) > 1 else ():
-                yield Move(here.changed(at, Cluster.leave, nodeid), 0, events.Leave((nodeid,)))
+    def _clean_shutdowns(self, current: _Transitions) -> Iterator[Move]:
+        for index, partition in enumerate(current.state.parts):
+            if len(partition.members) == 1:
+                continue
+            for nodeid, *_ in self.symmetry.interchangeable(partition):
+                yield Move(current.apply(index, Cluster.leave, nodeid), 0, events.Leave((nodeid,)))
 
-    def _windows(self, here: _Here) -> Iterator[Move]:
-        parts = here.state.parts
-        due = [one for one in parts if 0 in one.timers]
-        if fired := [node.nodeid for one in due for node in one.nodes if node.timer == 0]:
-            after = [self.partitions.after(one, Workbench.fire_first) if one in due else one for one in parts]
-            yield Move(here.made_of(after, here.state.device_works), 0, events.Window(tuple(sorted(fired))))
+    def _window_expiry(self, current: _Transitions) -> Iterator[Move]:
+        expired: list[int] = []
+        partitions = list(current.state.parts)
+        for index, partition in enumerate(current.state.parts):
+            if 0 in partition.timers:
+                expired.extend(node.nodeid for node in partition.nodes if node.timer == 0)
+                partitions[index] = self.partitions.apply(partition, Workbench.fire_first)
+        if expired:
+            after = current.new_state(partitions, current.state.device_works)
+            yield Move(after, 0, events.Window(tuple(sorted(expired))))
 
-    # -- the network -----------------------------------------------------------------------------------
+    # The network
 
-    def _networks(self, here: _Here) -> Iterator[Move]:
-        for new, heals in regroupings(here.groups, self._kinds_of(here.state), self.reach is Reach.BY_TWO):
-            for after in here.regrouped(new):
-                yield Move(after, not heals, events.Network(new, heals))
+    def _network_changes(self, current: _Transitions) -> Iterator[Move]:
+        classes = self._node_classes(current.state)
+        for groups, heals in regroupings(current.groups, classes, self.reach is Reach.BY_TWO):
+            faults = 0 if heals else 1
+            for after in current.regroup(groups):
+                yield Move(after, faults, events.Network(groups, heals))
 
-    def _kinds_of(self, state: State) -> Kinds:
-        """Return the nodes that are up in groups of interchangeable ones, across partitions if they are
-        alone."""
+    def _node_classes(self, state: State) -> NodeClasses:
+        """Group the running nodes into interchangeable classes. Only isolated nodes span partitions."""
         if self.symmetry.is_trivial:
             return tuple((nodeid,) for partition in state.parts for nodeid in partition.members)
-        kinds: list[Group] = []
-        alone: dict[int, Group] = {}
+        classes: list[Group] = []
+        isolated_by_shape: dict[int, Group] = {}
         for partition in state.parts:
-            alike = self.symmetry.alike(partition)
             if len(partition.members) > 1:
-                kinds += alike
+                classes.extend(self.symmetry.interchangeable(partition))
             else:
                 shape = self.symmetry.shape(partition)
-                alone[shape] = alone.get(shape, ()) + alike[0]
-        return (*kinds, *alone.values())
+                isolated_by_shape[shape] = isolated_by_shape.get(shape, ()) + partition.members
+        return (*classes, *isolated_by_shape.values())
 
-    # -- the device and the operator --------------------------------------------------------------------
+    # The quorum device and the operator
 
-    def _votes(self, here: _Here) -> Iterator[Move]:
-        if self.device is None:
+    def _device_events(self, current: _Transitions) -> Iterator[Move]:
+        assert self.device is not None
+        works = current.state.device_works
+        groups = current.groups
+        for voted_for in self.device.spontaneous_changes(groups, works, current.voted_for):
+            for after in current.regroup_with_vote(groups, voted_for, works):
+                yield Move(after, 0, events.Votes(tuple(sorted(voted_for))))
+        if not self.device.is_qnetd:
             return
-        worked, groups = here.state.device_works, here.groups
-        for votes in self.device.changes(groups, worked, here.voted_for):
-            for after in here.voted(worked, votes, groups):
-                yield Move(after, 0, events.Votes(tuple(sorted(votes))))
-        if not self.device.can_fail:
-            return
-        for votes in self.device.choices(groups, not worked, here.voted_for, groups if worked else ()):
-            event = events.DeviceFails() if worked else events.DeviceReturns(tuple(sorted(votes)))
-            for after in here.voted(not worked, votes, groups):
-                yield Move(after, int(worked), event)
+        if works:
+            for voted_for in self.device.choices(groups, False, current.voted_for, groups):
+                for after in current.regroup_with_vote(groups, voted_for, device_works=False):
+                    yield Move(after, 1, events.DeviceFails())
+        else:
+            for voted_for in self.device.choices(groups, True, current.voted_for):
+                for after in current.regroup_with_vote(groups, voted_for, device_works=True):
+                    yield Move(after, 0, events.DeviceReturns(tuple(sorted(voted_for))))
 
-    def _cancels(self, here: _Here) -> Iterator[Move]:
-        for at, partition in enumerate(here.state.parts):
+    def _wait_for_all_cancellations(self, current: _Transitions) -> Iterator[Move]:
+        for index, partition in enumerate(current.state.parts):
             if partition.waiting_for_all:
-                after = here.changed(at, Cluster.cancel_wait_for_all, partition.members[0])
+                after = current.apply(index, Cluster.cancel_wait_for_all, partition.members[0])
                 yield Move(after, 0, events.CancelWaitForAll(partition.members))
 
-    def _expectations(self, here: _Here) -> Iterator[Move]:
-        for at, partition in enumerate(here.state.parts):
-            for (nodeid, *_), votes in product(self.symmetry.alike(partition), self._expectable):
-                after = here.changed(at, set_expected, nodeid, votes)
-                yield Move(after, 0, events.ExpectedVotes(nodeid, votes))
+    def _expected_votes_changes(self, current: _Transitions) -> Iterator[Move]:
+        for index, partition in enumerate(current.state.parts):
+            for nodeid, *_ in self.symmetry.interchangeable(partition):
+                for votes in range(1, self._node_count + 1):
+                    after = current.apply(index, set_expected, nodeid, votes)
+                    yield Move(after, 0, events.ExpectedVotes(nodeid, votes))
 
 
-class _Here:
-    """One state, and what its nodes become in new groups."""
+class _Transitions:
+    """Computes the states that result from changes to one state."""
 
     def __init__(self, successors: Successors, state: State) -> None:
         self.state = state
-        self._partitions, self._device = successors.partitions, successors.device
-        self._in_order = successors.windows_in_order
-        self.groups: Groups = tuple([one.members for one in state.parts])
-        self._nodes = {node.nodeid: node for one in state.parts for node in one.nodes}
+        self.groups: Groups = tuple([partition.members for partition in state.parts])
+        self._cache = successors.partitions
+        self._device = successors.device
+        self._windows_in_order = successors.windows_in_order
+        self._nodes = {node.nodeid: node for partition in state.parts for node in partition.nodes}
 
     @cached_property
     def voted_for(self) -> frozenset[int]:
-        """The nodes that the device votes for."""
-        return frozenset(chain.from_iterable(one.voted_for for one in self.state.parts))
+        """The nodes that currently have the device's vote."""
+        return frozenset(chain.from_iterable(partition.voted_for for partition in self.state.parts))
 
-    def regrouped(self, groups: Groups) -> Iterator[State]:
-        """Return the states that follow when nodes form these groups. Nodes in no group are down. There are
-        several if the device has a choice, or if it matters who speaks first."""
+    def regroup(self, groups: Groups) -> Iterator[State]:
+        """Yield the possible states after the nodes form `groups`. Nodes in no group are down.
+
+        There are several if the device has a choice or if the order of messages matters.
+        """
         works = self.state.device_works
         if self._device is None:
-            return self.voted(works, None, groups)
-        choices = dict.fromkeys(self._device.choices(groups, works, self.voted_for, self.groups))
-        return chain.from_iterable(self.voted(works, votes, groups) for votes in choices)
+            yield from self.regroup_with_vote(groups, None, works)
+            return
+        choices = self._device.choices(groups, works, self.voted_for, self.groups)
+        for voted_for in dict.fromkeys(choices):
+            yield from self.regroup_with_vote(groups, voted_for, works)
 
-    def voted(self, works: bool, votes: frozenset[int] | None, groups: Groups) -> Iterator[State]:
-        """Yield the states that follow when nodes form these groups and the device votes for some nodes."""
-        for parts in product(*[self._become(group, votes) for group in groups]):
-            yield self.made_of(parts, works)
+    def regroup_with_vote(
+        self, groups: Groups, voted_for: frozenset[int] | None, device_works: bool
+    ) -> Iterator[State]:
+        """Like `regroup`, but for one particular choice of the device."""
+        alternatives = [self._possible_partitions(group, voted_for) for group in groups]
+        for partitions in product(*alternatives):
+            yield self.new_state(partitions, device_works)
 
-    def changed(self, at: int, change: Callable[..., object], *args: object) -> State:
-        """Return the state after a change to one partition that leaves it in one piece."""
-        parts = list(self.state.parts)
-        parts[at] = self._partitions.after(parts[at], change, *args)
-        return self.made_of(sorted(parts, key=lambda one: one.members), self.state.device_works)
+    def apply(self, index: int, change: Callable[..., object], *args: object) -> State:
+        """Return the state after `change(cluster, *args)` is applied to the partition at `index`."""
+        partitions = list(self.state.parts)
+        partitions[index] = self._cache.apply(partitions[index], change, *args)
+        partitions.sort(key=lambda partition: partition.members)
+        return self.new_state(partitions, self.state.device_works)
 
-    def made_of(self, parts: Sequence[Partition], works: bool) -> State:
-        """Return a state with these partitions, and put their timers in order."""
-        return State(self._partitions.ranked(tuple(parts), in_order=self._in_order), works)
+    def new_state(self, partitions: Sequence[Partition], device_works: bool) -> State:
+        """Create a state with normalized timer ranks."""
+        return State(
+            self._cache.renumber_timers(tuple(partitions), in_order=self._windows_in_order), device_works
+        )
 
-    def _become(self, group: Group, votes: frozenset[int] | None) -> tuple[Partition, ...]:
-        """Return what these nodes can become. A partition that existed before only changes its votes."""
-        voted_for = None if votes is None else votes.intersection(group)
+    def _possible_partitions(self, group: Group, voted_for: frozenset[int] | None) -> tuple[Partition, ...]:
+        if voted_for is not None:
+            voted_for = voted_for.intersection(group)
         if group not in self.groups:
-            start = self._partitions.started
-            nodes = [self._nodes.get(nodeid) or start(nodeid) for nodeid in group]
-            return self._partitions.rings(tuple(nodes), voted_for)
-        before = self.state.parts[self.groups.index(group)]
-        if voted_for is None or voted_for == frozenset(before.voted_for):
-            return (before,)
-        return (self._partitions.after(before, poll_devices, voted_for),)
+            nodes = [self._nodes.get(nodeid) or self._cache.started_node(nodeid) for nodeid in group]
+            return self._cache.form_ring(tuple(nodes), voted_for)
+        # The membership is unchanged, so only the device's vote can differ.
+        existing = self.state.parts[self.groups.index(group)]
+        if voted_for is None or voted_for == frozenset(existing.voted_for):
+            return (existing,)
+        return (self._cache.apply(existing, poll_devices, voted_for),)

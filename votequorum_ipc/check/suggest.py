@@ -1,9 +1,9 @@
-"""Configurations that survive the failures an administrator names, each tested before it is suggested.
+"""Suggest configurations that survive a given kind of failure.
 
-Strategy: a table of the configurations that people choose among, from votes alone to a quorum device or more
-nodes. A candidate is suggested if the cluster keeps quorum through each failure of the wish, both when nodes
-stop and when they only lose their network. The whole check then runs with it. Suggestions are ranked by what
-is still wrong, then by cost.
+The candidates are the usual choices: plain majority voting, two_node, a quorum device, or additional nodes. A
+candidate qualifies if it keeps quorum in each of the requested failures, both when the nodes crash and when
+they are isolated. It then goes through the full check. Suggestions are ranked by their remaining problems
+first and by cost second.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from functools import partial
 from itertools import combinations
 from typing import Final
 
+from .._util.printing import pluralize
 from ..cluster import ClusterConfig, DeviceConfig, NodeConfig
 from ..cluster.options import quorum_lines
+from .checker import check
 from .devices import DeviceKind
 from .events import Group
-from .failures import Failures, check_sites
-from .report import Reachability, Report, check
-from .search import Bounds, Progress, Stopped
-from .whole import Whole
-from .words import pluralize
+from .failures import FailureAnalysis, validate_sites
+from .healthy_cluster import HealthyCluster
+from .report import Reachability, Report
+from .search import MIN_SECONDS, Bounds, Progress, Stopped
 
-_MORE_NODES: Final = 3
-"""The most nodes that a suggestion may add."""
+_MAX_ADDED_NODES: Final = 3
 
 
-class Wish(enum.StrEnum):
-    """The failures that a cluster should survive."""
+class Goal(enum.StrEnum):
+    """The kind of failure that a cluster must survive."""
 
     ANY_NODE = "any-node"
     ANY_2_NODES = "any-2-nodes"
@@ -39,154 +39,203 @@ class Wish(enum.StrEnum):
 
 
 @dataclass(frozen=True)
-class Wanted:
-    """A wish for a cluster with these nodes. `sites` are groups of nodes that fail together."""
+class Requirement:
+    """A goal for a particular set of nodes. Each of the `sites` is a group of nodes that fail together.
 
-    wish: Wish
+    Raises:
+        ValueError: If there are too few nodes or sites, or a node is not at exactly one site.
+    """
+
+    goal: Goal
     nodeids: Group
     sites: tuple[Group, ...] = ()
 
     def __post_init__(self) -> None:
         if len(self.nodeids) < 2:
-            raise ValueError("a wish needs two nodes or more")
-        check_sites(self.nodeids, self.sites)
-        if self.wish is Wish.SITE and len(self.sites) < 2:
-            raise ValueError("the wish 'site' needs two sites or more")
+            raise ValueError(f"suggestions require at least two nodes, got {len(self.nodeids)}")
+        validate_sites(self.nodeids, self.sites)
+        if self.goal is Goal.SITE and len(self.sites) < 2:
+            raise ValueError(f"surviving a site failure requires at least two sites, got {len(self.sites)}")
 
     @property
     def losses(self) -> list[Group]:
         """The sets of nodes whose failure the cluster must survive."""
-        if self.wish is Wish.SITE:
+        if self.goal is Goal.SITE:
             return list(self.sites)
-        return list(combinations(self.nodeids, 1 if self.wish is Wish.ANY_NODE else 2))
+        count = 1 if self.goal is Goal.ANY_NODE else 2
+        return list(combinations(self.nodeids, count))
 
     def __str__(self) -> str:
         nodes = f"{len(self.nodeids)} nodes"
-        if self.wish is Wish.SITE:
+        if self.goal is Goal.SITE:
             sites = " | ".join(" ".join(map(str, site)) for site in self.sites)
-            return f"{nodes} at {len(self.sites)} sites ({sites}), to survive the loss of any one site"
-        which = "any one node" if self.wish is Wish.ANY_NODE else "any two nodes at the same moment"
-        return f"{nodes}, to survive the loss of {which}"
+            return f"{nodes} at {len(self.sites)} sites ({sites}) that survive the loss of any one site"
+        if self.goal is Goal.ANY_NODE:
+            return f"{nodes} that survive the loss of any one node"
+        return f"{nodes} that survive the simultaneous loss of any two nodes"
 
 
 @dataclass
 class Suggestion:
-    """A configuration that may fulfil a wish. `nodeids_to_add` are nodes that the cluster does not have yet.
-    `price` orders configurations that are equally safe. An option costs about 1, a machine 10."""
+    """A candidate configuration.
+
+    Attributes:
+        name: A short name. It appears in the JSON output.
+        config: The suggested configuration.
+        price: Ranks configurations that are equally safe. An option costs about 1, a machine about 10.
+        prerequisites: A description of what the configuration requires.
+        device: The algorithm of the quorum device, if there is one.
+        nodeids_to_add: The nodes that the cluster does not have yet.
+        report: The result of checking the configuration. Set by `suggestions`.
+    """
 
     name: str
     config: ClusterConfig
     price: int
-    needs: str
+    prerequisites: str
     device: DeviceKind | None = None
     nodeids_to_add: Group = ()
     report: Report = field(init=False)
-    """The check of this configuration. `suggestions` sets it."""
 
-    @property
-    def failures(self) -> Failures:
-        """The failures that this configuration survives."""
-        return Failures(Whole(self.config, self.device))
+    def analyze(self) -> FailureAnalysis:
+        return FailureAnalysis(HealthyCluster(self.config, self.device))
 
     @property
     def without_device(self) -> int | None:
-        """How many nodes may fail besides the device: None without one, -1 if its failure ends quorum."""
-        return self.failures.tolerated(device=True) if self.device else None
+        """The number of node failures tolerated while the device is down.
+
+        None if there is no device, and -1 if the device's failure alone causes loss of quorum.
+        """
+        if self.device is None:
+            return None
+        return self.analyze().tolerated(device_fails=True)
 
     @property
-    def costs(self) -> Iterator[str]:
-        """What the configuration needs and what it does not survive, in sentences."""
-        yield self.needs
+    def costs(self) -> list[str]:
+        """Human-readable prerequisites and limitations."""
+        costs = [self.prerequisites]
         if (tolerated := self.without_device) is not None:
-            yield {
-                -1: "when the device fails, quorum is lost",
-                0: "while the device is down, no node may fail",
-                1: "while the device is down, any one node may fail",
-            }.get(tolerated, f"while the device is down, any {tolerated} nodes may fail")
-        nodes = len(self.config.nodes)
-        needed = min(map(len, self.report.cold_start), default=nodes)
-        yield f"after a power cut, {needed} of {nodes} nodes must start before there is quorum"
+            costs.append(_describe_device_outage(tolerated))
+        node_count = len(self.config.nodes)
+        needed = min(map(len, self.report.cold_start), default=node_count)
+        costs.append(f"after a power cut, {needed} of {node_count} nodes must start to gain quorum")
+        return costs
+
+
+def _describe_device_outage(tolerated: int) -> str:
+    if tolerated < 0:
+        return "quorum is lost if the device fails"
+    if tolerated == 0:
+        return "while the device is down, no node may fail"
+    if tolerated == 1:
+        return "while the device is down, any one node may fail"
+    return f"while the device is down, any {tolerated} nodes may fail"
 
 
 def suggestions(
-    wanted: Wanted, *, seconds: float, progress: Callable[[str, Progress], None] | None = None
+    requirement: Requirement, *, seconds: float, progress: Callable[[str, Progress], None] | None = None
 ) -> list[Suggestion]:
-    """Return the configurations that fulfil the wish, the best first.
+    """Return the configurations that meet a requirement, best first.
 
-    All searches together get `seconds`. `progress` is called with the name of the configuration.
-    `KeyboardInterrupt` ends the current search and skips the others.
+    A `KeyboardInterrupt` stops the current search and skips the remaining candidates.
+
+    Args:
+        requirement: The nodes, and the failures that they must survive.
+        seconds: The time limit for all searches together.
+        progress: Called periodically with the name of the current candidate and its progress.
     """
-    found: list[Suggestion] = []
-    until = time.monotonic() + seconds
-    for one in _candidates(wanted):
-        bounds = Bounds(seconds=max(0.1, until - time.monotonic()))
-        report_progress = None if progress is None else partial(progress, one.name)
-        one.report = check(one.config, device=one.device, bounds=bounds, progress=report_progress)
-        found.append(one)
-        if one.report.effort.stopped is Stopped.INTERRUPTED:
+    checked: list[Suggestion] = []
+    deadline = time.monotonic() + seconds
+    for candidate in _candidates(requirement):
+        candidate.report = check(
+            candidate.config,
+            device=candidate.device,
+            bounds=Bounds(seconds=max(MIN_SECONDS, deadline - time.monotonic())),
+            progress=None if progress is None else partial(progress, candidate.name),
+        )
+        checked.append(candidate)
+        if candidate.report.effort.stopped is Stopped.INTERRUPTED:
             break
-    return sorted(found, key=lambda one: (*_faults(one.report), one.price))
+    return sorted(checked, key=_rank)
 
 
-def _candidates(wanted: Wanted) -> Iterator[Suggestion]:
-    """Yield the configurations that survive the failures of the wish."""
-    yield from filter(partial(_has, wanted), _with_options(wanted))
-    more_nodes = filter(partial(_has, wanted), _with_more_nodes(wanted))
-    if (fewest := next(more_nodes, None)) and fewest.nodeids_to_add:
-        yield fewest
+def quorum_section(suggestion: Suggestion) -> str:
+    """Return the `quorum` section for corosync.conf. The device's host name is a placeholder."""
+    lines = quorum_lines(suggestion.config)
+    if suggestion.device:
+        net_section = [
+            "        net {",
+            "            host: qnetd.example.com",
+            f"            algorithm: {suggestion.device}",
+            "        }",
+        ]
+        # The last two lines close the device and quorum sections.
+        lines = lines[:-2] + net_section + lines[-2:]
+    return "\n".join(lines) + "\n"
 
 
-def _with_options(wanted: Wanted) -> Iterator[Suggestion]:
-    plain = ClusterConfig(tuple(map(NodeConfig, wanted.nodeids)))
-    count = len(wanted.nodeids)
-    apart = "at another site" if wanted.wish is Wish.SITE else "outside of the cluster"
-    machine = f"needs a machine for corosync-qnetd, {apart}"
-    yield Suggestion("votes alone", plain, 0, "needs nothing besides the nodes")
-    if count == 2:
-        cost = "needs fencing that works: two nodes that lose sight of each other both stay quorate"
-        yield Suggestion("two_node", replace(plain, two_node=True), 1, cost)
-    if count % 2 == 0:
-        device = replace(plain, device=DeviceConfig(votes=1))
-        yield Suggestion("quorum device, ffsplit", device, 10, machine, DeviceKind.FFSPLIT)
-    if count > 2:
-        device = replace(plain, device=DeviceConfig(votes=count - 1))
-        yield Suggestion("quorum device, lms", device, 12, machine, DeviceKind.LMS)
+def _candidates(requirement: Requirement) -> Iterator[Suggestion]:
+    """Yield the configurations that survive the required failures."""
+    for candidate in _with_existing_nodes(requirement):
+        if _meets(requirement, candidate):
+            yield candidate
+    # Add as few nodes as possible, and none if the existing nodes suffice without options.
+    for count in range(_MAX_ADDED_NODES + 1):
+        candidate = _with_added_nodes(requirement, count)
+        if _meets(requirement, candidate):
+            if count > 0:
+                yield candidate
+            return
 
 
-def _with_more_nodes(wanted: Wanted) -> Iterator[Suggestion]:
-    """Yield configurations without options, with up to `_MORE_NODES` more nodes."""
-    where = " at another site" if wanted.wish is Wish.SITE else ""
-    for more in range(_MORE_NODES + 1):
-        added = tuple(range(max(wanted.nodeids) + 1, max(wanted.nodeids) + 1 + more))
-        config = ClusterConfig(tuple(map(NodeConfig, (*wanted.nodeids, *added))))
-        needs = f"needs node{'s' * (more != 1)} {' '.join(map(str, added))} in the nodelist as well{where}"
-        name = f"votes alone, {pluralize(more, 'more node')}"
-        yield Suggestion(name, config, 11 * more, needs, nodeids_to_add=added)
+def _with_existing_nodes(requirement: Requirement) -> Iterator[Suggestion]:
+    plain = ClusterConfig.of(requirement.nodeids)
+    node_count = len(requirement.nodeids)
+    location = "at another site" if requirement.goal is Goal.SITE else "outside the cluster"
+    needs_qnetd = f"needs a machine for corosync-qnetd {location}"
+    yield Suggestion("votes alone", plain, 0, "needs no additional machines")
+    if node_count == 2:
+        needs_fencing = "needs working fencing: both nodes stay quorate if they lose contact"
+        yield Suggestion("two_node", replace(plain, two_node=True), 1, needs_fencing)
+    if node_count % 2 == 0:
+        config = replace(plain, device=DeviceConfig(votes=1))
+        yield Suggestion("quorum device, ffsplit", config, 10, needs_qnetd, DeviceKind.FFSPLIT)
+    if node_count > 2:
+        config = replace(plain, device=DeviceConfig(votes=node_count - 1))
+        yield Suggestion("quorum device, lms", config, 12, needs_qnetd, DeviceKind.LMS)
 
 
-def _has(wanted: Wanted, candidate: Suggestion) -> bool:
-    """Whether a configuration keeps quorum when the nodes crash, and when they are only cut off."""
-    everybody, added = candidate.config.nodeids, candidate.nodeids_to_add
-    sites = (*wanted.sites, added) if wanted.sites and added else wanted.sites
-    failures = candidate.failures
-    for lost in Wanted(wanted.wish, everybody, sites).losses:
-        left = tuple(nodeid for nodeid in everybody if nodeid not in lost)
-        if not left or not failures.quorate_in((left,)) or not failures.quorate_in((left, lost)):
+def _with_added_nodes(requirement: Requirement, count: int) -> Suggestion:
+    first_id = max(requirement.nodeids) + 1
+    added = tuple(range(first_id, first_id + count))
+    config = ClusterConfig(tuple(map(NodeConfig, requirement.nodeids + added)))
+    prerequisites = f"needs {pluralize(count, 'additional node')} ({' '.join(map(str, added))})"
+    if requirement.goal is Goal.SITE:
+        prerequisites += " at another site"
+    name = f"votes alone, {pluralize(count, 'more node')}"
+    return Suggestion(name, config, 11 * count, prerequisites, nodeids_to_add=added)
+
+
+def _meets(requirement: Requirement, candidate: Suggestion) -> bool:
+    """Return whether a candidate keeps quorum, both when the nodes crash and when they are isolated."""
+    nodeids = candidate.config.nodeids
+    sites = requirement.sites
+    if sites and candidate.nodeids_to_add:
+        sites = (*sites, candidate.nodeids_to_add)
+    analysis = candidate.analyze()
+    for lost in Requirement(requirement.goal, nodeids, sites).losses:
+        survivors = tuple(nodeid for nodeid in nodeids if nodeid not in lost)
+        if not survivors:
+            return False
+        if not analysis.count_quorate((survivors,)) or not analysis.count_quorate((survivors, lost)):
             return False
     return True
 
 
-def _faults(report: Report) -> tuple[int, int]:
-    """Return how many bad things can happen, and how many are not settled."""
-    bad = [verdict for verdict in report.verdicts if verdict.is_bad]
-    happens = sum(verdict.outcome is Reachability.HAPPENS for verdict in bad)
-    return happens, sum(verdict.outcome is not Reachability.CANNOT_HAPPEN for verdict in bad) - happens
-
-
-def quorum_section(suggestion: Suggestion) -> str:
-    """Return the quorum section of corosync.conf, ready to paste. The host of a device is an example."""
-    lines = quorum_lines(suggestion.config)
-    if suggestion.device:
-        net = ["net {", "    host: qnetd.example.com", f"    algorithm: {suggestion.device}", "}"]
-        lines[-2:-2] = [f"        {line}" for line in net]
-    return "\n".join([*lines, ""])
+def _rank(suggestion: Suggestion) -> tuple[int, int, int]:
+    """Sort by the number of problems, then by the number of undecided properties, then by price."""
+    undecided = 0
+    for verdict in suggestion.report.verdicts:
+        if verdict.is_bad and verdict.outcome in (Reachability.NOT_WITHIN, Reachability.UNSETTLED):
+            undecided += 1
+    return len(suggestion.report.bad), undecided, suggestion.price

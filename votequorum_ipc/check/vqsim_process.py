@@ -1,11 +1,11 @@
-"""Runs `corosync-vqsim`, which simulates nodes with corosync's own votequorum.
+"""Run `corosync-vqsim`, which simulates a cluster using corosync's own votequorum code.
 
-With -n, it prints a line for each decision of each node at once. It does not say when a command is done, so
-the next one is typed when there was no output for a while.
+With `-n`, vqsim prints each node's quorum decisions as they happen. It does not signal that a command has
+finished, so the next command is sent after a period without output.
 
-Its -c option refuses every path in corosync 3.1.7. So the configuration is bind-mounted over /etc/corosync in
-a mount namespace, together with an empty state directory for expected votes tracking. stdbuf makes vqsim
-print line by line, because its output would otherwise stay in a buffer.
+In corosync 3.1.7, vqsim's `-c` option rejects every path. The configuration is therefore bind-mounted over
+/etc/corosync in a private mount namespace, along with an empty state directory for expected votes tracking.
+`stdbuf` makes vqsim's output line-buffered.
 """
 
 from __future__ import annotations
@@ -17,71 +17,87 @@ import tempfile
 import time
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
 from ..cluster import ClusterConfig
 from ..cluster.options import quorum_lines
-from .vqsim_script import seconds_for
+from .vqsim_script import delay_after
 
-_PATIENCE = 10.0
-"""Seconds for vqsim to end by itself. If it is killed, a process of it may stay as a zombie."""
+_EXIT_TIMEOUT: Final = 10.0
+"""Seconds to wait for vqsim to exit. Killing it can leave a zombie process behind."""
 
-_MOUNT = (
+_START_SCRIPT: Final = (
     'mount --bind "$1" /etc/corosync && mount -t tmpfs tmpfs /var/lib/corosync && '
     'cd "$1" && exec stdbuf -oL corosync-vqsim -n'
 )
 
 
 def why_unavailable() -> str:
-    """Explain why vqsim cannot run here; "" if it can."""
+    """Return the reason why vqsim cannot run on this machine, or an empty string if it can."""
     for program in ("corosync-vqsim", "unshare", "stdbuf"):
         if shutil.which(program) is None:
             return f"{program} is not installed"
     for directory in ("/etc/corosync", "/var/lib/corosync"):
         if not Path(directory).is_dir():
-            return f"{directory} is not there to mount over"
-    script = "mount -t tmpfs tmpfs /var/lib/corosync"
-    if subprocess.run([*_unshare(), "sh", "-c", script], check=False, capture_output=True).returncode:
-        return "a private mount namespace is not allowed here"
+            return f"the directory {directory} does not exist"
+    probe = [*_unshare_command(), "sh", "-c", "mount -t tmpfs tmpfs /var/lib/corosync"]
+    if subprocess.run(probe, check=False, capture_output=True).returncode != 0:
+        return "cannot create a private mount namespace"
     return ""
 
 
-def _unshare() -> list[str]:
-    """Return the beginning of a command that runs in its own mount and pid namespaces. vqsim's nodes would
-    outlive vqsim, but they end with the namespace."""
-    root = [] if os.geteuid() == 0 else ["--map-root-user"]
-    return ["unshare", *root, "--mount", "--pid", "--fork", "--kill-child"]
-
-
 def vqsim_command(config: ClusterConfig, directory: Path) -> list[str]:
-    """Write the configuration into the directory, and return the command that starts vqsim with it. The nodes
-    have no addresses, so that vqsim starts none by itself."""
+    """Write a corosync.conf to `directory`, and return the command that starts vqsim with it."""
+    # The nodes have no addresses, which keeps vqsim from starting them automatically.
     lines = ["totem {", "version: 2", "}", "logging {", "to_syslog: no", "}", "nodelist {"]
     for node in config.nodes:
         lines += ["node {", f"nodeid: {node.nodeid}", f"quorum_votes: {node.votes}", "}"]
-    (directory / "corosync.conf").write_text("\n".join([*lines, "}", *quorum_lines(config), ""]))
-    return [*_unshare(), "sh", "-c", _MOUNT, "sh", str(directory)]
+    lines.append("}")
+    lines += quorum_lines(config)
+    (directory / "corosync.conf").write_text("\n".join(lines) + "\n")
+    return [*_unshare_command(), "sh", "-c", _START_SCRIPT, "sh", str(directory)]
 
 
-def played(config: ClusterConfig, lines: Iterable[str], silence: float) -> str:
-    """Type lines into vqsim, each after `silence` seconds without output. Return what it prints."""
+def run_vqsim(config: ClusterConfig, commands: Iterable[str], idle_time: float) -> str:
+    """Run commands in vqsim and return its output.
+
+    Each command counts as finished once vqsim has printed nothing for `idle_time` seconds.
+    """
     with tempfile.TemporaryDirectory(prefix="vqsim-") as directory:
         log = Path(directory, "log")
-        command = vqsim_command(config, Path(directory))
+        argv = vqsim_command(config, Path(directory))
         with (
-            log.open("w") as out,
-            subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=out, stderr=out) as vqsim,
+            log.open("w") as output,
+            subprocess.Popen(argv, bufsize=0, stdin=subprocess.PIPE, stdout=output, stderr=output) as vqsim,
         ):
             assert vqsim.stdin is not None
             try:
-                for line in lines:
-                    vqsim.stdin.write(f"{line}\n".encode())
-                    time.sleep(seconds_for(line))
-                    size = -1
-                    while size != (size := log.stat().st_size):
-                        time.sleep(silence)
-                vqsim.communicate(b"exit\n", _PATIENCE)
+                for command in commands:
+                    vqsim.stdin.write(f"{command}\n".encode())
+                    time.sleep(delay_after(command))
+                    _wait_until_idle(log, idle_time)
+                vqsim.communicate(b"exit\n", _EXIT_TIMEOUT)
             except (BrokenPipeError, subprocess.TimeoutExpired):
-                pass  # The output says why.
+                pass  # The caller reports the output, which contains the cause.
             finally:
                 vqsim.kill()
         return log.read_text(errors="replace")
+
+
+def _wait_until_idle(log: Path, idle_time: float) -> None:
+    while True:
+        size = log.stat().st_size
+        time.sleep(idle_time)
+        if log.stat().st_size == size:
+            return
+
+
+def _unshare_command() -> list[str]:
+    """Return a command prefix that creates mount and pid namespaces.
+
+    The pid namespace terminates vqsim's node processes, which would otherwise outlive vqsim.
+    """
+    command = ["unshare", "--mount", "--pid", "--fork", "--kill-child"]
+    if os.geteuid() != 0:
+        command.append("--map-root-user")
+    return command

@@ -1,9 +1,8 @@
-"""Translates a story to input for corosync-vqsim, which simulates nodes with corosync's own votequorum.
+"""Translate a scenario into commands for `corosync-vqsim`.
 
-Strategy: vqsim has numbered partitions. Nodes that crash at the same moment first get a partition of their
-own, so that the others lose them at once. Windows take real time, so `for_vqsim` makes them shorter. vqsim's
-device stops polling when its node gets a new ring. So it is switched off and on again for each node that it
-votes for.
+vqsim identifies partitions by number. Nodes that crash simultaneously are first moved to a separate
+partition, so that the other nodes lose them in a single membership change. vqsim's quorum device stops
+polling when its node joins a new ring, so it is turned off and on again after every step.
 """
 
 from __future__ import annotations
@@ -11,93 +10,118 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import product
-from typing import Any, Final
+from typing import Final
 
 from ..cluster import ClusterConfig
 from .events import Window
 from .partitions import Side
-from .story import Story, StoryStep
+from .scenario import Story, StoryStep
 
-_WINDOW: Final = 600
-_DEVICE: Final[dict[str, Any]] = {"timeout": 300, "sync_timeout": 400}
-"""Milliseconds: longer than a step takes, and short enough to wait for."""
+# vqsim's timers run in real time. These timeouts are longer than a step, but short enough to wait for.
+_WINDOW_MS: Final = 600
+_DEVICE_TIMEOUT_MS: Final = 300
+_DEVICE_SYNC_TIMEOUT_MS: Final = 400
 
-_WINDOW_PASSES: Final = "# let the last_man_standing window pass"
+_TIMER_DELAY: Final = 1.05
+"""Seconds to wait for any of the timeouts above, including a safety margin."""
 
-
-def for_vqsim(config: ClusterConfig) -> ClusterConfig:
-    """Return the configuration with shorter timeouts."""
-    device = config.device and replace(config.device, **_DEVICE)
-    return replace(config, last_man_standing_window=_WINDOW, device=device)
+_WAIT_FOR_WINDOW: Final = "# wait for the last_man_standing window to expire"
 
 
-def seconds_for(line: str) -> float:
-    """Return how long vqsim's timers take after this line, in seconds, with a margin."""
-    return 1.05 if line.startswith(("qdevice", _WINDOW_PASSES)) else 0.0
+def with_short_timeouts(config: ClusterConfig) -> ClusterConfig:
+    """Return the configuration with timeouts that are suitable for vqsim."""
+    device = config.device
+    if device is not None:
+        device = replace(device, timeout=_DEVICE_TIMEOUT_MS, sync_timeout=_DEVICE_SYNC_TIMEOUT_MS)
+    return replace(config, last_man_standing_window=_WINDOW_MS, device=device)
+
+
+def delay_after(command: str) -> float:
+    """Return the number of seconds to wait for vqsim's timers after sending a command."""
+    if command.startswith(("qdevice", _WAIT_FOR_WINDOW)):
+        return _TIMER_DELAY
+    return 0.0
 
 
 def script(story: Story) -> list[tuple[StoryStep, list[str]]]:
-    """Return what to type for each step. Lines with # are comments."""
-    translation = _Translation()
-    return [(step, list(translation.of(step))) for step in story]
+    """Return each step with its vqsim commands. Lines that start with "#" are comments."""
+    translator = _Translator()
+    return [(step, list(translator.translate(step))) for step in story]
 
 
-class _Translation:
-    """Keeps track of vqsim's partitions, and of the nodes whose device is on."""
+class _Translator:
+    """Tracks vqsim's partitions and quorum devices across the steps of a scenario."""
 
     def __init__(self) -> None:
-        self._where: dict[int, int] = {}
-        self._on: set[int] = set()
+        self._partition_of: dict[int, int] = {}
+        self._voted_for: set[int] = set()
 
-    def of(self, step: StoryStep) -> Iterator[str]:
+    def translate(self, step: StoryStep) -> Iterator[str]:
         if isinstance(step.event, Window):
-            yield _WINDOW_PASSES
-        yield from self._down([nodeid for nodeid in step.down if nodeid in self._where])
-        yield from self._network(step.sides)
-        yield from self._devices({nodeid for side in step.sides for nodeid in side.voted_for})
+            yield _WAIT_FOR_WINDOW
+        yield from self._stop_nodes(self._running(step.down))
+        yield from self._regroup(step.sides)
+        yield from self._set_votes({nodeid for side in step.sides for nodeid in side.voted_for})
 
-    def _down(self, nodeids: list[int]) -> Iterator[str]:
-        if 1 < len(nodeids) < len(self._where):
-            yield self._move(nodeids, self._fresh())
+    def _running(self, nodeids: tuple[int, ...]) -> list[int]:
+        return [nodeid for nodeid in nodeids if nodeid in self._partition_of]
+
+    def _stop_nodes(self, nodeids: list[int]) -> Iterator[str]:
+        if 1 < len(nodeids) < len(self._partition_of):
+            yield self._move(nodeids, self._unused_partition())
         for nodeid in nodeids:
-            del self._where[nodeid]
-            self._on.discard(nodeid)
+            del self._partition_of[nodeid]
+            self._voted_for.discard(nodeid)
             yield f"down {nodeid}"
 
-    def _network(self, sides: tuple[Side, ...]) -> Iterator[str]:
-        """Start nodes, and move others with as few commands as possible: vqsim forms rings after each."""
-        fresh = self._fresh()
-        there = [[nodeid for nodeid in side.members if nodeid in self._where] for side in sides]
-        offered = [
-            [*{self._where[nodeid] for nodeid in nodeids}, fresh + at] if nodeids else [fresh]
-            for at, nodeids in enumerate(there)
-        ]
-        targets = min(
-            (chosen for chosen in product(*offered) if len(set(chosen)) == len(chosen)),
-            key=lambda chosen: sum(map(bool, map(self._moving, there, chosen))),
-        )
-        for side, nodeids, target in zip(sides, there, targets, strict=True):
-            if moving := self._moving(nodeids, target):
-                yield self._move(moving, target)
+    def _regroup(self, sides: tuple[Side, ...]) -> Iterator[str]:
+        """Move and start nodes so that vqsim's partitions match `sides`."""
+        running = [self._running(side.members) for side in sides]
+        targets = self._choose_partitions(running)
+        for side, nodeids, target in zip(sides, running, targets, strict=True):
+            if misplaced := self._misplaced(nodeids, target):
+                yield self._move(misplaced, target)
             for nodeid in side.members:
-                if nodeid not in self._where:
-                    self._where[nodeid] = target
+                if nodeid not in self._partition_of:
+                    self._partition_of[nodeid] = target
                     yield f"up {target}:{nodeid}"
 
-    def _moving(self, nodeids: list[int], target: int) -> list[int]:
-        return [nodeid for nodeid in nodeids if self._where[nodeid] != target]
+    def _choose_partitions(self, groups: list[list[int]]) -> tuple[int, ...]:
+        """Assign a distinct partition number to each group of running nodes.
 
-    def _devices(self, voted_for: set[int]) -> Iterator[str]:
-        for nodeid in sorted(self._on):
+        vqsim forms new rings after every command, so this minimizes the number of move commands.
+        """
+        unused = self._unused_partition()
+        options = []
+        for index, nodeids in enumerate(groups):
+            if nodeids:
+                current = {self._partition_of[nodeid] for nodeid in nodeids}
+                options.append([*current, unused + index])
+            else:
+                options.append([unused])
+
+        def count_moves(targets: tuple[int, ...]) -> int:
+            pairs = zip(groups, targets, strict=True)
+            return sum(1 for nodeids, target in pairs if self._misplaced(nodeids, target))
+
+        assignments = [targets for targets in product(*options) if len(set(targets)) == len(targets)]
+        return min(assignments, key=count_moves)
+
+    def _misplaced(self, nodeids: list[int], target: int) -> list[int]:
+        return [nodeid for nodeid in nodeids if self._partition_of[nodeid] != target]
+
+    def _set_votes(self, voted_for: set[int]) -> Iterator[str]:
+        for nodeid in sorted(self._voted_for):
             yield f"qdevice off {nodeid}"
         for nodeid in sorted(voted_for):
             yield f"qdevice on {nodeid}"
-        self._on = set(voted_for)
+        self._voted_for = voted_for
 
     def _move(self, nodeids: list[int], partition: int) -> str:
-        self._where.update(dict.fromkeys(nodeids, partition))
+        for nodeid in nodeids:
+            self._partition_of[nodeid] = partition
         return f"split {partition}:{','.join(map(str, nodeids))}"
 
-    def _fresh(self) -> int:
-        """Return the lowest partition number above all that are in use. vqsim has 16."""
-        return 1 + max(self._where.values(), default=-1)
+    def _unused_partition(self) -> int:
+        """Return the number after the highest partition in use. vqsim supports 16 partitions."""
+        return max(self._partition_of.values(), default=-1) + 1

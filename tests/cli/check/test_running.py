@@ -59,8 +59,8 @@ def test_votes_changed_at_run_time_are_named() -> None:
         changed = without_daemon("setvotes", "2", "3", "--address", address)
         result = without_daemon("check", "--running", "--no-remedies", "--address", address)
     assert changed.returncode == 0, changed.stderr
-    assert "node 2 has 3 votes now, and 1 in the configuration, which is what is checked" in result.stdout
-    assert "The cluster now\n  Quorate; members 1 2 3.\n" in result.stdout
+    assert "votes of node 2 are currently 3; the check uses the configured value (1)" in result.stdout
+    assert "Current state\n  Quorate; members 1 2 3.\n" in result.stdout
 
 
 def test_expected_votes_that_an_operator_changed_are_named() -> None:
@@ -71,4 +71,7 @@ def test_expected_votes_that_an_operator_changed_are_named() -> None:
         result = without_daemon("check", "--running", "--no-remedies", "--address", address)
     assert changed.returncode == 0, changed.stderr
     assert "an operator" not in before.stdout
-    assert "an operator changed the expected votes: they are 5 now, and 3 in the config" in result.stdout
+    assert (
+        "an operator changed the expected votes to 5; the check uses the configured value (3)"
+        in result.stdout
+    )

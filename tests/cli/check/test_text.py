@@ -21,6 +21,6 @@ DEVICE = ("device {", "model: net", "net {", "host: q", "}", "}")
 )
 def test_what_looks_wrong_comes_directly_below_the_first_line(text: str, cause: str, tmp_path: Path) -> None:
     _, _, title, first, *others = run("--no-remedies", write(tmp_path, text)).stdout.splitlines()
-    assert title == "Switched off or ignored"
+    assert title == "Warnings"
     assert first.strip().startswith(cause)
     assert cause not in "".join(others)

@@ -1,111 +1,160 @@
-"""The options of `check` that need more than a number, and the sections of its `--help`.
-
-Strategy: there are many options, and few are used together. So `--help` groups them by purpose.
-"""
+"""The options of `check`: their values, their parsers, and the sections of `--help`."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, NamedTuple
 
 import click
 
-from ...check.likely import Chances, unavailability
+from ...check.availability import FailureProbabilities, unavailability
 from ...cluster.corosync_conf.releases import Release, release
 
-SECTIONS: Final = {
-    "What to check": ("running", "address", "together", "before", "release", "device", "operator", "own"),
-    "How far to look": ("faults", "seconds", "processes"),
-    "What to print": ("as_json", "html", "no_remedies", "accepted"),
-    "What to do with a story": ("replay", "vqsim", "confirm"),
-    "How likely quorum is": ("down", "sites"),
-    "Which configuration to choose": ("suggest", "nodes"),
+_HELP_SECTIONS: Final = {
+    "Input": ("running", "address", "together", "old_file", "release", "device", "operator", "properties"),
+    "Search limits": ("faults", "seconds", "processes"),
+    "Output": ("as_json", "html", "no_remedies", "accepted"),
+    "Counterexamples": ("replay", "vqsim", "confirm"),
+    "Availability": ("down", "sites"),
+    "Suggestions": ("suggest", "nodes"),
 }
-"""The sections of `--help`, and the parameters in each. Other options, such as --help, come last."""
+
+_DOWN: Final = re.compile(r"(?:(?P<component>node|site|link|device)(?P<number>\d+)?=)?(?P<value>[^=]+)")
+_MTBF_MTTR: Final = re.compile(
+    r"(?P<mtbf>[\d.]+)(?P<mtbf_unit>[smhdy])/(?P<mttr>[\d.]+)(?P<mttr_unit>[smhdy])"
+)
+_SECONDS_PER_UNIT: Final = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "y": 365.25 * 86400.0}
+
+
+class Down(NamedTuple):
+    """The value of one `--down` option.
+
+    Attributes:
+        component: "node", "site", "link" or "device"; None for all nodes and the device.
+        number: The node id, site number or link number; None for all components of this kind.
+        probability: The probability that the component is down.
+    """
+
+    component: str | None
+    number: int | None
+    probability: float
+
+
+@dataclass(frozen=True)
+class Options:
+    """The parsed command line. See `command` for the meaning of each field."""
+
+    files: tuple[Path, ...]
+    running: bool
+    address: str | None
+    together: bool
+    old_file: Path | None
+    device: str | None
+    release: Release
+    operator: bool
+    properties: tuple[str, ...]
+    faults: int | None
+    seconds: float
+    processes: int
+    as_json: bool
+    html: Path | None
+    accepted: tuple[str, ...]
+    no_remedies: bool
+    replay: str | None
+    vqsim: str | None
+    confirm: bool
+    down: tuple[Down, ...]
+    sites: tuple[tuple[int, ...], ...]
+    suggest: str | None
+    nodes: int | None
 
 
 class SectionedCommand(click.Command):
+    """A command whose `--help` groups the options by purpose."""
+
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        records = {
-            param.name: record
-            for param in self.get_params(ctx)
-            if isinstance(param, click.Option) and (record := param.get_help_record(ctx)) is not None
-        }
-        for title, names in SECTIONS.items():
+        records = {}
+        for param in self.get_params(ctx):
+            if isinstance(param, click.Option) and (record := param.get_help_record(ctx)):
+                records[param.name] = record
+        for title, names in _HELP_SECTIONS.items():
             with formatter.section(title):
                 formatter.write_dl([records.pop(name) for name in names])
         with formatter.section("Other"):
             formatter.write_dl(list(records.values()))
 
 
-def site(text: str) -> tuple[int, ...]:
-    """Read the ids of a site's nodes, such as 1,2. Raises `click.BadParameter`."""
+def parse_site(text: str) -> tuple[int, ...]:
+    """Parse the value of `--site`, such as "1,2"."""
     if not re.fullmatch(r"[1-9]\d*(,[1-9]\d*)*", text):
-        raise click.BadParameter(f"{text!r} is not a list of node ids such as 1,2")
+        raise click.BadParameter(f"expected a list of node ids such as 1,2, got {text!r}")
     return tuple(sorted({int(nodeid) for nodeid in text.split(",")}))
 
 
-def version(text: str) -> Release:
-    """Read a version of corosync, such as 3.1.9, or main. Raises `click.BadParameter`."""
+def parse_release(text: str) -> Release:
+    """Parse the value of `--for`, such as "3.1.9" or "main"."""
     try:
         return release(text)
     except ValueError:
-        raise click.BadParameter(f"{text!r} is not a version such as 3.1.9, nor main") from None
+        raise click.BadParameter(f"expected a version such as 3.1.9 or 'main', got {text!r}") from None
 
 
-_DOWN: Final = re.compile(r"(?:(?P<thing>node|site|link|device)(?P<number>\d+)?=)?(?P<value>[^=]+)")
-_TIMES: Final = re.compile(r"(?P<mtbf>[\d.]+)(?P<every>[smhdy])/(?P<mttr>[\d.]+)(?P<within>[smhdy])")
-_SECONDS: Final = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "y": 365.25 * 86400.0}
-
-Down = tuple[str, int | None, float]
-"""One `--down`: what is down, such as "node", which one, and with what probability. An empty text means every
-node and the device."""
-
-
-def down(text: str) -> Down:
-    """Read a probability or MTBF/MTTR, for everything or one kind of thing. Raises `click.BadParameter`."""
-    match = _DOWN.fullmatch(text)
-    probability = None if match is None else _probability(match["value"])
-    if match is None or probability is None or (match["thing"] == "device" and match["number"]):
-        raise click.BadParameter(
-            f"{text!r}: write a probability such as 0.01, or MTBF/MTTR such as 2000h/4h; to limit it, put "
-            "node=, node3=, site=, site1=, link=, link1= or device= in front"
-        )
-    return match["thing"] or "", int(match["number"]) if match["number"] else None, probability
+def parse_down(text: str) -> Down:
+    """Parse the value of `--down`, such as "0.01" or "node3=2000h/4h"."""
+    if match := _DOWN.fullmatch(text):
+        probability = _parse_probability(match["value"])
+        number = None if match["number"] is None else int(match["number"])
+        is_numbered_device = match["component"] == "device" and number is not None
+        if probability is not None and not is_numbered_device:
+            return Down(match["component"], number, probability)
+    raise click.BadParameter(
+        "expected a probability such as 0.01 or MTBF/MTTR such as 2000h/4h, optionally prefixed with "
+        f"node=, nodeN=, site=, siteN=, link=, linkN= or device=; got {text!r}"
+    )
 
 
-def _probability(text: str) -> float | None:
-    """Return the probability in this text, which may be MTBF/MTTR; None if it is neither."""
+def _parse_probability(text: str) -> float | None:
+    """Parse a probability or an MTBF/MTTR pair. Return None if the text is invalid."""
     try:
-        if times := _TIMES.fullmatch(text):
-            mtbf = float(times["mtbf"]) * _SECONDS[times["every"]]
-            return unavailability(mtbf, float(times["mttr"]) * _SECONDS[times["within"]])
+        if match := _MTBF_MTTR.fullmatch(text):
+            mtbf = float(match["mtbf"]) * _SECONDS_PER_UNIT[match["mtbf_unit"]]
+            mttr = float(match["mttr"]) * _SECONDS_PER_UNIT[match["mttr_unit"]]
+            return unavailability(mtbf, mttr)
         probability = float(text)
     except (ValueError, ZeroDivisionError):
         return None
-    return probability if 0 <= probability <= 1 else None
+    if 0 <= probability <= 1:
+        return probability
+    return None
 
 
-def chances(told: Iterable[Down]) -> Chances:
-    """Combine all `--down` options. A later one replaces an earlier one for the same thing."""
+def combine_probabilities(options: Iterable[Down]) -> FailureProbabilities:
+    """Combine the `--down` options. A later option overrides an earlier one for the same component."""
     fields: dict[str, Any] = {"nodes": {}, "sites": {}, "links": {}}
-    for thing, number, probability in told:
-        if number is not None:
-            fields[f"{thing}s"][number] = probability
-        elif thing:
-            fields[thing] = probability
+    for component, number, probability in options:
+        if component is None:
+            fields["node"] = probability
+            fields["device"] = probability
+        elif number is None:
+            fields[component] = probability
         else:
-            fields["node"] = fields["device"] = probability
-    return Chances(**fields)
+            fields[f"{component}s"][number] = probability
+    return FailureProbabilities(**fields)
 
 
-def check_chances(nodeids: Sequence[int], sites: Sequence[object], given: Chances) -> None:
-    """Raise `ValueError` if `--down` names something that the cluster does not have."""
-    areas = range(1, len(sites) + 1)
-    for thing, known in {"node": nodeids, "link": areas or nodeids, "site": areas}.items():
-        for number in getattr(given, f"{thing}s"):
-            if number not in known:
-                raise ValueError(f"--down names {thing}{number}, which the cluster does not have")
-    if given.site and not sites:
-        raise ValueError("--down site= needs --site for each site")
+def validate_components(probabilities: FailureProbabilities, nodeids: Sequence[int], site_count: int) -> None:
+    """Raise `ValueError` if `--down` refers to a component that the cluster does not have."""
+    site_numbers = range(1, site_count + 1)
+    for component, given, existing in (
+        ("node", probabilities.nodes, nodeids),
+        ("link", probabilities.links, site_numbers or nodeids),
+        ("site", probabilities.sites, site_numbers),
+    ):
+        for number in given:
+            if number not in existing:
+                raise ValueError(f"--down refers to {component}{number}, which does not exist")
+    if probabilities.site and not site_count:
+        raise ValueError("--down site=P requires a --site option for each site")

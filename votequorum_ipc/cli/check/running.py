@@ -1,6 +1,7 @@
-"""The running cluster, for `check --running`: its configuration from cmap, and its status.
+"""`check --running`: read the configuration of a running corosync from cmap.
 
-Strategy: changes at run time are only in the status, so differences are reported.
+Votes and expected votes can be changed at run time without updating cmap. The check uses the configured
+values, and warns if the current ones differ.
 """
 
 from __future__ import annotations
@@ -16,47 +17,61 @@ from ...node.follow import cluster_status
 from ...node.json_values import known_quorate
 from ...types import ClusterStatus
 
-_SECTIONS: Final = ("totem.", "quorum.", "nodelist.node.")
+_KEY_PREFIXES: Final = ("totem.", "quorum.", "nodelist.node.")
 
 
-async def running_cluster(address: str | None) -> tuple[CorosyncConf, ClusterStatus]:
-    """Return the running cluster's configuration, read from cmap, and its status. Raises `CsError`."""
+async def query_running_cluster(address: str | None) -> tuple[CorosyncConf, ClusterStatus]:
+    """Return the configuration and the current status of the cluster.
+
+    Raises:
+        CsError: If corosync cannot be queried.
+    """
     async with Cmap.initialize(address=sibling(address, "cmap")) as cmap:
-        names = [name for section in _SECTIONS for name in await cmap.keys(section)]
+        names: list[str] = []
+        for prefix in _KEY_PREFIXES:
+            names.extend(await cmap.keys(prefix))
         values = await cmap.get_all(names)
     return running_conf(dict(values)), await cluster_status(address)
 
 
-def changed_since(config: ClusterConfig, status: ClusterStatus) -> Iterator[str]:
-    """Yield how the running cluster differs from its configuration, which is what is checked."""
-    votes = {node.nodeid: node.votes for node in config.nodes}
+def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[str]:
+    """Yield a warning for each value that differs between the running cluster and its configuration."""
+    configured_votes = {node.nodeid: node.votes for node in config.nodes}
     for member in status.members:
-        if member.info is not None and member.info.node_votes != votes.get(member.node_id):
+        if member.info is not None and member.info.node_votes != configured_votes.get(member.node_id):
             yield (
-                f"node {member.node_id} has {member.info.node_votes} votes now, and "
-                f"{votes.get(member.node_id, 'none')} in the configuration, which is what is checked"
+                f"the votes of node {member.node_id} are currently {member.info.node_votes}; "
+                f"the check uses the configured value ({configured_votes.get(member.node_id, 'none')})"
             )
-    if status.info is not None:
-        yield from _changed_expectation(config, status.info.node_expected_votes, status.info.total_votes)
-
-
-def _changed_expectation(config: ClusterConfig, expected: int, present: int) -> Iterator[str]:
-    """Report expected votes that follow neither from the configuration nor from the votes that are
-    present."""
-    rules = effective_rules(config)
-    least = rules.initial_expected_votes(0)
-    most = max(least, sum(node.votes for node in config.nodes) + (rules.device_votes or 0), present)
-    if least <= expected <= most or (rules.config.last_man_standing and expected < least):
+    if status.info is None:
         return
-    yield (
-        f"an operator changed the expected votes: they are {expected} now, and {most} in the configuration, "
-        "which is what is checked"
-    )
+
+    # Without an operator's intervention, expected votes stay within this range.
+    rules = effective_rules(config)
+    minimum = rules.initial_expected_votes(0)
+    configured_total = sum(configured_votes.values()) + (rules.device_votes or 0)
+    maximum = max(minimum, configured_total, status.info.total_votes)
+    if rules.config.last_man_standing:
+        minimum = 0
+    expected = status.info.node_expected_votes
+    if not minimum <= expected <= maximum:
+        yield (
+            f"an operator changed the expected votes to {expected}; "
+            f"the check uses the configured value ({maximum})"
+        )
 
 
-def state_in_words(status: ClusterStatus) -> Iterator[str]:
+def describe_status(status: ClusterStatus) -> list[str]:
+    """Describe the current quorum state and the margin."""
+    quorate = known_quorate(status)
+    if quorate is None:
+        state = "Quorum unknown"
+    elif quorate:
+        state = "Quorate"
+    else:
+        state = "Not quorate"
     members = " ".join(str(member.node_id) for member in status.members)
-    quorate = {True: "Quorate", False: "Not quorate", None: "Quorum unknown"}[known_quorate(status)]
-    yield f"{quorate}; members {members}."
+    lines = [f"{state}; members {members}."]
     if status.margin is not None and status.margin.quorate:
-        yield f"This partition {status.margin}."
+        lines.append(f"This partition {status.margin}.")
+    return lines

@@ -1,63 +1,95 @@
-"""`check --suggest`: the configurations that survive the given failures, best first."""
+"""`check --suggest`: print configurations that survive a given kind of failure, best first."""
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from itertools import chain
 from typing import Any
 
 import click
 
 from ...check import Progress, Reachability
+from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
 from ...check.report_json import verdict_json
-from ...check.suggest import Suggestion, Wanted, Wish, quorum_section, suggestions
+from ...check.suggest import Goal, Requirement, Suggestion, quorum_section, suggestions
 from ..common import print_json
+from .inputs import read_file
+from .options import Options
+from .progress import show_status
+from .text import print_exit_reason
 
 
-def suggest(
-    wish: str, nodeids: Sequence[int], sites: Sequence[tuple[int, ...]], *, seconds: float, as_json: bool
-) -> int:
-    """Print the suggestions, and return the exit code. Raises `ValueError` for an impossible request."""
-    wanted = Wanted(Wish(wish), tuple(nodeids), tuple(sites))
-    progress = _progress if sys.stderr.isatty() else None
-    found = suggestions(wanted, seconds=seconds, progress=progress)
-    if sys.stderr.isatty():
-        click.echo("\r\033[K", nl=False, err=True)
-    if as_json:
-        shown = list(map(_json, found))
-        print_json({"wish": wanted.wish, "nodes": wanted.nodeids, "sites": sites, "suggestions": shown})
-    else:
-        click.echo(f"Wanted: {wanted}\n")
-        click.echo("\n".join(map(_text, range(1, len(found) + 1), found)) if found else "Nothing was found.")
-    return min((one.report.exit_code for one in found), key=(0, 3, 2).index, default=2)
+def report_suggestions(options: Options) -> int:
+    """Print the suggestions and return the exit status of the best one."""
+    try:
+        requirement = Requirement(Goal(str(options.suggest)), _nodeids(options), options.sites)
+        found = suggestions(requirement, seconds=options.seconds, progress=_show_progress)
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
+    show_status("")
+
+    status, reason = _exit_status(found)
+    if options.as_json:
+        print_json(
+            {
+                "wish": requirement.goal,
+                "nodes": requirement.nodeids,
+                "sites": requirement.sites,
+                "suggestions": list(map(_suggestion_json, found)),
+            }
+        )
+        return status
+    click.echo(f"Goal: {requirement}")
+    for number, suggestion in enumerate(found, 1):
+        _print_suggestion(number, suggestion)
+    print_exit_reason(status, reason)
+    return status
 
 
-def _progress(name: str, progress: Progress) -> None:
-    click.echo(f"\r\033[K{name}: {progress.states} states, {progress.seconds:.0f} s", nl=False, err=True)
+def _nodeids(options: Options) -> tuple[int, ...]:
+    if options.files:
+        return read_file(options.files[0], options.release).conf.cluster.nodeids
+    if options.nodes:
+        return tuple(range(1, options.nodes + 1))
+    if options.sites:
+        return tuple(sorted(set(chain.from_iterable(options.sites))))
+    raise click.UsageError("--suggest requires a FILE, --nodes or --site")
 
 
-def _text(number: int, suggestion: Suggestion) -> str:
-    lines = [f"{number}. {suggestion.name}"]
-    lines += [f"   - {cost}" for cost in suggestion.costs]
-    lines += [f"   {line}" for line in _verdicts(suggestion)]
-    lines += [f"     {line}" for line in quorum_section(suggestion).splitlines()]
-    return "\n".join([*lines, ""])
+def _exit_status(found: Sequence[Suggestion]) -> tuple[int, str]:
+    statuses = {suggestion.report.exit_code for suggestion in found}
+    if EXIT_OK in statuses:
+        return EXIT_OK, ""
+    if EXIT_INCONCLUSIVE in statuses:
+        return EXIT_INCONCLUSIVE, "no suggestion could be fully verified"
+    if found:
+        return EXIT_PROBLEM, "every suggestion has a problem"
+    return EXIT_PROBLEM, "no suitable configuration was found"
 
 
-def _verdicts(suggestion: Suggestion) -> Iterator[str]:
-    """Yield the results of the check, with one line for all properties that have the same outcome."""
+def _show_progress(name: str, progress: Progress) -> None:
+    show_status(f"{name}: {progress.states} states, {progress.seconds:.0f} s")
+
+
+def _print_suggestion(number: int, suggestion: Suggestion) -> None:
+    click.echo(f"\n{number}. {suggestion.name}")
+    for cost in suggestion.costs:
+        click.echo(f"   - {cost}")
+    verdicts = [verdict for verdict in suggestion.report.verdicts if verdict.is_bad]
     for outcome in Reachability:
-        names = [one.name for one in suggestion.report.verdicts if one.is_bad and one.outcome is outcome]
+        names = [verdict.name for verdict in verdicts if verdict.outcome is outcome]
         if names:
-            yield f"checked, {outcome}: {', '.join(names)}"
+            click.echo(f"   {outcome}: {', '.join(names)}")
+    for line in quorum_section(suggestion).splitlines():
+        click.echo(f"     {line}")
 
 
-def _json(suggestion: Suggestion) -> dict[str, Any]:
+def _suggestion_json(suggestion: Suggestion) -> dict[str, Any]:
     return {
         "name": suggestion.name,
         "quorum": quorum_section(suggestion),
         "nodes_to_add": list(suggestion.nodeids_to_add),
-        "costs": list(suggestion.costs),
+        "costs": suggestion.costs,
         "device": suggestion.device,
         "failures_without_device": suggestion.without_device,
         "exit_code": suggestion.report.exit_code,

@@ -1,131 +1,160 @@
-"""A check's report for people, as texts and tables: the answer first, then what can happen."""
+"""Print reports on the terminal: the summary first, then warnings, failures and verdicts."""
 
 from __future__ import annotations
 
-import html
-import io
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
-from rich.console import Console
+import click
 from rich.table import Table
 from rich.text import Text
 
 from ...check import Reachability, Report, Verdict
-from ...check.story import folded, situation
-from ...check.words import and_others, device_in_words, ids_in_words
-from ..common import printable
+from ...check.descriptions import WARNING_PREFIX, describe_device, equivalent_sets_suffix, format_nodeids
+from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, is_problem
+from ...check.scenario import collapse_starts, describe_state
+from ..common import print_json, printable
+from ..common.tables import rendered
+from .results import Result
 
-_STYLES: Final = {
+_SUMMARY_STYLES: Final = {EXIT_OK: "bold green", EXIT_PROBLEM: "bold red", EXIT_INCONCLUSIVE: "bold yellow"}
+
+_OUTCOME_STYLES: Final = {
     Reachability.CANNOT_HAPPEN: "green",
     Reachability.HAPPENS: "bold red",
     Reachability.NOT_WITHIN: "yellow",
     Reachability.UNSETTLED: "bold yellow",
 }
-_ROWS: Final = 24
-"""How many failures the table shows; --json has all of them."""
 
-_WAYS: Final = ("one way", "another way")
-_SETS: Final = 6
-"""How many sets of failures are listed; --json has all of them."""
+# The JSON and HTML reports are not truncated.
+_MAX_FAILURE_ROWS: Final = 24
+_MAX_FATAL_SETS: Final = 6
 
-Part = str | Text | Table
-
-_PAGE: Final = """<!DOCTYPE html>
-<html lang="en"><head><meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<title>TITLE</title>
-<style>{stylesheet}
-body {{ color: {foreground}; background: {background}; margin: 1em }}
-pre {{ font: 14px/1.4 monospace; white-space: pre-wrap }}</style></head>
-<body><h1>TITLE</h1><pre>{code}</pre></body></html>
-"""
-"""A template for rich, which fills in the names in single braces."""
+_Renderable = str | Text | Table
 
 
-def page(name: str, parts: Iterable[Part]) -> str:
-    """Return the report as an HTML page that needs no other files."""
-    out = Console(file=io.StringIO(), record=True, width=110, highlight=False, markup=False, emoji=False)
-    for part in parts:
-        out.print(part, soft_wrap=not isinstance(part, Table))
-    title = html.escape(f"What {printable(name)} survives").replace("{", "{{").replace("}", "}}")
-    return out.export_html(code_format=_PAGE.replace("TITLE", title))
+def print_results(results: Sequence[Result], *, as_json: bool) -> None:
+    """Print the full report for a single result, or a comparison table for several."""
+    if as_json:
+        print_json([result.to_json() for result in results])
+        return
+    parts: list[_Renderable]
+    if len(results) == 1:
+        parts = list(_full_report(results[0]))
+    else:
+        parts = [_comparison_table(results)]
+    click.echo(rendered([*parts, *estimate_lines(results)]))
 
 
-def report(
-    found: Report, warnings: Sequence[str], not_looked_at: Sequence[str], before_upgrade: str
-) -> Iterator[Part]:
-    yield Text(found.summary, {0: "bold green", 2: "bold red"}.get(found.exit_code, "bold yellow"))
+def print_exit_reason(status: int, reason: str) -> None:
+    """Print the last line of a report, which explains a nonzero exit status."""
+    if status != EXIT_OK:
+        click.echo(f"exit status {status}: {printable(reason)}")
+
+
+def estimate_lines(results: Sequence[Result]) -> Iterator[str]:
+    """Yield a line for each availability estimate."""
+    for result in results:
+        if result.estimate is not None:
+            yield f"{printable(result.source.name)}: {result.estimate.availability}"
+
+
+def _full_report(result: Result) -> Iterator[_Renderable]:
+    report = result.report
+    rule_warnings = [rule for rule in report.in_words if rule.startswith(WARNING_PREFIX)]
+    rules = [rule for rule in report.in_words if rule not in rule_warnings]
+
+    yield Text(report.summary, _SUMMARY_STYLES[report.exit_code])
     yield ""
-    warned = [rule for rule in found.in_words if rule.startswith("WARNING")]
-    yield from section("Switched off or ignored", [*warned, *warnings, *found.ignored])
-    yield from _failures(found)
-    for verdict in sorted(found.verdicts, key=lambda one: not _is_urgent(one)):
+    yield from _section("Warnings", [*rule_warnings, *result.warnings, *report.ignored])
+    yield from _failure_table(report)
+    for verdict in sorted(report.verdicts, key=lambda verdict: not is_problem(verdict)):
         yield from _verdict(verdict)
     yield ""
-    rules = [rule for rule in found.in_words if rule not in warned]
-    yield from section("Rules in force", [*rules, *device_in_words(found.device, found.config)])
-    yield from section("Before an upgrade beyond corosync 3.1.10", [before_upgrade] if before_upgrade else [])
-    yield from section("Not looked at", [*not_looked_at, "fencing"])
-    yield str(found.effort)
+    yield from _section("Effective rules", [*rules, *describe_device(report.device, report.config)])
+    for heading, lines in result.closing_sections().items():
+        yield from _section(heading, lines)
+    yield str(report.effort)
 
 
-def _is_urgent(verdict: Verdict) -> bool:
-    return verdict.is_bad and verdict.outcome is Reachability.HAPPENS
-
-
-def comparison(names: Sequence[str], reports: Sequence[Report]) -> Table:
+def _comparison_table(results: Sequence[Result]) -> Table:
     table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 0))
-    for name in ("", *names):
-        table.add_column(printable(name))
-    properties = dict.fromkeys(one.name for report in reports for one in report.verdicts)
-    for name in properties:
-        answers = (next((one.answer for one in report.verdicts_on(name)), "") for report in reports)
-        table.add_row(name, *answers)
-    fatal = [min((one.size for one in report.fatal_sets), default=0) for report in reports]
-    table.add_row("failures that end quorum", *map(str, fatal))
-    least = [min(map(len, report.cold_start), default=0) for report in reports]
-    table.add_row("nodes needed to start", *map(str, least))
+    table.add_column("")
+    for result in results:
+        table.add_column(printable(result.source.name))
+    reports = [result.report for result in results]
+    names = dict.fromkeys(verdict.name for report in reports for verdict in report.verdicts)
+    for name in names:
+        table.add_row(name, *(_answer(report, name) for report in reports))
+
+    fewest_failures = []
+    fewest_nodes = []
+    for report in reports:
+        fewest_failures.append(min((failure.size for failure in report.fatal_sets), default=0))
+        fewest_nodes.append(min(map(len, report.cold_start), default=0))
+    table.add_row("failures that end quorum", *map(str, fewest_failures))
+    table.add_row("nodes needed to start", *map(str, fewest_nodes))
     return table
 
 
-def section(title: str, lines: Iterable[str]) -> Iterator[Part]:
-    """Yield a title with lines below it; nothing if there are no lines."""
-    if shown := [f"  {printable(line)}" for line in lines]:
-        yield "\n".join([title, *shown, ""])
+def _answer(report: Report, name: str) -> str:
+    verdicts = report.verdicts_on(name)
+    return verdicts[0].answer if verdicts else ""
 
 
-def _failures(found: Report) -> Iterator[Part]:
-    table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 2), title_justify="left")
-    has_others = any(failure.alike > 1 for failure in found.failures)
-    for title in ("if these fail", "these stay quorate", *(["same for others"] if has_others else [])):
-        table.add_column(title)
-    for failure in found.failures[:_ROWS]:
-        others = [str(failure.alike - 1 or "")] if has_others else []
-        left = Text("none", "bold red") if failure.is_fatal else Text(ids_in_words(failure.goes_on), "green")
-        table.add_row(str(failure), left, *others)
+def _section(heading: str, lines: Sequence[str]) -> Iterator[str]:
+    if not lines:
+        return
+    yield heading
+    for line in lines:
+        yield f"  {printable(line)}"
+    yield ""
+
+
+def _failure_table(report: Report) -> Iterator[_Renderable]:
+    table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 2))
+    table.add_column("if these fail")
+    table.add_column("these stay quorate")
+    has_equivalents = any(failure.alike > 1 for failure in report.failures)
+    if has_equivalents:
+        table.add_column("equivalent cases")
+    for failure in report.failures[:_MAX_FAILURE_ROWS]:
+        row: list[str | Text] = [str(failure)]
+        if failure.is_fatal:
+            row.append(Text("none", "bold red"))
+        else:
+            row.append(Text(format_nodeids(failure.goes_on), "green"))
+        if failure.alike > 1:
+            row.append(str(failure.alike - 1))
+        table.add_row(*row)
     yield table
-    if len(found.failures) > _ROWS:
-        yield f"  ... and {len(found.failures) - _ROWS} more: see --json"
-    fatal = "; ".join(f"{one}{and_others(one.alike)}" for one in found.fatal_sets[:_SETS])
-    more = " ..." if len(found.fatal_sets) > _SETS else ""
-    yield f"  Smallest sets of failures that end quorum: {fatal}{more}\n"
+    if len(report.failures) > _MAX_FAILURE_ROWS:
+        yield f"  ... and {len(report.failures) - _MAX_FAILURE_ROWS} more; use --json to see all"
+
+    fatal_sets = []
+    for failure in report.fatal_sets[:_MAX_FATAL_SETS]:
+        fatal_sets.append(f"{failure}{equivalent_sets_suffix(failure.alike)}")
+    if len(report.fatal_sets) > _MAX_FATAL_SETS:
+        fatal_sets.append("...")
+    yield f"  Smallest sets of failures that end quorum: {'; '.join(fatal_sets)}"
+    yield ""
 
 
-def _verdict(verdict: Verdict) -> Iterator[Part]:
-    style = _STYLES[verdict.outcome] if verdict.is_bad else "cyan"
+def _verdict(verdict: Verdict) -> Iterator[_Renderable]:
+    style = _OUTCOME_STYLES[verdict.outcome] if verdict.is_bad else "cyan"
     yield Text.assemble((verdict.name, "bold"), ": ", (verdict.answer, style))
     if verdict.outcome is not Reachability.CANNOT_HAPPEN:
         yield f"  ({verdict.meaning})"
     yield f"  {printable(verdict.text)}"
-    for what in verdict.not_looked_at:
-        yield f"  not looked at: {what}"
-    for way, story in zip(_WAYS, verdict.stories, strict=False):
+    for omission in verdict.not_looked_at:
+        yield f"  not checked: {omission}"
+    for story_number, story in enumerate(verdict.stories, 1):
         if len(verdict.stories) > 1:
-            yield f"  {way}:"
-        for number, step in enumerate(folded(story)):
-            yield f"{number:4}. {step.text}\n      {situation(step)}"
+            yield f"  scenario {story_number}:"
+        for step_number, step in enumerate(collapse_starts(story)):
+            yield f"{step_number:4}. {step.text}"
+            yield f"      {describe_state(step)}"
     for remedy in verdict.remedies:
-        yield f"  remedy, checked: {remedy}"
-    if _is_urgent(verdict):
+        yield f"  verified remedy: {remedy}"
+    if is_problem(verdict):
         yield ""

@@ -11,14 +11,18 @@ import click
 import pytest
 
 from tests.cluster.bench import quorate, started
-from votequorum_ipc.check import DeviceKind, likely
-from votequorum_ipc.check.likely import Chances, availability, unavailability
-from votequorum_ipc.cli.check.options import chances, down
+from votequorum_ipc.check import DeviceKind
+from votequorum_ipc.check.availability import Estimate, FailureProbabilities, unavailability
+from votequorum_ipc.cli.check.options import combine_probabilities, parse_down
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 
 from .configurations import conf, run, write
 
 DOWN = 0.1
+
+
+def availability(config, probabilities, **options):
+    return Estimate(config, probabilities, **options).availability
 
 
 def at_most(down: int, of: int) -> float:
@@ -28,19 +32,21 @@ def at_most(down: int, of: int) -> float:
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 4, 5, 15])
 def test_a_plain_cluster_has_quorum_while_a_majority_is_up(nodes: int) -> None:
-    found = availability(ClusterConfig.of(nodes), Chances(node=DOWN))
+    found = availability(ClusterConfig.of(nodes), FailureProbabilities(node=DOWN))
     assert found.probability == pytest.approx(at_most((nodes - 1) // 2, nodes))
     assert found.error == 0
 
 
 def test_two_nodes_with_a_device_are_as_good_as_three() -> None:
     config = ClusterConfig.of(2, device=DeviceConfig(votes=1))
-    found = availability(config, Chances(node=DOWN, device=DOWN), device=DeviceKind.FFSPLIT)
+    found = availability(config, FailureProbabilities(node=DOWN, device=DOWN), device=DeviceKind.FFSPLIT)
     assert found.probability == pytest.approx(at_most(1, 3))
 
 
 def test_a_tie_breaker_adds_the_half_with_its_node() -> None:
-    found = availability(ClusterConfig.of(4, auto_tie_breaker=TieBreaker.LOWEST), Chances(node=DOWN))
+    found = availability(
+        ClusterConfig.of(4, auto_tie_breaker=TieBreaker.LOWEST), FailureProbabilities(node=DOWN)
+    )
     two_down = 3 * DOWN**2 * (1 - DOWN) ** 2
     assert found.probability == pytest.approx(at_most(1, 4) + two_down)
 
@@ -60,30 +66,35 @@ def model_says(config: ClusterConfig, down: dict[int, float]) -> float:
 def test_nodes_may_have_different_probabilities() -> None:
     nodes = tuple(NodeConfig(nodeid, votes=votes) for nodeid, votes in ((1, 1), (2, 1), (3, 2), (4, 2)))
     config = ClusterConfig(nodes, auto_tie_breaker=TieBreaker.HIGHEST)
-    found = availability(config, Chances(node=DOWN, nodes={2: 0.3, 4: 0.2}))
+    found = availability(config, FailureProbabilities(node=DOWN, nodes={2: 0.3, 4: 0.2}))
     assert found.probability == pytest.approx(model_says(config, {1: DOWN, 2: 0.3, 3: DOWN, 4: 0.2}))
 
 
 def test_a_failed_site_takes_its_nodes_down() -> None:
-    found = availability(ClusterConfig.of(3), Chances(site=DOWN), sites=[(1, 2), (3,)])
+    found = availability(ClusterConfig.of(3), FailureProbabilities(site=DOWN), sites=[(1, 2), (3,)])
     assert found.probability == pytest.approx(1 - DOWN)
 
 
 def test_two_nodes_that_lose_their_link_are_both_quorate() -> None:
-    found = availability(ClusterConfig.of(2, two_node=True), Chances(link=DOWN))
+    found = availability(ClusterConfig.of(2, two_node=True), FailureProbabilities(link=DOWN))
     assert found.split_brain == pytest.approx(1 - (1 - DOWN) ** 2)
     assert found.probability == pytest.approx((1 - DOWN) ** 2)
 
 
 def test_a_node_that_is_cut_off_does_not_count() -> None:
-    cut = availability(ClusterConfig.of(5), Chances(link=DOWN))
+    cut = availability(ClusterConfig.of(5), FailureProbabilities(link=DOWN))
     assert cut.probability == pytest.approx(at_most(2, 5))
     assert cut.split_brain == 0
 
 
 def test_a_site_that_is_cut_off_continues_if_it_has_quorum() -> None:
-    found = availability(ClusterConfig.of(3), Chances(links={1: 0.5}), sites=[(1, 2), (3,)])
+    found = availability(ClusterConfig.of(3), FailureProbabilities(links={1: 0.5}), sites=[(1, 2), (3,)])
     assert found.probability == pytest.approx(1)
+
+
+def test_the_curve_varies_only_the_probability_for_nodes() -> None:
+    estimate = Estimate(ClusterConfig.of(3), FailureProbabilities(node=0.5, nodes={3: 1.0}))
+    assert estimate.at_node_probability(DOWN).probability == pytest.approx((1 - DOWN) ** 2)
 
 
 def test_mtbf_and_mttr_give_a_probability() -> None:
@@ -91,9 +102,9 @@ def test_mtbf_and_mttr_give_a_probability() -> None:
 
 
 def test_too_many_situations_are_sampled_and_the_error_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    config, chances = ClusterConfig.of(5), Chances(node=0.4, link=0.1)
+    config, chances = ClusterConfig.of(5), FailureProbabilities(node=0.4, link=0.1)
     exact = availability(config, chances)
-    monkeypatch.setattr(likely, "_SITUATIONS", 10)
+    monkeypatch.setattr("votequorum_ipc.check.availability._MAX_SITUATIONS", 10)
     found = availability(config, chances)
     assert (exact.error, found.error > 0) == (0, True)
     assert abs(found.probability - exact.probability) < 5 * found.error
@@ -101,25 +112,28 @@ def test_too_many_situations_are_sampled_and_the_error_is_reported(monkeypatch: 
 
 def test_every_node_belongs_to_one_site() -> None:
     with pytest.raises(ValueError, match="one site"):
-        availability(ClusterConfig.of(3), Chances(), sites=[(1, 2)])
+        availability(ClusterConfig.of(3), FailureProbabilities(), sites=[(1, 2)])
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        (["0.01"], Chances(node=0.01, device=0.01)),
-        (["0.01", "device=0.002"], Chances(node=0.01, device=0.002)),
-        (["node3=99h/1h", "link=0.5", "site=1d/1d"], Chances(nodes={3: 0.01}, link=0.5, site=0.5)),
+        (["0.01"], FailureProbabilities(node=0.01, device=0.01)),
+        (["0.01", "device=0.002"], FailureProbabilities(node=0.01, device=0.002)),
+        (
+            ["node3=99h/1h", "link=0.5", "site=1d/1d"],
+            FailureProbabilities(nodes={3: 0.01}, link=0.5, site=0.5),
+        ),
     ],
 )
-def test_failures_are_read_from_the_command_line(text: list[str], expected: Chances) -> None:
-    assert chances(map(down, text)) == expected
+def test_failures_are_read_from_the_command_line(text: list[str], expected: FailureProbabilities) -> None:
+    assert combine_probabilities(map(parse_down, text)) == expected
 
 
 @pytest.mark.parametrize("text", ["2", "-1", "node=", "device2=0.1", "rack=0.1", "1h/", "0h/0h", "x"])
 def test_an_invalid_probability_is_refused(text: str) -> None:
     with pytest.raises(click.BadParameter, match=r"0\.01"):
-        down(text)
+        parse_down(text)
 
 
 @pytest.mark.parametrize("arguments", [["--down", "site=0.1"], ["--down", "node7=0.1"], ["--site", "1,2,3"]])
@@ -130,12 +144,12 @@ def test_an_unknown_component_is_wrong_usage(arguments: list[str], tmp_path: Pat
 def test_the_command_prints_the_probability_of_quorum(tmp_path: Path) -> None:
     file = write(tmp_path, conf(3))
     text = run("--no-remedies", "--down", "0.01", file).stdout
-    assert "quorum with probability 0.999702, 3.5 nines, 157 minutes a year without" in text
+    assert "quorum with probability 0.999702, 3.5 nines, 157 minutes of downtime per year" in text
     (report,) = json.loads(run("--no-remedies", "--json", "--down", "0.01", file).stdout)
     assert report["availability"]["probability"] == pytest.approx(0.999702)
 
 
 def test_nines_and_minutes_agree() -> None:
-    found = availability(ClusterConfig.of(1), Chances(node=0.001))
+    found = availability(ClusterConfig.of(1), FailureProbabilities(node=0.001))
     assert found.nines == pytest.approx(3)
     assert found.minutes_a_year == pytest.approx(525.96)

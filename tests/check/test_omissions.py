@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from votequorum_ipc.check import Bounds, Reachability, Report, Verdict, check
+from votequorum_ipc.check.healthy_cluster import HealthyCluster
 from votequorum_ipc.check.properties import FLAPPING
 from votequorum_ipc.check.report_json import report_json
 from votequorum_ipc.check.search import Search
 from votequorum_ipc.check.successors import Successors
-from votequorum_ipc.check.whole import Whole
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 
 
@@ -37,7 +37,7 @@ def verdict(report: Report, name: str) -> Verdict:
 def test_what_a_search_leaves_out_is_listed(
     nodes: int, options: dict[str, Any], faults: int | None, left_out: list[str]
 ) -> None:
-    told = Successors(Whole(ClusterConfig.of(nodes, **options))).not_looked_at(faults)
+    told = Successors(HealthyCluster(ClusterConfig.of(nodes, **options))).omissions(faults)
     assert [line.startswith(start) for line, start in zip(told, left_out, strict=True)] == [True] * len(told)
 
 
@@ -53,23 +53,23 @@ def test_if_a_split_brain_is_reachable_the_other_verdicts_say_that_they_stop_the
     flapping = verdict(check(ClusterConfig.of(3, two_node=True)), "flapping")
     assert (flapping.outcome, flapping.not_looked_at) == (
         Reachability.NOT_WITHIN,
-        ("what follows a split brain",),
+        ("events after a split brain",),
     )
 
 
 def test_untried_orders_leave_memory_undecided(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("votequorum_ipc.check.report._MOST_REMEMBERED", 4)
+    monkeypatch.setattr("votequorum_ipc.check.checker._MAX_NODES_FOR_ORDERING", 4)
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1, states=20))
     assert verdict(report, "memory").outcome is Reachability.NOT_WITHIN
 
 
 def test_four_nodes_are_also_split_into_more_than_two_parts() -> None:
     """Two-way splits alone do not find this story."""
-    successors = Successors(Whole(ClusterConfig.of(4, wait_for_all=True)))
+    successors = Successors(HealthyCluster(ClusterConfig.of(4, wait_for_all=True)))
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
 def test_the_story_of_wait_for_all_says_that_the_order_of_speaking_matters() -> None:
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS
-    assert "speaks first" in flapping.text
+    assert "sends its state first" in flapping.text

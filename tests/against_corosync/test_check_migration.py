@@ -1,0 +1,326 @@
+"""Carry out each kind of plan from `check --from` on real nodes.
+
+Each scenario pairs the plan's steps with what an operator would do after reading them. After each step, the
+real cluster must have the predicted margin. At the end, a node is restarted: it only rejoins if the running
+nodes really use the new settings.
+"""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+
+import pytest
+
+from tests.conftest import cannot
+from tests.real import installation
+from tests.real.config import ENCRYPTED_TOTEM, Config
+from tests.real.daemon import Daemon
+from tests.real.host import Host
+from tests.real.switch import Switch, SwitchError
+from tests.real.waiting import eventually
+from votequorum_ipc.blocking import Votequorum
+from votequorum_ipc.check.migration import plan_migration
+from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
+from votequorum_ipc.types import RingId
+
+pytestmark = pytest.mark.timeout(300)
+
+A = "192.0.2"
+B = "198.51.100"
+MACHINES = (1, 2, 3, 4)
+
+
+@dataclass(frozen=True)
+class File(Config):
+    """A corosync.conf. `ids` maps machines to node ids, and `links` maps link numbers to network and port."""
+
+    ids: dict = field(default_factory=lambda: {1: 1, 2: 2, 3: 3})
+    links: dict = field(default_factory=lambda: {0: (A, None)})
+    moved: tuple = ()
+    """Machines that use network B regardless of `links`."""
+    has_device: bool = False
+
+    def render(self, state_dir):
+        totem = {
+            "version": 2,
+            "cluster_name": "migration",
+            "token": 3000,
+            "token_coefficient": 0,
+            **self.totem,
+        }
+        lines = ["totem {", *(f"{key}: {value}" for key, value in totem.items())]
+        for link, (_, port) in self.links.items():
+            if port:
+                lines += ["interface {", f"linknumber: {link}", f"mcastport: {port}", "}"]
+        lines += ["}", "nodelist {"]
+        for machine, nodeid in self.ids.items():
+            # All machines share one host name, so use a name that resolves to a local address instead.
+            lines += ["node {", f"nodeid: {nodeid}", f"name: {A}.{machine}"]
+            for link, (network, _) in self.links.items():
+                lines.append(f"ring{link}_addr: {B if machine in self.moved else network}.{machine}")
+            lines.append("}")
+        lines += ["}", "quorum {", "provider: corosync_votequorum"]
+        lines += [f"{key}: {value}" for key, value in self.quorum.items()]
+        if self.has_device:
+            lines += ["device {", "model: net", "votes: 1", "timeout: 300000", "}"]
+        lines += ["}", "system {", f"state_dir: {state_dir}", "}"]
+        lines += ["logging {", "to_stderr: yes", "to_syslog: no", "}"]
+        return "\n".join(lines) + "\n"
+
+
+class Operator:
+    def __init__(self, daemons, stack):
+        self.daemons = daemons
+        self.stack = stack
+        self.devices = []
+
+    @property
+    def running(self):
+        return [daemon for daemon in self.daemons.values() if daemon.alive]
+
+    def install(self, file):
+        for daemon in self.daemons.values():
+            daemon.config = file
+            (daemon.directory / "corosync.conf").write_text(file.render(daemon.directory / "state"))
+
+    def reload(self, file):
+        self.install(file)
+        self.running[0].run(["corosync-cfgtool", "-R"], check=True)
+
+    def relink(self, file):
+        """Reload, wait for the links, and verify that no node was lost in the meantime."""
+        ring = self.settle().ring_id
+        self.reload(file)
+        for daemon in self.running:
+            eventually(lambda daemon=daemon: self.is_connected(daemon, file), otherwise=self.describe)
+        assert self.settle().ring_id == ring
+
+    def is_connected(self, daemon, file):
+        output = daemon.run(["corosync-cfgtool", "-s"]).stdout
+        return output.count("\tconnected") == len(file.links) * (len(self.running) - 1)
+
+    def start(self, *machines):
+        for machine in machines:
+            self.daemons[machine].start()
+        for machine in machines:
+            self.daemons[machine].wait_ready()
+
+    def start_all(self, file):
+        self.install(file)
+        self.start(*file.ids)
+
+    def stop(self, *machines):
+        for machine in machines:
+            self.daemons[machine].stop()
+
+    def rolling_restart(self, *machines):
+        """Return the lowest margin while a node is down."""
+        margins = []
+        for machine in machines:
+            self.stop(machine)
+            margins.append(self.margin())
+            self.start(machine)
+            self.settle()
+        return min(margins)
+
+    def start_devices(self):
+        ring = RingId(*self.settle().ring_id)
+        for daemon in self.running:
+            with daemon.namespace():
+                handle = self.stack.enter_context(Votequorum.initialize())
+            handle.qdevice_register("device")
+            handle.qdevice_poll("device", True, ring)
+            self.devices.append(handle)
+
+    def stop_devices(self):
+        while self.devices:
+            self.devices.pop().qdevice_unregister("device")
+
+    def settle(self):
+        """Wait until all running nodes form one membership with the same votes, and return their status."""
+        statuses = []
+
+        def agree():
+            statuses[:] = [daemon.status() for daemon in self.running]
+            if None in statuses or len(statuses[0].members) != len(statuses):
+                return False
+            views = {
+                (status.ring_id, status.info["total_votes"], status.info["quorum"]) for status in statuses
+            }
+            return len(views) == 1
+
+        eventually(agree, otherwise=self.describe)
+        return statuses[0]
+
+    def margin(self):
+        """The number of one-vote nodes that may fail, or -1 without quorum."""
+        if not self.running:
+            return -1
+        status = self.settle()
+        return status.info["total_votes"] - status.info["quorum"] if status.quorate else -1
+
+    def describe(self):
+        return "\n".join(f"{daemon.status()}{daemon.log_tail(15)}" for daemon in self.running)
+
+
+@pytest.fixture
+def operator(real_corosync, tmp_path):
+    if installation.demands_encryption():
+        pytest.skip("the plans are for corosync 3.1, which supports udpu and unencrypted knet")
+    with ExitStack() as stack:
+        hosts = {}
+        for name in (*MACHINES, "switch"):
+            (tmp_path / str(name)).mkdir()
+        for machine in MACHINES:
+            hosts[machine] = Host(tmp_path / str(machine))
+            stack.callback(hosts[machine].close)
+        try:
+            switch = Switch(tmp_path / "switch", hosts)
+        except SwitchError as error:
+            cannot(f"cannot build a network between hosts: {error}")
+        stack.callback(switch.close)
+        daemons = {}
+        for machine, host in hosts.items():
+            switch.add_address(host, f"{B}.{machine}")
+            daemons[machine] = Daemon(host, File(), host.directory, machine)
+            stack.callback(daemons[machine].discard)
+        yield Operator(daemons, stack)
+
+
+KNET = File()
+UDPU = File(totem={"transport": "udpu"})
+PAIR = File(ids={1: 1, 2: 2})
+FOUR = File(ids={1: 1, 2: 2, 3: 3, 4: 4})
+NEW = object()
+"""Stands for the scenario's new file."""
+
+RELOAD = ("install the new file on all nodes", "reload", NEW)
+RELINK = ("install the new file on all nodes", "relink", NEW)
+FULL_STOP = [
+    ("stop corosync on all nodes", "stop", 1, 2, 3),
+    ("install the new file and start corosync on all nodes", "start_all", NEW),
+]
+
+
+def recreate_link_0(new_link):
+    temporary = {1: (A, 5406)}
+    return [
+        (
+            "add a temporary link 1 with the current addresses of link 0 and mcastport 5406",
+            "relink",
+            File(links={0: (A, None), **temporary}),
+        ),
+        ("remove link 0", "relink", File(links=temporary)),
+        ("add link 0 from the new file", "relink", File(links={0: new_link, **temporary})),
+        RELINK,
+    ]
+
+
+SCENARIOS = {
+    "spelled-out default": (KNET, File(totem={"transport": "knet", "netmtu": 65536}), []),
+    "timer": (KNET, File(totem={"token": 4000}), [RELINK]),
+    "encryption": (KNET, File(totem=ENCRYPTED_TOTEM), [RELOAD]),
+    "port": (KNET, File(links={0: (A, 5500)}), recreate_link_0((A, 5500))),
+    "network": (KNET, File(links={0: (B, None)}), recreate_link_0((B, None))),
+    "port of a second link": (
+        File(links={0: (A, None), 1: (B, None)}),
+        File(links={0: (A, None), 1: (B, 5500)}),
+        [("remove link 1", "relink", KNET), RELINK],
+    ),
+    "additional link": (KNET, File(links={0: (A, None), 1: (B, None)}), [RELINK]),
+    "link number": (
+        KNET,
+        File(links={1: (B, None)}),
+        [("add link 1 from the new file", "relink", File(links={0: (A, None), 1: (B, None)})), RELINK],
+    ),
+    "transport": (UDPU, KNET, FULL_STOP),
+    "udpu network": (UDPU, replace(UDPU, links={0: (B, None)}), FULL_STOP),
+    "udpu address of one node": (
+        UDPU,
+        replace(UDPU, moved=(3,)),
+        [
+            ("stop corosync on node 3", "stop", 3),
+            ("install the new file (but with nodes 1 2)", "reload", replace(UDPU, ids=PAIR.ids)),
+            RELOAD,
+            ("start corosync on node 3", "start", 3),
+        ],
+    ),
+    "third node": (
+        replace(PAIR, quorum={"two_node": 1}),
+        KNET,
+        [RELOAD, ("start corosync on node 3", "start", 3)],
+    ),
+    "fewer nodes": (
+        FOUR,
+        KNET,
+        [("stop corosync on node 4", "stop", 4), ("install the new file on the other nodes", "reload", NEW)],
+    ),
+    "node id": (
+        KNET,
+        File(ids={1: 1, 2: 2, 3: 7}),
+        [
+            ("stop corosync on node 3, which becomes node 7", "stop", 3),
+            ("install the new file (but with nodes 1 2)", "reload", PAIR),
+            RELOAD,
+            ("start corosync on node 7", "start", 3),
+        ],
+    ),
+    "startup options": (
+        KNET,
+        File(totem={"link_mode": "active"}, quorum={"wait_for_all": 1}),
+        [RELOAD, ("restart corosync on one node at a time", "rolling_restart", 1, 2, 3)],
+    ),
+    "device instead of last_man_standing": (
+        replace(FOUR, quorum={"last_man_standing": 1, "last_man_standing_window": 300_000}),
+        replace(FOUR, has_device=True),
+        [
+            ("install the new file (but without device)", "reload", FOUR),
+            ("restart corosync on one node at a time", "rolling_restart", 1, 2, 3, 4),
+            RELOAD,
+            ("start corosync-qdevice", "start_devices"),
+        ],
+    ),
+    "no device": (
+        replace(PAIR, has_device=True),
+        PAIR,
+        [("stop corosync-qdevice", "stop_devices"), RELOAD],
+    ),
+}
+
+QUICK = "udpu address of one node"
+
+
+@pytest.mark.parametrize(
+    "name", [name if name == QUICK else pytest.param(name, marks=pytest.mark.thorough) for name in SCENARIOS]
+)
+def test_a_real_cluster_follows_the_plan(name, operator):
+    old, new, actions = SCENARIOS[name]
+    plan = plan_migration(*(parse_corosync_conf(file.render("/state")) for file in (old, new)))
+    assert plan.not_checked == ()
+    operator.start_all(old)
+    if old.has_device:
+        operator.start_devices()
+    assert operator.settle().quorate
+
+    for step, (instruction, action, *arguments) in zip(plan.steps, actions, strict=True):
+        assert step.text.startswith(instruction)
+        lowest = getattr(operator, action)(*(new if argument is NEW else argument for argument in arguments))
+        assert (operator.margin() if lowest is None else lowest) == step.survives, step.text
+
+    # The stand-in for the device does not poll again after a membership change.
+    operator.stop_devices()
+    operator.install(new)
+    operator.rolling_restart(2)
+    status = operator.settle()
+    assert (status.members, status.quorate) == (tuple(sorted(new.ids.values())), True)
+
+
+@pytest.mark.thorough
+def test_a_reload_alone_does_not_change_the_port(operator):
+    operator.start_all(KNET)
+    operator.settle()
+    operator.reload(File(links={0: (A, 5500)}))
+    sockets = operator.running[0].host.run(["cat", "/proc/net/udp"]).stdout
+    assert f":{5405:04X} " in sockets
+    assert f":{5500:04X} " not in sockets

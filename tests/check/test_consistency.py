@@ -1,0 +1,85 @@
+"""`check --together`: differences between the files of one cluster's nodes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.check.configurations import SPELLED_OUT_DEFAULTS, conf, interface, run, with_totem, write
+from tests.conftest import StartCluster
+from tests.real.config import Config, Node
+from tests.real.waiting import eventually
+from votequorum_ipc.check.consistency import differences
+from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
+
+
+@pytest.mark.parametrize(
+    ("other", "what"),
+    [
+        (conf(4), ["node 4", "quorum"]),
+        (conf(3).replace("nodeid: 2", "quorum_votes: 3\n        nodeid: 2"), ["votes of node 2", "quorum"]),
+        (conf(3).replace("10.0.0.2", "10.0.0.9"), ["addresses of node 2"]),
+        (conf(3, "wait_for_all: 1"), ["quorum.wait_for_all"]),
+        (conf(3).replace("version: 2", "version: 2\n    token: 5000"), ["totem.token"]),
+        (with_totem(conf(3), *interface(0, "mcastport: 5500")), ["totem.interface.0.mcastport"]),
+        (with_totem(conf(3), *interface(0, "knet_transport: sctp")), ["totem.interface.0.knet_transport"]),
+        (with_totem(conf(3), "consensus: 9000"), ["totem.consensus"]),
+        (
+            conf(3).replace("ring0", "name: n\nring1"),
+            ["addresses of node 1", "addresses of node 2", "addresses of node 3"],
+        ),
+        *((text, []) for text in SPELLED_OUT_DEFAULTS),
+        (conf(3) + "logging {\n    to_syslog: no\n}\n", []),
+    ],
+)
+def test_files_disagree_in_what_matters(other: str, what: list[str]) -> None:
+    files = {"a": parse_corosync_conf(conf(3)), "b": parse_corosync_conf(other)}
+    assert [one.subject for one in differences(files)] == what
+
+
+def test_files_that_agree_are_checked_as_one(tmp_path: Path) -> None:
+    same = [write(tmp_path, conf(3), name) for name in ("a", "b")]
+    other = write(tmp_path, conf(4), "c")
+    good, bad = run("--together", *same), run("--together", *same, other)
+    assert (good.exit_code, bad.exit_code) == (0, 2)
+    assert "survives any one failure" in good.stdout
+    assert "the whole cluster stops" in bad.stdout
+    assert bad.stdout.splitlines()[-1] == "exit status 2: the files differ in node 4, quorum"
+
+
+def test_secauth_is_compared_by_the_algorithms_that_it_selects() -> None:
+    short = parse_corosync_conf(with_totem(conf(3), "secauth: on"))
+    long = parse_corosync_conf(with_totem(conf(3), "crypto_cipher: aes256", "crypto_hash: sha256"))
+    assert differences({"a": short, "b": long}) == []
+
+
+def test_different_keys_are_reported_but_not_shown() -> None:
+    files = {
+        name: parse_corosync_conf(with_totem(conf(3), "secauth: on", f"key: {name * 200}")) for name in "ab"
+    }
+    assert list(map(str, differences(files))) == ["totem.key: hidden in a; hidden in b"]
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(240)
+def test_a_real_cluster_stops_while_only_some_members_know_a_running_node(
+    start_cluster: StartCluster,
+) -> None:
+    real = start_cluster(Config(nodes=tuple(map(Node, (1, 2, 3, 4)))))
+    everybody = real[1].config
+    real.discard()
+    for nodeid in (2, 3):
+        real[nodeid].config = replace(everybody, nodes=everybody.nodes[:3])
+    for node in real:
+        node.start()
+    eventually(
+        lambda: not any(status and status.quorate for status in real.statuses().values()),
+        otherwise=real.describe,
+    )
+    for nodeid in (2, 3):
+        real[nodeid].discard()
+        real[nodeid].config = everybody
+    real.start()
+    assert real.quorate()

@@ -1,0 +1,231 @@
+"""`check --from`. tests/against_corosync/test_check_migration.py carries out the plans on real nodes."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from tests.check.configurations import SPELLED_OUT_DEFAULTS, conf, interface, run, with_totem, write
+from votequorum_ipc.check.migration import plan_migration
+from votequorum_ipc.cluster import Cluster
+from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
+
+DEVICE = ("device {", "model: net", "votes: 1", "net {", "host: q", "}", "}")
+RELOAD = "install the new file on all nodes"
+FULL_STOP = ["stop corosync on all nodes", "install the new file and start corosync on all nodes"]
+ROLLING = "restart corosync on one node at a time"
+RECREATE = ["add a temporary link 1", "remove link 0", "add link 0 from the new file", RELOAD]
+
+
+def named(text):
+    return re.sub(r"(nodeid: (\d+))", r"\1\nname: node\2", text)
+
+
+def two_links(text):
+    return re.sub(r"(ring0_addr: 10.0.0.(\d+))", r"\1\nring1_addr: 10.1.0.\2", named(text))
+
+
+def udpu(text):
+    return with_totem(text, "transport: udpu")
+
+
+def port(text, number, link=0):
+    return with_totem(text, *interface(link, f"mcastport: {number}"))
+
+
+def plan(old, new):
+    return plan_migration(parse_corosync_conf(old), parse_corosync_conf(new))
+
+
+def run_from(tmp_path, old, new, *options):
+    return run(*options, "--from", write(tmp_path, old, "old"), write(tmp_path, new, "new"))
+
+
+THREE = named(conf(3))
+
+PLANS = {
+    "timer": (THREE, with_totem(THREE, "token: 5000"), [RELOAD]),
+    "logging": (THREE, THREE + "logging {\nto_syslog: no\n}\n", [RELOAD]),
+    "users": (THREE, THREE + "uidgid {\nuid: 5\n}\n", [RELOAD]),
+    "node names": (conf(3), THREE, [RELOAD]),
+    "encryption": (THREE, with_totem(THREE, "secauth: on"), [RELOAD]),
+    "link priority": (THREE, with_totem(THREE, *interface(0, "knet_link_priority: 5")), [RELOAD]),
+    "link mode": (THREE, with_totem(THREE, "link_mode: active"), [RELOAD, ROLLING]),
+    "scheduler": (THREE, THREE + "system {\nsched_rr: no\n}\n", [RELOAD, ROLLING]),
+    "wait_for_all": (conf(3), conf(3, "wait_for_all: 1"), [RELOAD, ROLLING]),
+    "wait_for_all implied by two_node": (conf(2), conf(2, "two_node: 1"), [RELOAD]),
+    "wait_for_all no longer explicit": (
+        conf(2, "two_node: 1", "wait_for_all: 1"),
+        conf(2),
+        [RELOAD, ROLLING],
+    ),
+    "cluster name": (THREE, THREE.replace("cluster_name: test", "cluster_name: other"), FULL_STOP),
+    "transport": (THREE, udpu(THREE), FULL_STOP),
+    "address family": (THREE, with_totem(THREE.replace("10.0.0.", "fd00::"), "ip_version: ipv6"), FULL_STOP),
+    "port": (THREE, port(THREE, 5500), RECREATE),
+    "protocol": (THREE, with_totem(THREE, *interface(0, "knet_transport: sctp")), RECREATE),
+    "address": (THREE, THREE.replace("10.0.0.2", "10.0.0.9"), RECREATE),
+    "port without names": (conf(3), port(conf(3), 5500), ["set each node's name", *RECREATE[1:]]),
+    "port of a second link": (
+        two_links(conf(3)),
+        port(two_links(conf(3)), 5500, 1),
+        ["remove link 1", RELOAD],
+    ),
+    "additional link": (THREE, two_links(conf(3)), [RELOAD]),
+    "fewer links": (two_links(conf(3)), THREE, [RELOAD]),
+    "link number": (THREE, THREE.replace("ring0", "ring1"), ["add link 1 from the new file", RELOAD]),
+    "link number with the old port": (
+        THREE,
+        port(THREE.replace("ring0", "ring1"), 5405, 1),
+        ["add a temporary link 2", "remove link 0", "add link 1", RELOAD],
+    ),
+    "port and fewer nodes": (
+        named(conf(4)),
+        port(THREE, 5500),
+        ["stop corosync on node 4", "install the new file (but with the old links)", *RECREATE],
+    ),
+    "udpu port": (udpu(THREE), port(udpu(THREE), 5500), FULL_STOP),
+    "udpu network": (udpu(THREE), udpu(THREE).replace("10.0.0.", "10.1.0."), FULL_STOP),
+    "udpu address of one node": (
+        udpu(THREE),
+        udpu(THREE).replace("10.0.0.2", "10.0.0.9"),
+        ["stop corosync on node 2", "install the new file (but with nodes 1 3)", RELOAD, "start corosync"],
+    ),
+    "two more nodes": (
+        conf(2),
+        conf(4),
+        ["install the new file (but with nodes 1 2 3)", "start corosync on node 3", RELOAD, "start corosync"],
+    ),
+    "down to two_node": (
+        conf(3),
+        conf(2, "two_node: 1"),
+        ["stop corosync on node 3", "install the new file (but without two_node)", RELOAD],
+    ),
+    "new device": (conf(2), conf(2, *DEVICE), [RELOAD, "start corosync-qdevice"]),
+    "no device": (conf(2, *DEVICE), conf(2), ["stop corosync-qdevice", RELOAD]),
+    "device host": (
+        conf(2, *DEVICE),
+        conf(2, *DEVICE).replace("host: q", "host: r"),
+        [
+            "stop corosync-qdevice",
+            "install the new file (but without device)",
+            RELOAD,
+            "start corosync-qdevice",
+        ],
+    ),
+    "device instead of a tie breaker": (
+        conf(4, "auto_tie_breaker: 1"),
+        conf(4, *DEVICE),
+        ["install the new file (but without device)", ROLLING, RELOAD, "start corosync-qdevice"],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", PLANS)
+def test_each_kind_of_change_has_its_steps(name):
+    old, new, expected = PLANS[name]
+    result = plan(old, new)
+    assert len(result.steps) == len(expected), result.steps
+    assert [step.text[: len(start)] for step, start in zip(result.steps, expected, strict=True)] == expected
+    assert result.not_checked == ()
+
+
+@pytest.mark.parametrize("text", SPELLED_OUT_DEFAULTS)
+def test_spelling_out_a_default_needs_no_steps(text):
+    assert plan(conf(3), text) == plan(text, conf(3)) == plan(text, text)
+    assert plan(conf(3), text).steps == ()
+
+
+def test_a_temporary_link_avoids_the_ports_of_both_files():
+    assert "and mcastport 5407 " in plan(THREE, port(THREE, 5406)).steps[0].text
+
+
+def quorum_in_the_model(old, new):
+    """Whether the model is quorate after each reload and each start."""
+    model = Cluster(old)
+    model.up(*old.nodeids)
+    quorate = []
+    for count in range(len(old.nodes) + 1, len(new.nodes) + 1):
+        model.reload(replace(new, nodes=new.nodes[:count]))
+        quorate.append(all(node.quorate for node in model.nodes.values()))
+        model.up(count)
+        quorate.append(all(node.quorate for node in model.nodes.values()))
+    return quorate
+
+
+@pytest.mark.parametrize(("before", "after"), [(1, 3), (2, 5), (3, 4), (5, 7)])
+def test_nodes_are_added_one_at_a_time_with_the_quorum_that_the_model_has(before, after):
+    old, new = (parse_corosync_conf(conf(nodes)) for nodes in (before, after))
+    predicted = [step.is_quorate for step in plan_migration(old, new).steps]
+    assert predicted == quorum_in_the_model(old.cluster, new.cluster)
+
+
+HEAVY = conf(3).replace("nodeid: 2", "nodeid: 2\nquorum_votes: 3")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "survives"),
+    [
+        (conf(2), conf(2, *DEVICE), [0, 1]),
+        (conf(3), udpu(conf(3)), [-1, 1]),
+        (conf(1), conf(1, "wait_for_all: 1"), [0, -1]),
+        (HEAVY, with_totem(HEAVY, "link_mode: rr"), [0, -1]),
+    ],
+)
+def test_each_step_states_the_failures_that_are_tolerated(old, new, survives):
+    assert [step.survives for step in plan(old, new).steps] == survives
+
+
+@pytest.mark.parametrize(
+    ("ids", "order"),
+    [
+        ((1, 2, 4), ["stop corosync on node 3", "start corosync on node 4"]),
+        ((1, 3, 2), ["stop corosync on node 2", "stop corosync on node 3", "start corosync on node 3"]),
+        ((2, 3, 4), ["stop corosync on node 1", "stop corosync on node 2", "stop corosync on node 3"]),
+    ],
+)
+def test_a_machine_stops_before_it_gets_another_node_id(ids, order):
+    new = conf(3)
+    for machine, nodeid in enumerate(ids, 1):
+        new = new.replace(f"nodeid: {machine}\n", f"nodeid: new {nodeid}\n")
+    texts = [step.text for step in plan(conf(3), new.replace("nodeid: new", "nodeid:")).steps]
+    found = [next(at for at, text in enumerate(texts) if text.startswith(step)) for step in order]
+    assert found == sorted(found)
+    renumbered = sum(nodeid != machine for machine, nodeid in enumerate(ids, 1))
+    assert sum(text.startswith("start corosync") for text in texts) == renumbered
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "code", "last_line"),
+    [
+        (conf(1), conf(2), 2, "exit status 2: the cluster loses quorum in step 1"),
+        (conf(3), conf(2, "two_node: 1"), 2, "the new file introduces a problem: split brain possible"),
+        (conf(3), with_totem(conf(3), "future: 1"), 3, "keys were not checked: totem.future"),
+        (conf(3), conf(3) + "resources {\nwatchdog_timeout: 9\n}\n", 3, "resources.watchdog_timeout"),
+        (conf(2, "two_node: 1"), conf(2, "two_node: 1", "wait_for_all: 1"), 0, "run check on it for details"),
+    ],
+)
+def test_the_last_line_explains_the_exit_status(old, new, code, last_line, tmp_path):
+    result = run_from(tmp_path, old, new)
+    assert result.stdout.splitlines()[-1].endswith(last_line)
+    assert result.exit_code == code
+
+
+def test_an_inconclusive_check_of_the_new_file_exits_with_3(tmp_path):
+    result = run_from(tmp_path, conf(16), conf(16, "allow_downscale: 1"), "--seconds", "0.1")
+    assert result.stdout.splitlines()[-1].startswith(
+        "exit status 3: the check of the new file is inconclusive"
+    )
+    assert result.exit_code == 3
+
+
+def test_an_unclassified_change_is_not_approved(tmp_path):
+    new = with_totem(conf(3), "future: 1")
+    lines = run_from(tmp_path, conf(3), new).stdout.splitlines()
+    assert lines[0].startswith("the plan is incomplete")
+    assert lines[1] == "not checked: totem.future"
+    shown = json.loads(run_from(tmp_path, conf(3), new, "--json").stdout)
+    assert (shown["steps"], shown["not_checked"], shown["exit_code"]) == ([], ["totem.future"], 3)

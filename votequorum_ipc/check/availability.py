@@ -1,0 +1,237 @@
+"""Estimate the availability of quorum from the failure probabilities of nodes, sites, links and the device.
+
+A *situation* records which nodes are running and connected after simultaneous failures in a healthy cluster.
+Situations that differ only in interchangeable nodes are merged. Their probability distribution is built up
+one *area* at a time, where an area is a site or, if there are no sites, a node. If the distribution grows too
+large, it is replaced by a random sample, and the result has a standard error.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cache
+from itertools import islice
+from math import log10, sqrt
+from typing import Final
+
+from ..cluster import ClusterConfig
+from .devices import DeviceKind
+from .failures import FailureAnalysis, validate_sites
+from .healthy_cluster import HealthyCluster
+from .networks import normalize
+
+MINUTES_PER_YEAR: Final = 365.25 * 24 * 60
+
+_MAX_SITUATIONS: Final = 40_000
+"""The size above which the distribution is sampled. Node failures alone need more than 15 nodes for this."""
+
+_SAMPLE_SIZE: Final = 4000
+
+_Counts = tuple[int, ...]
+"""The number of nodes from each class of interchangeable nodes."""
+
+_Situation = tuple[_Counts, ...]
+"""The nodes in the main partition, followed by those in each isolated partition."""
+
+_AreaOutcome = tuple[_Counts, bool, float]
+"""The running nodes of an area, whether the area is isolated, and the probability of this outcome."""
+
+
+def unavailability(mtbf: float, mttr: float) -> float:
+    """Return the probability of being down, given the mean times between failures and to repair."""
+    return mttr / (mtbf + mttr)
+
+
+@dataclass(frozen=True)
+class FailureProbabilities:
+    """The probability that each component is down at a given moment. Failures are independent.
+
+    Attributes:
+        node: The probability for each node.
+        device: The probability for the quorum device.
+        site: The probability for each site. A site failure stops all of the site's nodes.
+        link: The probability for each link. A link failure isolates a site or, if there are no sites, a
+            node. Isolated nodes keep running.
+        nodes: Overrides for `node`, by node id.
+        sites: Overrides for `site`, by site number (starting at 1).
+        links: Overrides for `link`, by site number or node id.
+    """
+
+    node: float = 0.0
+    device: float = 0.0
+    site: float = 0.0
+    link: float = 0.0
+    nodes: Mapping[int, float] = field(default_factory=dict)
+    sites: Mapping[int, float] = field(default_factory=dict)
+    links: Mapping[int, float] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Availability:
+    """The availability of quorum.
+
+    Attributes:
+        probability: The probability that exactly one partition is quorate.
+        split_brain: The probability that more than one partition is quorate.
+        error: The standard error of both probabilities, or 0 if they are exact.
+    """
+
+    probability: float
+    split_brain: float
+    error: float
+
+    @property
+    def nines(self) -> float:
+        """The availability as a number of nines, such as 3 for 0.999."""
+        return -log10(max(1 - self.probability, 1e-15))
+
+    @property
+    def minutes_a_year(self) -> float:
+        """The expected minutes per year without exactly one quorate partition."""
+        return (1 - self.probability) * MINUTES_PER_YEAR
+
+    def __str__(self) -> str:
+        text = f"quorum with probability {self.probability:.6f}"
+        if self.error:
+            text += f" (standard error {self.error:.2g})"
+        text += f", {self.nines:.1f} nines, {self.minutes_a_year:.0f} minutes of downtime per year"
+        if self.split_brain > 0:
+            text += f"; split brain with probability {self.split_brain:.2g}"
+        return text
+
+
+class Estimate:
+    """The availability of one cluster for given failure probabilities.
+
+    Args:
+        config: The cluster's configuration.
+        probabilities: The probability that each component is down.
+        device: How the quorum device votes, as for `check`.
+        sites: The node ids at each site.
+
+    Attributes:
+        availability: The result.
+
+    Raises:
+        ValueError: If there are sites, but they do not contain every node exactly once.
+    """
+
+    def __init__(
+        self,
+        config: ClusterConfig,
+        probabilities: FailureProbabilities,
+        *,
+        device: DeviceKind | None = None,
+        sites: Sequence[Sequence[int]] = (),
+    ) -> None:
+        validate_sites(config.nodeids, sites)
+        cluster = HealthyCluster(config, device)
+        self._analysis = FailureAnalysis(cluster)
+        self._classes = cluster.node_classes()
+        self._has_sites = bool(sites)
+        self._areas: dict[int, Sequence[int]]
+        if sites:
+            self._areas = dict(enumerate(sites, 1))
+        else:
+            self._areas = {nodeid: (nodeid,) for nodeid in cluster.nodeids}
+        # `at_node_probability` evaluates the same situations repeatedly.
+        self._count_quorate = cache(self._count_quorate_uncached)
+        self.probabilities = probabilities
+        self.availability = self._compute(probabilities)
+
+    def at_node_probability(self, node: float) -> Availability:
+        """Return the availability for a different node failure probability, with all else unchanged."""
+        return self._compute(replace(self.probabilities, node=node))
+
+    def _compute(self, probabilities: FailureProbabilities) -> Availability:
+        areas = [self._area_outcomes(number, probabilities) for number in self._areas]
+        situations, samplings = _combine(areas, len(self._classes))
+        device_cases = {False: 1.0}
+        if self._analysis.has_device:
+            device_cases = {False: 1 - probabilities.device, True: probabilities.device}
+
+        quorum = 0.0
+        split_brain = 0.0
+        for situation, probability in situations.items():
+            for device_fails, device_probability in device_cases.items():
+                quorate = self._count_quorate(situation, device_fails)
+                if quorate == 1:
+                    quorum += probability * device_probability
+                elif quorate > 1:
+                    split_brain += probability * device_probability
+        # The lower bound keeps the error above zero if a sample happens to contain no outage.
+        variance = max(quorum * (1 - quorum), 1 / _SAMPLE_SIZE)
+        return Availability(quorum, split_brain, error=sqrt(samplings * variance / _SAMPLE_SIZE))
+
+    def _area_outcomes(self, number: int, probabilities: FailureProbabilities) -> list[_AreaOutcome]:
+        """Return the outcomes for one area that have a nonzero probability."""
+        link_down = probabilities.links.get(number, probabilities.link)
+        site_down = 0.0
+        if self._has_sites:
+            site_down = probabilities.sites.get(number, probabilities.site)
+        outcomes = []
+        for counts, probability in self._running_nodes(self._areas[number], probabilities).items():
+            outcomes.append((counts, False, probability * (1 - link_down) * (1 - site_down)))
+            outcomes.append((counts, True, probability * link_down * (1 - site_down)))
+        outcomes.append(((0,) * len(self._classes), False, site_down))
+        return [(counts, isolated, probability) for counts, isolated, probability in outcomes if probability]
+
+    def _running_nodes(
+        self, nodeids: Sequence[int], probabilities: FailureProbabilities
+    ) -> dict[_Counts, float]:
+        """Return the probability distribution of the running nodes among `nodeids`."""
+        distribution = {(0,) * len(self._classes): 1.0}
+        for nodeid in nodeids:
+            down = probabilities.nodes.get(nodeid, probabilities.node)
+            this_node = tuple(int(nodeid in members) for members in self._classes)
+            extended: dict[_Counts, float] = defaultdict(float)
+            for counts, probability in distribution.items():
+                extended[counts] += probability * down
+                extended[_add_counts(counts, this_node)] += probability * (1 - down)
+            distribution = extended
+        return distribution
+
+    def _count_quorate_uncached(self, situation: _Situation, device_fails: bool) -> int:
+        # Nodes of a class are interchangeable, so any assignment of node ids gives the same result.
+        unassigned = [iter(members) for members in self._classes]
+        groups = []
+        for counts in situation:
+            group: list[int] = []
+            for nodeids, count in zip(unassigned, counts, strict=True):
+                group.extend(islice(nodeids, count))
+            groups.append(group)
+        return self._analysis.count_quorate(normalize(groups), device_fails=device_fails)
+
+
+def _combine(areas: Iterable[list[_AreaOutcome]], class_count: int) -> tuple[dict[_Situation, float], int]:
+    """Return the distribution of situations, and the number of times that it had to be sampled."""
+    distribution: dict[_Situation, float] = {((0,) * class_count,): 1.0}
+    samplings = 0
+    rng = random.Random(0)
+    for outcomes in areas:
+        extended: dict[_Situation, float] = defaultdict(float)
+        for situation, probability in distribution.items():
+            for counts, isolated, area_probability in outcomes:
+                extended[_add_area(situation, counts, isolated)] += probability * area_probability
+        distribution = extended
+        if len(distribution) > _MAX_SITUATIONS:
+            samplings += 1
+            sample = Counter(rng.choices(list(distribution), list(distribution.values()), k=_SAMPLE_SIZE))
+            distribution = {situation: count / _SAMPLE_SIZE for situation, count in sample.items()}
+    return distribution, samplings
+
+
+def _add_area(situation: _Situation, counts: _Counts, isolated: bool) -> _Situation:
+    if not any(counts):
+        return situation
+    connected, *isolated_areas = situation
+    if isolated:
+        return (connected, *sorted([*isolated_areas, counts]))
+    return (_add_counts(connected, counts), *isolated_areas)
+
+
+def _add_counts(first: _Counts, second: _Counts) -> _Counts:
+    return tuple(map(sum, zip(first, second, strict=True)))

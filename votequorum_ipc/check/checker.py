@@ -1,0 +1,291 @@
+"""The entry point of the model checker.
+
+Cheap methods run first: vote counting (`proofs`), simultaneous failures (`failures`) and, for large clusters,
+known counterexamples (`known_scenarios`). A single search then covers all remaining properties. If it runs
+out of time, the verdict states the number of faults for which it holds. Every counterexample is replayed in
+the model before it is reported.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from .._util.printing import pluralize
+from ..cluster import ClusterConfig, ConfigurationError, Rules, effective_rules
+from ..cluster.config import PROVIDER
+from .descriptions import describe_ignored, describe_rules, equivalent_sets_suffix, format_nodeids
+from .devices import DeviceKind
+from .failures import MAX_ORDERED_FAILURES, Failure, FailureAnalysis
+from .healthy_cluster import HealthyCluster
+from .known_scenarios import try_known_scenarios
+from .proofs import ruled_out
+from .properties import BUILT_IN, Property
+from .report import (
+    BUILT_IN_NAMES,
+    COLD_START,
+    MEMORY,
+    ONE_FAILURE,
+    Effort,
+    Reachability,
+    Report,
+    Verdict,
+    describe_stop,
+)
+from .scenario import MESSAGE_ORDER_NOTE, Story, depends_on_message_order, replay, story_from_path
+from .search import Bounds, Progress, Search, Stopped
+from .successors import MAX_SMALL_CLUSTER, Successors
+
+_MAX_NODES_FOR_ORDERING: Final = 16
+"""The largest cluster in which failures are tried in different orders."""
+
+_KNOWN_SCENARIO_FAULTS: Final = 2
+"""The number of faults in each known scenario."""
+
+_MAX_COLD_START_SETS: Final = 4
+"""The number of node sets listed in the cold start verdict."""
+
+
+def check(
+    config: ClusterConfig,
+    *,
+    device: DeviceKind | None = None,
+    bounds: Bounds | None = None,
+    properties: Iterable[Property] = (),
+    operator: bool = False,
+    processes: int = 1,
+    progress: Callable[[Progress], None] | None = None,
+    absent: Collection[int] = (),
+) -> Report:
+    """Check which failures a configuration survives.
+
+    A `KeyboardInterrupt` during the search stops it, and the report contains the results so far.
+
+    Args:
+        config: The configuration to check.
+        device: How the quorum device votes, if one is configured. Defaults to `DeviceKind.EXCLUSIVE`.
+        bounds: Limits for the search. By default there are none.
+        properties: Custom properties to check in addition to the built-in ones.
+        operator: Whether an operator may set expected votes and cancel wait_for_all at any time.
+        processes: Ignored; accepted for compatibility.
+        progress: Called periodically during the search.
+        absent: The ids of nodes on which corosync never starts.
+
+    Raises:
+        ConfigurationError: If the configuration does not enable votequorum, or votequorum rejects it.
+        ValueError: If a custom property has the name of a built-in one.
+    """
+    started = time.monotonic()
+    bounds = bounds or Bounds()
+    rules = validated_rules(config)
+    custom = tuple(properties)
+    for prop in custom:
+        if prop.name in BUILT_IN_NAMES:
+            raise ValueError(f"{prop.name!r} is the name of a built-in property; choose a different name")
+    all_properties = (*BUILT_IN, *custom)
+
+    cluster = HealthyCluster(config, device, absent)
+    analysis = FailureAnalysis(cluster)
+    fatal_sets = analysis.fatal_sets()
+    isolations = analysis.isolations()
+    cold_start = tuple(analysis.cold_start())
+
+    # The shortcuts assume that no operator interferes.
+    decided = {} if operator else _decide_without_search(cluster, bounds)
+    if bounds.seconds is not None:
+        elapsed = time.monotonic() - started
+        bounds = replace(bounds, seconds=max(0.0, bounds.seconds - elapsed))
+    undecided = [prop for prop in all_properties if prop.name not in decided]
+    search = Search(Successors(cluster, operator=operator), undecided, bounds, progress).run()
+
+    verdicts = []
+    for prop in all_properties:
+        verdicts.append(decided.get(prop.name) or _search_verdict(prop, search))
+    if single_failure := _single_failure_verdict(config, [*fatal_sets, *isolations]):
+        verdicts.append(single_failure)
+    verdicts.append(_cold_start_verdict(config, cold_start, analysis))
+    verdicts.append(_memory_verdict(cluster, analysis))
+
+    return Report(
+        config=config,
+        rules=rules,
+        device=None if cluster.device is None else cluster.device.kind,
+        in_words=tuple(describe_rules(config)),
+        ignored=tuple(describe_ignored(config)),
+        failures=(*analysis.up_to_two(), *isolations),
+        fatal_sets=tuple(fatal_sets),
+        cold_start=cold_start,
+        verdicts=tuple(verdicts),
+        effort=_effort(search),
+        bounded=bounds.faults is not None,
+    )
+
+
+def validated_rules(config: ClusterConfig) -> Rules:
+    """Return the effective rules of a configuration.
+
+    Raises:
+        ConfigurationError: If the configuration does not enable votequorum, or votequorum rejects it.
+    """
+    if not config.provider:
+        raise ConfigurationError("votequorum is not enabled", remedy=f"set quorum.provider: {PROVIDER}")
+    return effective_rules(config)
+
+
+def _effort(search: Search) -> Effort:
+    return Effort(
+        states=search.seen,
+        changes=search.changes,
+        seconds=search.seconds,
+        stopped=search.stopped,
+        faults=search.settled_faults,
+        reach=search.successors.reach,
+        windows_in_order=search.successors.windows_in_order,
+        symmetry=not search.successors.symmetry.is_trivial,
+    )
+
+
+def _verdict(
+    prop: Property,
+    outcome: Reachability,
+    text: str,
+    stories: tuple[Story, ...] = (),
+    omitted: Sequence[str] = (),
+) -> Verdict:
+    return Verdict(prop.name, prop.meaning, outcome, text, prop.is_bad, stories, tuple(omitted))
+
+
+def _decide_without_search(cluster: HealthyCluster, bounds: Bounds) -> dict[str, Verdict]:
+    """Return the verdicts that follow from a proof or a known scenario, by property name."""
+    verdicts = {}
+    proofs = ruled_out(cluster)
+    remaining = []
+    for prop in BUILT_IN:
+        if prop.name in proofs:
+            verdicts[prop.name] = _verdict(prop, Reachability.CANNOT_HAPPEN, proofs[prop.name])
+        else:
+            remaining.append(prop)
+
+    is_large = len(cluster.config.nodes) > MAX_SMALL_CLUSTER
+    allows_enough_faults = bounds.faults is None or bounds.faults >= _KNOWN_SCENARIO_FAULTS
+    if is_large and allows_enough_faults:
+        counterexamples = try_known_scenarios(cluster, remaining, bounds.seconds)
+        for prop in remaining:
+            if prop.name in counterexamples:
+                detail, story = counterexamples[prop.name]
+                verdicts[prop.name] = _verdict(prop, Reachability.HAPPENS, detail, (story,))
+    return verdicts
+
+
+def _search_verdict(prop: Property, search: Search) -> Verdict:
+    if finding := search.found.get(prop.name):
+        config = search.successors.cluster.config
+        story = story_from_path(config, search.path_to(finding))
+        list(replay(config, story))  # Raises if the model contradicts the search.
+        detail = finding.detail
+        if depends_on_message_order(config, story):
+            detail += f"; {MESSAGE_ORDER_NOTE}"
+        return _verdict(prop, Reachability.HAPPENS, detail, (story,))
+
+    faults = search.settled_faults
+    omitted = search.successors.omissions(faults)
+    if search.stopped is Stopped.ENOUGH:
+        omitted.append(f"scenarios with more than {pluralize(faults or 0, 'fault')}")
+    if search.split_brain_states:
+        omitted.append("events after a split brain")
+
+    if search.stopped is Stopped.COMPLETE and not omitted:
+        outcome = Reachability.CANNOT_HAPPEN
+        text = f"all {search.seen} reachable states were checked"
+    elif search.stopped in (Stopped.COMPLETE, Stopped.ENOUGH):
+        outcome = Reachability.NOT_WITHIN
+        text = f"not found in the {search.seen} states that were checked"
+    elif faults is None:
+        outcome = Reachability.UNSETTLED
+        text = f"{describe_stop(search.stopped)} after {search.seen} states"
+    else:
+        if search.bounds.faults is None:
+            outcome = Reachability.UNSETTLED
+        else:
+            outcome = Reachability.NOT_WITHIN
+        text = f"not found with up to {pluralize(faults, 'fault')} ({search.seen} states)"
+    return _verdict(prop, outcome, text, omitted=omitted)
+
+
+def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) -> Verdict | None:
+    """Report whether a single failure causes loss of quorum.
+
+    Losing the only node of a one-node cluster is not a finding. Such a cluster only gets a verdict if it
+    depends on its quorum device.
+    """
+    fatal = [failure for failure in failures if failure.is_fatal and failure.size == 1]
+    if len(config.nodes) == 1:
+        fatal = [failure for failure in fatal if failure.device]
+        if not fatal:
+            return None
+
+    meaning = "quorum is lost when one node or the quorum device fails, or when one node is isolated"
+    if not fatal:
+        text = "every single failure was checked"
+        return Verdict(ONE_FAILURE, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)
+    text = f"single points of failure: {', '.join(map(str, fatal))}"
+    return Verdict(ONE_FAILURE, meaning, Reachability.HAPPENS, text, is_bad=True, stories=(fatal[0].story,))
+
+
+def _cold_start_verdict(
+    config: ClusterConfig, minimal_sets: Sequence[tuple[int, ...]], analysis: FailureAnalysis
+) -> Verdict:
+    meaning = "after a power cut, the cluster can gain quorum before all nodes are up"
+    if list(minimal_sets) == [tuple(sorted(config.nodeids))]:
+        outcome = Reachability.CANNOT_HAPPEN
+        text = "all nodes are required: if one stays down, the others do not gain quorum"
+    elif minimal_sets:
+        outcome = Reachability.HAPPENS
+        listed = []
+        for nodeids in minimal_sets[:_MAX_COLD_START_SETS]:
+            listed.append(
+                format_nodeids(nodeids) + equivalent_sets_suffix(analysis.count_equivalent(nodeids))
+            )
+        text = f"minimal sets of nodes: {'; '.join(listed)}"
+    elif analysis.is_limited:
+        outcome = Reachability.UNSETTLED
+        text = "one or two nodes are not enough, and there are too many larger sets to check"
+    else:
+        # Unlike the cases above, this one is a problem.
+        meaning = "after a power cut, some set of nodes can gain quorum"
+        text = "no set of nodes gains quorum"
+        return Verdict(COLD_START, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)
+    return Verdict(COLD_START, meaning, outcome, text, is_bad=False)
+
+
+def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdict:
+    """Report whether quorum depends on the history of failures, not just on the remaining nodes."""
+    meaning = "the outcome of several failures depends on their order or timing"
+    rules = cluster.rules
+    node_count = len(cluster.nodeids)
+    uses_history = rules.config.last_man_standing or rules.auto_tie_breaker or rules.two_node
+    if node_count < 3 or not uses_history:
+        text = "quorum depends only on the votes that are present"
+        return Verdict(MEMORY, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=False)
+
+    omitted = []
+    if node_count > _MAX_NODES_FOR_ORDERING:
+        text = "no orders were checked"
+        omitted.append(f"the order of failures in clusters of more than {_MAX_NODES_FOR_ORDERING} nodes")
+    elif stories := analysis.order_dependent_stories():
+        simultaneous, sequential = (format_nodeids(sorted(story[-1].quorate)) or "none" for story in stories)
+        text = (
+            f"quorate nodes: {simultaneous} after simultaneous failures, {sequential} after sequential ones"
+        )
+        return Verdict(MEMORY, meaning, Reachability.HAPPENS, text, is_bad=False, stories=stories)
+    else:
+        text = f"failures of up to {MAX_ORDERED_FAILURES} nodes were checked in every order"
+        if node_count > MAX_ORDERED_FAILURES + 1:
+            omitted.append(f"failures of more than {MAX_ORDERED_FAILURES} nodes")
+        if rules.config.last_man_standing:
+            omitted.append("sequences in which the last_man_standing window expires after only some failures")
+
+    outcome = Reachability.NOT_WITHIN if omitted else Reachability.CANNOT_HAPPEN
+    return Verdict(MEMORY, meaning, outcome, text, is_bad=False, not_looked_at=tuple(omitted))

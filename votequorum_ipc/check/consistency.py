@@ -1,0 +1,127 @@
+"""Compare the corosync.conf files of one cluster's nodes, and explain the consequences of each difference.
+
+Only effective values are compared, and only for settings on which the nodes must agree. Node names, logging
+and access control may differ. The consequences are based on exec/totemconfig.c, exec/cmap.c and votequorum(5)
+of corosync 3.1.7, and on tests with real clusters.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from ..cluster.corosync_conf import CorosyncConf
+from .healthy_cluster import HealthyCluster
+from .settings import canonical_address, differing_keys, effective_settings
+
+_CANNOT_COMMUNICATE: Final = "nodes with different values cannot communicate"
+
+_CONSEQUENCES: Final = {
+    r"totem\.(transport|ip_version|crypto_cipher|crypto_hash)": _CANNOT_COMMUNICATE,
+    r"totem\.(key|keyfile)": "the nodes cannot communicate unless their keys are identical",
+    r"totem\.interface\.\d+\.(mcastaddr|mcastport|broadcast|knet_transport)": (
+        "nodes with different values cannot communicate on this link"
+    ),
+    r"totem\.cluster_name": (
+        "a quorum device treats the nodes as separate clusters, and with udp they cannot communicate"
+    ),
+    r"totem\.config_version": "a node exits when it joins nodes that have a higher version",
+    r"totem\.(token\w*|consensus|join|merge|hold|downcheck|fail_recv_const)": (
+        "the nodes detect failures at different times, and may not agree on a membership"
+    ),
+    r"quorum\.(?!expected_votes$).*": (
+        "the nodes apply different quorum rules; according to votequorum(5), the result is unpredictable"
+    ),
+}
+"""The consequence of a difference, by key pattern. The first matching pattern applies."""
+
+_DERIVED_KEYS: Final = ("totem.consensus", "totem.hold", "totem.token_retransmit")
+"""Keys whose defaults depend on the token timeout and the node count. Those are reported instead."""
+
+_SECRET_KEYS: Final = ("totem.key",)
+
+
+@dataclass(frozen=True)
+class Difference:
+    """A setting on which the files disagree. `values` holds each file's value, by file name."""
+
+    subject: str
+    values: dict[str, str]
+    consequence: str
+
+    def __str__(self) -> str:
+        values = "; ".join(f"{value} in {name}" for name, value in self.values.items())
+        return f"{self.subject}: {values}"
+
+
+def differences(files: Mapping[str, CorosyncConf]) -> list[Difference]:
+    """Return the relevant differences between the files, most severe first."""
+    found = []
+    for comparison in _compare_nodes(files):
+        if len(set(comparison.values.values())) > 1:
+            found.append(comparison)
+    found.extend(_setting_differences(files))
+    return found
+
+
+def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
+    """Yield the membership, votes, addresses and quorum from each file, whether or not they differ."""
+    node_lists = {name: {node.nodeid: node for node in conf.cluster.nodes} for name, conf in files.items()}
+    nodeids = sorted({nodeid for nodes in node_lists.values() for nodeid in nodes})
+    for nodeid in nodeids:
+        yield Difference(
+            f"node {nodeid}",
+            {name: "listed" if nodeid in nodes else "missing" for name, nodes in node_lists.items()},
+            f"while node {nodeid} is running, the nodes cannot agree on a membership, "
+            "so the whole cluster stops",
+        )
+    for nodeid in nodeids:
+        votes = {}
+        addresses = {}
+        for name, nodes in node_lists.items():
+            if nodeid in nodes:
+                votes[name] = str(nodes[nodeid].votes)
+                addresses[name] = " ".join(map(canonical_address, nodes[nodeid].addresses))
+        yield Difference(
+            f"votes of node {nodeid}",
+            votes,
+            "each node takes its own votes and the expected votes from its own file",
+        )
+        yield Difference(
+            f"addresses of node {nodeid}",
+            addresses,
+            f"nodes that have a wrong address cannot reach node {nodeid} on that link",
+        )
+    quorums = {}
+    for name, conf in files.items():
+        quorum, expected = HealthyCluster(conf.cluster).quorum_and_expected_votes()
+        quorums[name] = f"{quorum} of {expected} votes"
+    yield Difference(
+        "quorum",
+        quorums,
+        "connected nodes use the highest value, but two separate partitions can both be quorate",
+    )
+
+
+def _setting_differences(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
+    settings = {name: effective_settings(conf) for name, conf in files.items()}
+    for key in differing_keys(list(files.values())):
+        consequence = _consequence(key)
+        if consequence is None:
+            continue
+        if key in _DERIVED_KEYS and not any(key in conf.keys for conf in files.values()):
+            continue
+        if key in _SECRET_KEYS:
+            values = dict.fromkeys(files, "hidden")
+        else:
+            values = {name: str(effective.get(key, "not set")) for name, effective in settings.items()}
+        yield Difference(key, values, consequence)
+
+
+def _consequence(key: str) -> str | None:
+    for pattern, consequence in _CONSEQUENCES.items():
+        if re.fullmatch(pattern, key):
+            return consequence
+    return None

@@ -1,0 +1,155 @@
+"""Human-readable descriptions of a configuration.
+
+The descriptions are derived from the effective `Rules` rather than from the file, so an option that
+votequorum disables is never described as active.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from .._util.printing import pluralize
+from ..cluster import ClusterConfig, Rules, TieBreaker, effective_rules
+from ..types import FEATURES
+from .devices import DeviceKind, DeviceModel
+from .healthy_cluster import HealthyCluster
+
+WARNING_PREFIX: Final = "WARNING: "
+"""Marks the sentences from `describe_rules` that point out a likely mistake."""
+
+_MAX_EXACT_COUNT: Final = 1_000_000
+
+_MAX_LISTED_RUN: Final = 8
+"""Longer runs of consecutive node ids are abbreviated as a range."""
+
+
+def describe_rules(config: ClusterConfig) -> list[str]:
+    """Return a sentence for each effective rule, followed by any warnings.
+
+    Raises:
+        ConfigurationError: If votequorum rejects the configuration.
+    """
+    rules = effective_rules(config)
+    sentences = [*_describe_votes(config, rules), *_describe_options(config, rules)]
+    for warning in _warnings(config, rules):
+        sentences.append(WARNING_PREFIX + warning)
+    return sentences
+
+
+def _describe_votes(config: ClusterConfig, rules: Rules) -> Iterator[str]:
+    votes = [node.votes for node in config.nodes]
+    if len(set(votes)) == 1:
+        yield f"{pluralize(len(votes), 'node')}, {pluralize(votes[0], 'vote')} each."
+    else:
+        per_node = ", ".join(f"node {node.nodeid}: {node.votes}" for node in config.nodes)
+        yield f"{pluralize(len(votes), 'node')} with unequal votes ({per_node})."
+    if rules.has_device:
+        device_votes = pluralize(rules.device_votes or 0, "vote")
+        yield f"A quorum device with {device_votes}, counted on the nodes that it votes for."
+    quorum, expected = HealthyCluster(config).quorum_and_expected_votes()
+    yield f"Expected votes {expected}: quorum is {pluralize(quorum, 'vote')}."
+
+
+def _describe_options(config: ClusterConfig, rules: Rules) -> Iterator[str]:
+    window = rules.config.last_man_standing_window / 1000
+    tie_breaker = _describe_tie_breaker(rules)
+    for feature in FEATURES:
+        if not feature.flag & rules.flags:
+            continue
+        name = feature.key
+        if feature.key == "wait_for_all" and config.wait_for_all is None:
+            name += " (implied by two_node)"
+        yield f"{name}: {feature.meaning.format(window=window, tie_breaker=tie_breaker)}"
+    if rules.config.last_man_standing:
+        if rules.tie_breaker is TieBreaker.NONE:
+            yield "The last node is not quorate on its own; that requires auto_tie_breaker."
+        else:
+            yield f"Of the last two nodes, only {tie_breaker} stays quorate on its own."
+    if rules.expected_votes_tracking:
+        yield (
+            "expected_votes_tracking: the highest expected votes ever seen are used. corosync 3.1.7 fails to "
+            "store this value, so the check assumes that a node loses it on restart."
+        )
+
+
+def _warnings(config: ClusterConfig, rules: Rules) -> Iterator[str]:
+    if rules.two_node and len(config.nodes) > 2:
+        yield (
+            f"two_node is meant for two nodes, but this cluster has {len(config.nodes)}. "
+            "votequorum silently accepts this, and every partition of one or two nodes is quorate."
+        )
+    if config.two_node and not rules.wait_for_all:
+        yield "wait_for_all is off, so a node that starts alone is quorate immediately."
+    if rules.config.last_man_standing and not rules.wait_for_all:
+        yield (
+            "last_man_standing without wait_for_all lets failed nodes form a second cluster when they "
+            "restart; votequorum(5) requires wait_for_all here."
+        )
+
+
+def _describe_tie_breaker(rules: Rules) -> str:
+    if rules.tie_breaker is TieBreaker.LIST:
+        return f"the one with the first node of the list {' '.join(map(str, rules.tie_breaker_nodes))}"
+    return f"the one with the {rules.tie_breaker.name.lower()} node id"
+
+
+def describe_ignored(config: ClusterConfig) -> list[str]:
+    """List the settings that votequorum disables or ignores, with the reasons."""
+    rules = effective_rules(config)
+    ignored = list(rules.warnings)
+    if rules.expected_votes_tracking and config.expected_votes:
+        ignored.append("expected_votes is ignored because expected_votes_tracking overrides it")
+    if config.allow_downscale and not config.expected_votes_tracking:
+        ignored.append("allow_downscale enables expected_votes_tracking")
+    total = sum(node.votes for node in config.nodes)
+    if config.expected_votes and config.expected_votes < total and not rules.expected_votes_tracking:
+        ignored.append(
+            f"expected_votes {config.expected_votes} is less than the {total} votes in the node list, so it "
+            "only applies until more votes have been seen"
+        )
+    if rules.config.last_man_standing and any(node.votes > 1 for node in config.nodes):
+        ignored.append("last_man_standing is disabled at run time because a node has more than one vote")
+    return ignored
+
+
+def describe_device(kind: DeviceKind | None, config: ClusterConfig) -> list[str]:
+    """Describe the assumed behavior of the quorum device. The list is empty if there is no device."""
+    if kind is None:
+        return []
+    if kind is DeviceKind.NONE:
+        return ["The quorum device never votes."]
+    sentences = [f"The device is modeled as {kind}; use --device to override this."]
+    device = DeviceModel.from_config(kind, config)
+    if device.special_nodes:
+        winner = f"the half with node {device.special_nodes[0]}"
+        if kind is DeviceKind.FFSPLIT and device.keeps_active:
+            winner = f"the half that already has its vote, or else {winner}"
+        sentences.append(f"In a tie, it votes for {winner}.")
+    return sentences
+
+
+def format_nodeids(nodeids: Sequence[int]) -> str:
+    """Format node ids, abbreviating long runs: "1 2 5-20"."""
+    runs: list[list[int]] = []
+    for nodeid in nodeids:
+        if runs and runs[-1][-1] + 1 == nodeid:
+            runs[-1].append(nodeid)
+        else:
+            runs.append([nodeid])
+    parts = []
+    for run in runs:
+        if len(run) > _MAX_LISTED_RUN:
+            parts.append(f"{run[0]}-{run[-1]}")
+        else:
+            parts.extend(map(str, run))
+    return " ".join(parts)
+
+
+def equivalent_sets_suffix(count: int) -> str:
+    """Return the suffix for a node set that represents `count` sets, such as " (same for 2 others)"."""
+    if count < 2:
+        return ""
+    if count > _MAX_EXACT_COUNT:
+        return " (same for over a million others)"
+    return f" (same for {pluralize(count - 1, 'other')})"

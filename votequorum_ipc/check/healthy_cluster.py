@@ -1,0 +1,168 @@
+"""Quorum after simultaneous failures in a healthy cluster, computed without simulating messages.
+
+All nodes of a healthy cluster have the same votequorum state, and so do nodes that have just started
+together. One node can therefore represent its partition, and the model's vote calculation (`cluster.votes`)
+only has to run once per partition. This takes microseconds for a few nodes and a millisecond for 384.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from ..cluster import ClusterConfig, Disk, effective_rules
+from ..cluster.database import ClusterNode, NodeDatabase
+from ..cluster.effects import Clock, Effects
+from ..cluster.messages import NodeFlags
+from ..cluster.state import VotequorumState
+from ..cluster.votes import recalculate_quorum
+from ..types import NodeState, TieBreaker
+from .devices import DeviceKind, DeviceModel, Groups
+
+
+class Outcome(NamedTuple):
+    """The nodes that are quorate after a change, and the nodes that have the quorum device's vote."""
+
+    quorate: frozenset[int]
+    voted_for: frozenset[int]
+
+
+class HealthyCluster:
+    """A cluster whose nodes are all up and connected.
+
+    Args:
+        config: The cluster's configuration.
+        device: How the quorum device votes, if one is configured. Defaults to `DeviceKind.EXCLUSIVE`.
+        absent: The ids of nodes that are configured but not running.
+        wait_for_all: Pass False if the nodes have already seen each other, so that wait_for_all no longer
+            blocks them.
+
+    Attributes:
+        nodeids: The ids of the running nodes, sorted.
+    """
+
+    def __init__(
+        self,
+        config: ClusterConfig,
+        device: DeviceKind | None = None,
+        absent: Collection[int] = (),
+        *,
+        wait_for_all: bool = True,
+    ) -> None:
+        self.config = config
+        self.rules = effective_rules(config)
+        self.device: DeviceModel | None = None
+        if self.rules.has_device:
+            self.device = DeviceModel.from_config(device or DeviceKind.EXCLUSIVE, config)
+        self.nodeids = tuple(sorted(set(config.nodeids).difference(absent)))
+        self._votes = {node.nodeid: node.votes for node in config.nodes}
+        self._wait_for_all = wait_for_all
+        self._device_votes = self.device is not None and self.device.kind is not DeviceKind.NONE
+        self._healthy_state = self.state_after_start(self.nodeids, device_vote=self._device_votes)
+
+    def node_classes(self) -> list[tuple[int, ...]]:
+        """Group the nodes so that any two nodes of a group have the same effect when they fail."""
+        special = set(self.rules.tie_breaker_nodes)
+        if self.device is not None:
+            special.update(self.device.special_nodes)
+        if self.rules.auto_tie_breaker:
+            if self.config.auto_tie_breaker is TieBreaker.LOWEST:
+                special.add(min(self.nodeids))
+            elif self.config.auto_tie_breaker is TieBreaker.HIGHEST:
+                special.add(max(self.nodeids))
+        classes: dict[tuple[int, int], list[int]] = {}
+        for nodeid in self.nodeids:
+            identity = nodeid if nodeid in special else 0
+            classes.setdefault((self._votes[nodeid], identity), []).append(nodeid)
+        return [tuple(members) for members in classes.values()]
+
+    def split(self, groups: Groups, *, device_works: bool = True) -> Outcome:
+        """Return the outcome of splitting the cluster into `groups`. Nodes in no group have failed."""
+        return self._outcome(groups, device_works=device_works, cold_start=False)
+
+    def can_cold_start(self, nodeids: tuple[int, ...]) -> bool:
+        """Return whether these nodes gain quorum if only they start after a power cut."""
+        outcome = self._outcome((nodeids,), device_works=True, cold_start=True)
+        return outcome.quorate.issuperset(nodeids)
+
+    def is_quorate_with(self, votes: int, *, device_vote: bool) -> bool:
+        """Return whether a partition with this many node votes is quorate, ignoring wait_for_all."""
+        state = self._new_state(self.nodeids[:1], self.rules.initial_expected_votes(0), device_vote)
+        state.db.change(state.db.us, votes=votes)
+        recalculate_quorum(state)
+        return state.quorate
+
+    def quorum_and_expected_votes(self) -> tuple[int, int]:
+        """Return the quorum and the expected votes when all configured nodes and the device are up."""
+        state = self.state_after_start(self.config.nodeids, device_vote=self.rules.has_device)
+        return state.quorum, state.db.us.expected_votes
+
+    def state_after_start(self, nodeids: tuple[int, ...], *, device_vote: bool) -> VotequorumState:
+        """Return the state of a node after `nodeids` have started together."""
+        state = self._new_state(nodeids, self.rules.initial_expected_votes(0), device_vote)
+        state.previous_members = nodeids[:1]
+        state.wait_for_all_status = self.rules.wait_for_all and self._wait_for_all
+        recalculate_quorum(state)
+        return state
+
+    def _state_after_split(self, nodeids: tuple[int, ...], *, device_vote: bool) -> VotequorumState:
+        """Return the state of a node whose membership has shrunk from the healthy cluster to `nodeids`."""
+        healthy = self._healthy_state
+        state = self._new_state(nodeids, healthy.db.us.expected_votes, device_vote)
+        state.quorum = healthy.quorum
+        state.quorate = healthy.quorate
+        state.wait_for_all_status = healthy.wait_for_all_status
+        state.lowest_node_id = healthy.lowest_node_id
+        state.highest_node_id = healthy.highest_node_id
+        state.previous_members = self.nodeids
+        recalculate_quorum(state)
+        return state
+
+    def _outcome(self, groups: Groups, *, device_works: bool, cold_start: bool) -> Outcome:
+        outcomes = []
+        for voted_for in self._device_choices(groups, device_works, cold_start):
+            quorate: set[int] = set()
+            for group in groups:
+                quorate |= self._quorate_nodes(group, voted_for, cold_start)
+            outcomes.append(Outcome(frozenset(quorate), voted_for))
+        # An abstract device is free to vote, so assume its best choice. The choices of corosync-qnetd
+        # depend on timing, so assume the worst.
+        if self.device is not None and not self.device.is_qnetd:
+            return max(outcomes, key=lambda outcome: len(outcome.quorate))
+        return min(outcomes, key=lambda outcome: len(outcome.quorate))
+
+    def _device_choices(self, groups: Groups, device_works: bool, cold_start: bool) -> list[frozenset[int]]:
+        if self.device is not None and self.device.is_qnetd:
+            if cold_start:
+                return list(self.device.choices(groups, device_works, frozenset(), ()))
+            return list(self.device.choices(groups, device_works, frozenset(self.nodeids), (self.nodeids,)))
+        if self._device_votes and device_works:
+            return [frozenset(), *map(frozenset, groups)]
+        return [frozenset()]
+
+    def _quorate_nodes(self, group: tuple[int, ...], voted_for: frozenset[int], cold_start: bool) -> set[int]:
+        """Return the quorate nodes of a partition, of which only some may have the device's vote."""
+        compute_state = self.state_after_start if cold_start else self._state_after_split
+        with_vote = voted_for.intersection(group)
+        without_vote = set(group) - with_vote
+        quorate: set[int] = set()
+        if with_vote and compute_state(group, device_vote=True).quorate:
+            quorate |= with_vote
+        if without_vote and compute_state(group, device_vote=False).quorate:
+            quorate |= without_vote
+        return quorate
+
+    def _new_state(self, members: tuple[int, ...], expected: int, device_vote: bool) -> VotequorumState:
+        nodes = [ClusterNode(nodeid, NodeState.MEMBER, self._votes[nodeid], expected) for nodeid in members]
+        nodes[0].flags = NodeFlags.QDEVICE_CAST_VOTE if device_vote else 0
+        state = VotequorumState(
+            rules=self.rules,
+            db=NodeDatabase(nodes[0], nodes),
+            effects=Effects(Clock()),
+            disk=Disk(),
+            set_quorum=lambda *_: None,
+            last_man_standing=self.rules.config.last_man_standing,
+        )
+        state.db.qdevice.votes = self.rules.device_votes or 0
+        state.members = members
+        return state

@@ -1,0 +1,107 @@
+"""Counterexamples from small clusters, scaled up to clusters that are too large to search.
+
+A search of four nodes shows how each option can lead to a split brain or to flapping. The same scenarios
+work in a large cluster if single nodes are replaced by groups of nodes. Each scenario is run in the model,
+and only reported if it has the expected effect.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from math import inf
+
+from ..cluster import Cluster, TieBreaker
+from .devices import Groups
+from .events import Network
+from .healthy_cluster import HealthyCluster
+from .networks import normalize
+from .properties import Property, Situation
+from .scenario import MESSAGE_ORDER_NOTE, Story, expire_windows, observe
+
+
+@dataclass(frozen=True)
+class _Scenario:
+    """A sequence of network splits.
+
+    Attributes:
+        splits: The partitions after each split.
+        wait_for_windows: Whether the last_man_standing windows expire after each split.
+        first_sender: The index of the member that sends first in the first partition of each split, or None
+            for the default order.
+    """
+
+    splits: tuple[Groups, ...]
+    wait_for_windows: bool = False
+    first_sender: int | None = None
+
+
+def try_known_scenarios(
+    healthy: HealthyCluster, properties: Collection[Property], seconds: float | None = None
+) -> dict[str, tuple[str, Story]]:
+    """Run the known scenarios until `seconds` have passed.
+
+    Returns:
+        A description and a counterexample for each property that was observed, by property name.
+    """
+    found: dict[str, tuple[str, Story]] = {}
+    deadline = inf if seconds is None else time.monotonic() + seconds
+    for scenario in _scenarios(healthy):
+        remaining = [prop for prop in properties if prop.name not in found]
+        if not remaining:
+            break
+        cluster = Cluster(healthy.config)
+        cluster.up(*healthy.nodeids)
+        story = [observe(cluster, None)]
+        for groups in scenario.splits:
+            if time.monotonic() > deadline:
+                return found
+            if scenario.first_sender is not None:
+                cluster.speaks_first[groups[0]] = scenario.first_sender % len(groups[0])
+            cluster.partition(*groups)
+            story.append(observe(cluster, Network(groups, heals=False)))
+            before = Situation.told(healthy, story[-2])
+            after = Situation.told(healthy, story[-1])
+            for prop in remaining:
+                if detail := _evaluate(prop, before, after):
+                    if scenario.first_sender is not None:
+                        detail += f"; {MESSAGE_ORDER_NOTE}"
+                    found[prop.name] = (detail, tuple(story))
+            if scenario.wait_for_windows:
+                story.extend(expire_windows(cluster))
+    return found
+
+
+def _evaluate(prop: Property, before: Situation, after: Situation) -> str | None:
+    if detail := prop.look(after):
+        return detail
+    if prop.look_at_change is not None:
+        return prop.look_at_change(before, after)
+    return None
+
+
+def _scenarios(healthy: HealthyCluster) -> Iterator[_Scenario]:
+    """Yield the scenarios that apply to a cluster. They may have no effect if nodes have unequal votes."""
+    nodeids = healthy.nodeids
+    rules = healthy.rules
+    if healthy.device is not None or len(nodeids) < len(healthy.config.nodes):
+        return
+    majority = len(nodeids) // 2 + 1
+    majority_split = (nodeids[:majority], nodeids[majority:])
+
+    if rules.tie_breaker in (TieBreaker.LOWEST, TieBreaker.HIGHEST):
+        # Isolate the tie breaker, so that the other nodes choose a new one. Then split the cluster into
+        # halves that contain one tie breaker each.
+        first, second, *rest = sorted(nodeids, reverse=rules.tie_breaker is TieBreaker.HIGHEST)
+        moved = len(nodeids) // 2 - 1
+        isolation = normalize([(first,), (second, *rest)])
+        halves = normalize([(first, *rest[:moved]), (second, *rest[moved:])])
+        yield _Scenario((isolation, halves))
+    if rules.config.last_man_standing:
+        # The majority lowers its expected votes. Then it splits, and its smaller part joins the minority.
+        remaining = majority // 2 + 1
+        yield _Scenario((majority_split, (nodeids[:remaining], nodeids[remaining:])), wait_for_windows=True)
+    if rules.wait_for_all:
+        # An isolated node starts waiting for all nodes, and passes that status on to a majority.
+        yield _Scenario(((nodeids[:1], nodeids[1:]), majority_split), first_sender=1)

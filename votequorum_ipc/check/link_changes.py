@@ -1,0 +1,118 @@
+"""Plan changes to the links of a running knet cluster.
+
+corosync cannot change the addresses, port or protocol of an existing link, so such a link must be removed and
+added again. The nodes must stay connected through another link in the meantime. If neither file provides one,
+a temporary link is added. It reuses addresses that are known to work, on a different port.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from itertools import count
+from typing import Final
+
+from ..cluster import NodeConfig
+from ..cluster.corosync_conf import CorosyncConf
+from .settings import DEFAULT_PORT, canonical_address, effective_settings, link_numbers
+
+_MAX_LINKS: Final = 8
+
+_RELOAD: Final = "and run corosync-cfgtool -R"
+_WAIT: Final = "wait until corosync-cfgtool -s shows every link as connected on every node"
+
+
+def moved_links(old: NodeConfig, new: NodeConfig) -> set[int]:
+    """Return the links on which a machine's address changes."""
+    moved = set()
+    for link in old.links.keys() & new.links.keys():
+        if canonical_address(old.links[link]) != canonical_address(new.links[link]):
+            moved.add(link)
+    return moved
+
+
+class LinkChanges:
+    """The differences between the links of two files.
+
+    Args:
+        old: The current file.
+        new: The target file.
+        machines: The old and the new node entry of each machine that is in both files.
+    """
+
+    def __init__(
+        self, old: CorosyncConf, new: CorosyncConf, machines: Iterable[tuple[NodeConfig, NodeConfig]]
+    ) -> None:
+        old_settings = effective_settings(old)
+        new_settings = effective_settings(new)
+        old_links = link_numbers(old.cluster)
+        new_links = link_numbers(new.cluster)
+        self._old_ports = {link: old_settings[f"totem.interface.{link}.mcastport"] for link in old_links}
+        self._new_ports = {link: new_settings[f"totem.interface.{link}.mcastport"] for link in new_links}
+        self._has_names = all(node.name for node in old.cluster.nodes)
+
+        self._modified: set[int] = set()
+        for old_node, new_node in machines:
+            self._modified |= moved_links(old_node, new_node)
+        for link in old_links & new_links:
+            for name in ("mcastport", "knet_transport"):
+                key = f"totem.interface.{link}.{name}"
+                if old_settings.get(key) != new_settings.get(key):
+                    self._modified.add(link)
+        self._added = new_links - old_links
+        self._removed = old_links - new_links
+        self._unchanged = (old_links & new_links) - self._modified
+
+    def __bool__(self) -> bool:
+        return bool(self._modified or self._added or self._removed)
+
+    def steps(self) -> list[str] | None:
+        """Return the steps after which the new file can be reloaded, or None if no link number is free."""
+        if not self:
+            return []
+        # A link must also be removed first if a new link takes over its port.
+        blocking = {link for link in self._removed if self._old_ports[link] in self._new_ports.values()}
+        to_remove = self._modified | blocking
+        steps = []
+        if not self._unchanged:
+            bridges = {link for link in self._added if self._new_ports[link] not in self._old_ports.values()}
+            if not bridges:
+                return self._steps_with_temporary_link()
+            steps.append(self._add_step(f"{_name_links(bridges)} from the new file"))
+        if to_remove:
+            steps.append(_remove_step(to_remove))
+        return steps
+
+    def _steps_with_temporary_link(self) -> list[str] | None:
+        free_numbers = set(range(_MAX_LINKS)).difference(self._old_ports, self._new_ports)
+        if not free_numbers:
+            return None
+        link = min(free_numbers)
+        used_ports = {*self._old_ports.values(), *self._new_ports.values()}
+        port = next(port for port in count(DEFAULT_PORT + link) if port not in used_ports)
+        temporary = (
+            f"a temporary link {link} with the current addresses of link {min(self._old_ports)} "
+            f"and mcastport {port}"
+        )
+        return [
+            self._add_step(temporary),
+            _remove_step(self._old_ports),
+            f"add {_name_links(self._new_ports)} from the new file on all nodes, {_RELOAD}; {_WAIT}",
+        ]
+
+    def _add_step(self, links: str) -> str:
+        if not self._has_names:
+            # corosync does not start with several links unless every node has a name.
+            return f"set each node's name to its host name, add {links} on all nodes, {_RELOAD}; {_WAIT}"
+        return f"add {links} on all nodes, {_RELOAD}; {_WAIT}"
+
+
+def _remove_step(links: Collection[int]) -> str:
+    text = f"remove {_name_links(links)} on all nodes, {_RELOAD} (a link cannot be modified in place)"
+    if 0 in links:
+        text += "; without ring0_addr, each node's name must be its host name"
+    return text
+
+
+def _name_links(links: Collection[int]) -> str:
+    noun = "link" if len(links) == 1 else "links"
+    return f"{noun} {', '.join(map(str, sorted(links)))}"

@@ -1,0 +1,336 @@
+"""Plan the change from one corosync.conf to another while the cluster keeps running.
+
+Each reload changes as little as possible. The order is:
+
+1. Stop the quorum device, if its settings change.
+2. Change the links (see `link_changes`).
+3. Add and remove nodes, one at a time. A machine that gets a new node id is removed and added again, because
+   corosync only reads its id at startup.
+4. Reload the new file.
+5. Restart the nodes one at a time, if a setting is only read at startup.
+6. Start the quorum device.
+
+Nodes are normally added before others are removed. If the links change as well, departing nodes are removed
+first, because the new file has no addresses for them. After each step, the model determines how many further
+node failures the cluster tolerates. `settings` classifies the changed keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from ..cluster import ClusterConfig, NodeConfig
+from ..cluster.config import QUORUM_OPTIONS
+from ..cluster.corosync_conf import CorosyncConf
+from .descriptions import format_nodeids
+from .devices import DeviceKind
+from .failures import FailureAnalysis
+from .healthy_cluster import HealthyCluster
+from .link_changes import LinkChanges, moved_links
+from .qdevice_keys import device_kind
+from .settings import Method, differing_keys, effective_settings, link_numbers, method_for
+
+NO_QUORUM: Final = -1
+
+_RELOAD: Final = "and run corosync-cfgtool -R on a running node"
+_WAIT_FOR_ALL: Final = "quorum.wait_for_all"
+
+
+@dataclass(frozen=True)
+class Step:
+    """One migration step. `survives` is the number of node failures tolerated afterwards, or `NO_QUORUM`."""
+
+    text: str
+    survives: int
+
+    @property
+    def is_quorate(self) -> bool:
+        return self.survives != NO_QUORUM
+
+    @property
+    def state(self) -> str:
+        """A human-readable description of the cluster after this step."""
+        if not self.is_quorate:
+            return "no quorum"
+        if self.survives == 0:
+            return "quorate; survives no further failure"
+        if self.survives == 1:
+            return "quorate; survives any one further failure"
+        return f"quorate; survives any {self.survives} further failures"
+
+
+@dataclass(frozen=True)
+class Plan:
+    """A migration plan.
+
+    Attributes:
+        steps: The steps in order. Empty if no classified setting changes.
+        not_checked: The changed keys for which it is unknown how a running cluster can apply them.
+    """
+
+    steps: tuple[Step, ...]
+    not_checked: tuple[str, ...] = ()
+
+    @property
+    def keeps_quorum(self) -> bool:
+        return all(step.is_quorate for step in self.steps)
+
+
+def plan_migration(old: CorosyncConf, new: CorosyncConf) -> Plan:
+    """Return the steps that take a running cluster from `old` to `new`."""
+    return _Planner(old, new).plan()
+
+
+class _Planner:
+    """Builds a plan while tracking the configuration of the running cluster."""
+
+    def __init__(self, old: CorosyncConf, new: CorosyncConf) -> None:
+        self._old = old.cluster
+        self._new = new.cluster
+        self._is_knet = effective_settings(old)["totem.transport"] == "knet"
+        self._changed_keys = differing_keys([old, new])
+        self._successors = _match_machines(self._old, self._new)
+        machines = [(self._old.node(nodeid), node) for nodeid, node in self._successors.items()]
+        self._moved_nodes = [before.nodeid for before, after in machines if moved_links(before, after)]
+        # Without knet, a node changes its address by leaving and rejoining rather than through another link.
+        self._links = LinkChanges(old, new, machines if self._is_knet else [])
+
+        # The new configuration as running nodes see it: options that are read at startup keep their values.
+        startup = {
+            option.name: getattr(self._old, option.name) for option in QUORUM_OPTIONS if option.at_start
+        }
+        self._reloaded = replace(self._new, **startup)
+        self._current = self._old
+        self._has_old_links = bool(self._links)
+        self._has_new_file = False
+        self._steps: list[Step] = []
+
+    def plan(self) -> Plan:
+        if reason := self._reason_for_full_stop():
+            # Every change takes effect on a full restart, so nothing is left unchecked.
+            return Plan(self._full_stop(reason))
+        device_changes = bool(self._keys(Method.RESTART_DEVICE))
+        if device_changes and self._old.device is not None:
+            self._stop_device()
+        if self._links:
+            self._change_links()
+        self._replace_nodes()
+        self._finish(starts_device=device_changes and self._new.device is not None)
+        return Plan(tuple(self._steps), not_checked=tuple(self._keys(None)))
+
+    def _keys(self, method: Method | None) -> list[str]:
+        return [key for key in self._changed_keys if method_for(key) is method]
+
+    def _reason_for_full_stop(self) -> str | None:
+        keys = self._keys(Method.FULL_STOP)
+        if not self._is_knet:
+            keys += self._keys(Method.RECREATE_LINK)
+        if keys:
+            return f"{', '.join(keys)} cannot be changed while corosync is running"
+        if not self._is_knet:
+            if len(self._moved_nodes) > 1 or link_numbers(self._old) != link_numbers(self._new):
+                return (
+                    "udp and udpu support only one link, so it cannot be replaced while corosync is running"
+                )
+        elif self._links and not self._successors:
+            return "the links change, and no machine is in both files"
+        elif self._links.steps() is None:
+            return "all links change, and no link number is free for a temporary link"
+        return None
+
+    def _full_stop(self, reason: str) -> tuple[Step, ...]:
+        stop = "stop corosync on all nodes"
+        if self._old.device is not None:
+            stop += ", along with corosync-qdevice"
+        start = "install the new file and start corosync on all nodes"
+        if self._new.device is not None:
+            start += ", followed by corosync-qdevice"
+        return (
+            Step(f"{stop}: {reason}", NO_QUORUM),
+            Step(start, _tolerated(self._new, wait_for_all=True)),
+        )
+
+    def _add_step(self, text: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
+        self._steps.append(Step(text, _tolerated(self._current, absent, device_runs=device_runs)))
+
+    def _stop_device(self) -> None:
+        self._add_step("stop corosync-qdevice on all nodes", device_runs=False)
+        self._current = replace(self._current, device=None)
+        self._set_nodes(self._current.nodes)
+        self._add_reload("all nodes")
+
+    def _change_links(self) -> None:
+        for node in self._old.nodes:
+            if node.nodeid not in self._successors:
+                self._remove_node(node.nodeid)
+        for text in self._links.steps() or ():
+            self._add_step(text)
+        self._has_old_links = False
+
+    def _replace_nodes(self) -> None:
+        matched = {node.nodeid for node in self._successors.values()}
+        pending = [node for node in self._new.nodes if node.nodeid not in matched]
+        departing = [nodeid for nodeid in self._current.nodeids if not self._stays(nodeid)]
+        pending = self._add_nodes(pending)
+        for nodeid in departing:
+            self._remove_node(nodeid)
+            if nodeid in self._successors:
+                pending.append(self._successors[nodeid])
+            pending = self._add_nodes(pending)
+
+    def _stays(self, nodeid: int) -> bool:
+        """Return whether a node of the old file keeps running while others are added and removed."""
+        successor = self._successors.get(nodeid)
+        if successor is None or successor.nodeid != nodeid:
+            return False
+        return self._is_knet or nodeid not in self._moved_nodes
+
+    def _add_nodes(self, nodes: Sequence[NodeConfig]) -> list[NodeConfig]:
+        """Add the nodes whose ids are currently free, and return the rest."""
+        blocked = []
+        for node in nodes:
+            if node.nodeid in self._current.nodeids:
+                blocked.append(node)
+                continue
+            self._set_nodes([*self._current.nodes, node])
+            self._add_reload(f"all nodes, including node {node.nodeid}", absent=[node.nodeid])
+            self._add_step(f"start corosync on node {node.nodeid}")
+        return blocked
+
+    def _remove_node(self, nodeid: int) -> None:
+        text = f"stop corosync on node {nodeid}"
+        successor = self._successors.get(nodeid)
+        if successor is not None and successor.nodeid != nodeid:
+            text += f", which becomes node {successor.nodeid}"
+        self._add_step(text, absent=[nodeid])
+        self._set_nodes(node for node in self._current.nodes if node.nodeid != nodeid)
+        self._add_reload("the other nodes")
+
+    def _set_nodes(self, nodes: Iterable[NodeConfig]) -> None:
+        """Switch to an intermediate configuration, without the options that assume the final node list."""
+        updated = []
+        for node in nodes:
+            # Nodes that stay get their new votes with the first reload.
+            updated.append(self._successors[node.nodeid] if self._stays(node.nodeid) else node)
+        self._current = replace(
+            self._reloaded,
+            nodes=tuple(updated),
+            expected_votes=None,
+            two_node=False,
+            device=self._current.device,
+        )
+
+    def _add_reload(self, targets: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
+        """Add a step that reloads the current configuration, described relative to the new file."""
+        exceptions = self._differences_from_new_file()
+        self._has_new_file = not exceptions
+        file = "the new file"
+        if exceptions:
+            file += f" (but {' and '.join(exceptions)})"
+        self._add_step(f"install {file} on {targets}, {_RELOAD}", absent=absent, device_runs=device_runs)
+
+    def _differences_from_new_file(self) -> list[str]:
+        differences = []
+        if set(self._current.nodes) != set(self._new.nodes):
+            differences.append(f"with nodes {format_nodeids(sorted(self._current.nodeids))}")
+            # These ids are in the new file too, but with different entries.
+            outdated = set(self._current.nodes).difference(self._new.nodes)
+            if reused := sorted({node.nodeid for node in outdated}.intersection(self._new.nodeids)):
+                differences.append(f"with the old entry for node {', '.join(map(str, reused))}")
+        if self._has_old_links:
+            differences.append("with the old links")
+        for option in ("expected_votes", "two_node", "device"):
+            if getattr(self._current, option) != getattr(self._new, option):
+                differences.append(f"without {option}")
+        return differences
+
+    def _finish(self, *, starts_device: bool) -> None:
+        restart_keys = self._restart_keys()
+        nodes_change = set(self._old.nodes) != set(self._new.nodes)
+        has_changes = nodes_change or any(map(method_for, self._changed_keys))
+        self._current = self._reloaded
+        if starts_device and restart_keys:
+            # Running nodes reject a device while options such as last_man_standing are still active.
+            self._current = replace(self._reloaded, device=None)
+        if has_changes and not self._has_new_file:
+            self._add_reload("all nodes", device_runs=not starts_device)
+        if restart_keys:
+            self._rolling_restart(restart_keys)
+        if starts_device:
+            if not self._has_new_file:
+                self._add_reload("all nodes", device_runs=False)
+            self._add_step("start corosync-qdevice on all nodes")
+
+    def _restart_keys(self) -> list[str]:
+        keys = [key for key in self._keys(Method.ROLLING_RESTART) if key != _WAIT_FOR_ALL]
+        # If wait_for_all was not set at startup, it follows two_node on every reload.
+        if _waits_for_all(self._reloaded) != _waits_for_all(self._new):
+            keys.append(_WAIT_FOR_ALL)
+        return keys
+
+    def _rolling_restart(self, keys: Sequence[str]) -> None:
+        text = (
+            "restart corosync on one node at a time, waiting for each to rejoin: "
+            f"changes to {', '.join(keys)} only take effect at startup"
+        )
+        representatives = [members[0] for members in HealthyCluster(self._current).node_classes()]
+        worst = min(_tolerated(self._current, [nodeid]) for nodeid in representatives)
+        self._steps.append(Step(text, worst))
+        self._current = self._new
+
+
+def _waits_for_all(config: ClusterConfig) -> bool:
+    if config.wait_for_all is None:
+        return config.two_node
+    return config.wait_for_all
+
+
+def _tolerated(
+    config: ClusterConfig,
+    absent: Collection[int] = (),
+    *,
+    device_runs: bool = True,
+    wait_for_all: bool = False,
+) -> int:
+    """Return the number of further node failures that the cluster tolerates, or `NO_QUORUM`."""
+    if set(config.nodeids).issubset(absent):
+        return NO_QUORUM
+    device = device_kind(config) if device_runs else DeviceKind.NONE
+    cluster = HealthyCluster(config, device, absent, wait_for_all=wait_for_all)
+    return FailureAnalysis(cluster).tolerated()
+
+
+def _match_machines(old: ClusterConfig, new: ClusterConfig) -> dict[int, NodeConfig]:
+    """Map the id of each old node to the new node on the same machine, if there is one."""
+    matches: dict[int, NodeConfig] = {}
+    matched_ids: set[int] = set()
+    # Try the most reliable evidence first.
+    for identify in (_by_id_and_address_or_name, _by_address, _by_name, _by_id):
+        candidates: dict[Hashable, NodeConfig] = {}
+        for node in new.nodes:
+            candidates.update(dict.fromkeys(identify(node), node))
+        for node in old.nodes:
+            for key in identify(node):
+                candidate = candidates.get(key)
+                if candidate and node.nodeid not in matches and candidate.nodeid not in matched_ids:
+                    matches[node.nodeid] = candidate
+                    matched_ids.add(candidate.nodeid)
+    return matches
+
+
+def _by_id_and_address_or_name(node: NodeConfig) -> list[Hashable]:
+    return [(node.nodeid, key) for key in _by_address(node) + _by_name(node)]
+
+
+def _by_address(node: NodeConfig) -> list[Hashable]:
+    return list(node.links.items())
+
+
+def _by_name(node: NodeConfig) -> list[Hashable]:
+    return [node.name] if node.name else []
+
+
+def _by_id(node: NodeConfig) -> list[Hashable]:
+    return [node.nodeid]

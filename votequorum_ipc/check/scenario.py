@@ -1,0 +1,240 @@
+"""Scenarios: sequences of events, with the state of the cluster after each. The API calls them stories.
+
+Every counterexample from the search is replayed in the full model, without caching or symmetry reduction,
+and must produce the same result. This verifies the search each time it reports a problem.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from itertools import product
+from typing import Final
+
+from ..cluster import Cluster, ClusterConfig
+from ..cluster.cluster import usually_speaks_first
+from ..cluster.effects import Timer
+from .descriptions import format_nodeids
+from .events import CancelWaitForAll, Event, ExpectedVotes, Leave, Start, Window
+from .partitions import Side, poll_devices, set_expected
+from .states import State
+
+MESSAGE_ORDER_NOTE: Final = "this depends on which member of a new ring sends its state first"
+
+_EVENT_INTERVAL: Final = 0.001
+"""Seconds between replayed events; short enough that no last_man_standing window expires."""
+
+_MAX_REPLAY_ATTEMPTS: Final = 1000
+"""The maximum number of steps that `replay` tries while backtracking."""
+
+
+@dataclass(frozen=True)
+class StoryStep:
+    """One step of a scenario: an event and the state of the cluster after it."""
+
+    event: Event | None
+    """The event, or None for the initial state."""
+    sides: tuple[Side, ...]
+    """The partitions of the running nodes."""
+    down: tuple[int, ...]
+    """The nodes that are not running."""
+
+    @classmethod
+    def of(cls, event: Event | None, sides: Iterable[Side], config: ClusterConfig) -> StoryStep:
+        """Create a step in which all nodes outside of `sides` are down."""
+        sides = tuple(sides)
+        down = set(config.nodeids)
+        for side in sides:
+            down.difference_update(side.members)
+        return cls(event, sides, tuple(sorted(down)))
+
+    @property
+    def quorate(self) -> frozenset[int]:
+        """The quorate nodes of all partitions."""
+        return frozenset(nodeid for side in self.sides for nodeid in side.quorate)
+
+    @property
+    def text(self) -> str:
+        """A human-readable description of the event."""
+        if self.event is not None:
+            return str(self.event)
+        if not self.sides:
+            return "all nodes are down"
+        if not self.down:
+            return "all nodes are up"
+        running = " ".join(str(nodeid) for side in self.sides for nodeid in side.members)
+        return f"nodes {running} have started"
+
+
+Story = tuple[StoryStep, ...]
+"""A scenario, such as a counterexample: the initial state followed by one step per event."""
+
+
+class SearchDisagreesError(AssertionError):
+    """The model cannot reproduce a scenario. If it came from `check`, please report this as a bug."""
+
+
+def story_from_path(config: ClusterConfig, path: Iterable[tuple[Event | None, State]]) -> Story:
+    """Convert a path of the search into a scenario."""
+    steps = []
+    for event, state in path:
+        sides = [
+            Side(part.members, part.quorate, part.waiting_for_all, part.voted_for) for part in state.parts
+        ]
+        steps.append(StoryStep.of(event, sides, config))
+    return tuple(steps)
+
+
+def observe(cluster: Cluster, event: Event | None) -> StoryStep:
+    """Record the current state of a simulated cluster as the step for `event`."""
+    nodes = cluster.nodes
+    sides = []
+    for members in cluster.partitions():
+        quorate = tuple(nodeid for nodeid in members if nodes[nodeid].quorate)
+        waiting = tuple(nodeid for nodeid in members if nodes[nodeid].votequorum.wait_for_all_status)
+        sides.append(Side(members, quorate, waiting))
+    return StoryStep.of(event, sides, cluster.config)
+
+
+def expire_windows(cluster: Cluster) -> Iterator[StoryStep]:
+    """Advance time until no last_man_standing timer is running, and yield a step for each expiry."""
+    while deadlines := _window_deadlines(cluster):
+        earliest = min(deadlines.values())
+        due = tuple(nodeid for nodeid, deadline in deadlines.items() if deadline == earliest)
+        _wait_for_windows(cluster, due)
+        yield observe(cluster, Window(due))
+
+
+def replay(config: ClusterConfig, story: Story) -> Iterator[tuple[StoryStep, Cluster]]:
+    """Replay a scenario in the model.
+
+    If the result depends on which member of a ring sends its state first, an order that reproduces the
+    scenario is chosen.
+
+    Yields:
+        Each step, together with a copy of the simulated cluster after that step.
+
+    Raises:
+        SearchDisagreesError: If no order reproduces the scenario.
+    """
+    # A depth-first search. `path` holds the cluster after each reproduced step, and `alternatives` holds
+    # the untried message orders for each of those steps and the next one.
+    path: list[Cluster] = []
+    alternatives = [_possible_results(Cluster(config), story[0])]
+    furthest = 0
+    for _ in range(_MAX_REPLAY_ATTEMPTS):
+        result = next(alternatives[-1], None)
+        if result is None:
+            alternatives.pop()
+            if not alternatives:
+                break
+            path.pop()
+        elif _quorate_nodes(result) == story[len(path)].quorate:
+            path.append(result)
+            if len(path) == len(story):
+                yield from zip(story, path, strict=True)
+                return
+            furthest = max(furthest, len(path))
+            alternatives.append(_possible_results(result, story[len(path)]))
+    step = story[furthest]
+    raise SearchDisagreesError(
+        f"cannot reproduce step {step.text!r} with quorate nodes {sorted(step.quorate)}; "
+        "please report this bug with your configuration"
+    )
+
+
+def depends_on_message_order(config: ClusterConfig, story: Story) -> bool:
+    """Return whether the scenario's result depends on which ring members send their state first."""
+    cluster = Cluster(config)
+    for step in story:
+        results = list(_possible_results(cluster, step))
+        if any(_quorate_nodes(result) != step.quorate for result in results):
+            return True
+        cluster = results[0]
+    return False
+
+
+def collapse_starts(story: Story) -> Story:
+    """Merge the node starts at the beginning of a scenario into its initial step."""
+    starts = 0
+    for step in story[1:]:
+        if not isinstance(step.event, Start) or len(step.sides) != 1:
+            break
+        starts += 1
+    if starts < 2:
+        return story
+    return (replace(story[starts], event=None), *story[starts + 1 :])
+
+
+def describe_state(step: StoryStep) -> str:
+    """Describe the partitions after a step, for example "{1 2} quorate; down: 3"."""
+    parts = []
+    for side in step.sides:
+        if side.quorate == side.members:
+            status = "quorate"
+        elif side.quorate:
+            status = f"quorate only on {format_nodeids(side.quorate)}"
+        elif side.waiting_for_all:
+            status = "not quorate, waiting for all"
+        else:
+            status = "not quorate"
+        parts.append(f"{{{format_nodeids(side.members)}}} {status}")
+    if step.down:
+        parts.append(f"down: {format_nodeids(step.down)}")
+    return "; ".join(parts)
+
+
+def _quorate_nodes(cluster: Cluster) -> frozenset[int]:
+    return frozenset(nodeid for nodeid, node in cluster.nodes.items() if node.quorate)
+
+
+def _possible_results(cluster: Cluster, step: StoryStep) -> Iterator[Cluster]:
+    """Apply a step to a copy of the cluster for each message order, starting with the usual order."""
+    rings = [side.members for side in step.sides]
+    first_senders = []
+    for members in rings:
+        usual = usually_speaks_first(members)
+        first_senders.append([(usual + offset) % len(members) for offset in range(len(members))])
+    for choice in product(*first_senders):
+        result = copy.deepcopy(cluster)
+        result.speaks_first = dict(zip(rings, choice, strict=True))
+        result.advance(_EVENT_INTERVAL)
+        _apply(result, step)
+        yield result
+
+
+def _apply(cluster: Cluster, step: StoryStep) -> None:
+    match step.event:
+        case Leave(nodeids):
+            cluster.leave(*nodeids)
+        case Window(nodeids):
+            _wait_for_windows(cluster, nodeids)
+        case CancelWaitForAll(nodeids):
+            cluster.cancel_wait_for_all(nodeids[0])
+        case ExpectedVotes(nodeid, expected_votes):
+            set_expected(cluster, nodeid, expected_votes)
+    cluster.kill(*step.down)
+    cluster.partition(*(side.members for side in step.sides))
+    starting = set(cluster.config.nodeids).difference(step.down, cluster.nodes)
+    for nodeid in starting:
+        cluster.disks[nodeid].tracked_expected_votes = 0
+    cluster.up(*starting)
+    if cluster.rules.has_device:
+        poll_devices(cluster, frozenset(nodeid for side in step.sides for nodeid in side.voted_for))
+
+
+def _window_deadlines(cluster: Cluster) -> dict[int, int]:
+    """Return the deadline of each running last_man_standing timer, by node id."""
+    deadlines = {}
+    for nodeid, node in cluster.nodes.items():
+        if Timer.LAST_MAN_STANDING in node.effects.deadlines:
+            deadlines[nodeid] = node.effects.deadlines[Timer.LAST_MAN_STANDING]
+    return deadlines
+
+
+def _wait_for_windows(cluster: Cluster, nodeids: tuple[int, ...]) -> None:
+    """Advance time until the last_man_standing timers of these nodes have expired."""
+    while not _window_deadlines(cluster).keys().isdisjoint(nodeids):
+        next_deadline = cluster.next_deadline() or 0.0
+        cluster.advance(max(0.0, next_deadline - cluster.now))

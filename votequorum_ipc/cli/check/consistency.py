@@ -1,0 +1,36 @@
+"""`check --together`: compare the files of one cluster's nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import click
+
+from ...check.consistency import Difference, differences
+from ...check.report import EXIT_PROBLEM
+from ..common import print_json, printable
+from .inputs import Source
+from .text import print_exit_reason
+
+
+def print_differences(sources: Sequence[Source], *, as_json: bool) -> bool:
+    """Print the relevant differences between the files, and return whether there are any."""
+    found = differences({source.name: source.conf for source in sources})
+    if not found:
+        if not as_json:
+            click.echo(f"the {len(sources)} files are consistent; this report applies to all of them\n")
+        return False
+    if as_json:
+        print_json({"differences": list(map(_difference_json, found))})
+        return True
+    click.echo("the files are inconsistent; fix these differences first\n")
+    for difference in found:
+        click.echo(printable(str(difference)))
+        click.echo(f"  {difference.consequence}")
+    subjects = ", ".join(difference.subject for difference in found)
+    print_exit_reason(EXIT_PROBLEM, f"the files differ in {subjects}")
+    return True
+
+
+def _difference_json(difference: Difference) -> dict[str, object]:
+    return {"what": difference.subject, "values": difference.values, "follows": difference.consequence}

@@ -1,0 +1,84 @@
+"""`check --from`: print the steps from one corosync.conf to another."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+
+import click
+
+from ...check import Report
+from ...check.migration import Plan, Step, plan_migration
+from ...check.report import BUILT_IN_NAMES, EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM
+from ..common import print_json, printable
+from .inputs import load_property, read_file
+from .options import Options
+from .results import check_all, exit_reason
+from .text import print_exit_reason
+from .usage import validate_property_names
+
+
+def report_migration(old_file: Path, options: Options) -> int:
+    """Print the plan and a summary of the new file, and return the exit status."""
+    old = read_file(old_file, options.release)
+    new = read_file(options.files[0], options.release)
+    properties = [load_property(spec) for spec in options.properties]
+    validate_property_names([*BUILT_IN_NAMES, *(prop.name for prop in properties)], options)
+
+    plan = plan_migration(old.conf, new.conf)
+    old_report, new_report = check_all([old, new], properties, options, find_remedies=False)
+    status, reason = _exit_status(plan, old_report, new_report, options.accepted)
+    summary = new_report.summary.replace("see below", "run check on it for details")
+    if options.as_json:
+        print_json(
+            {
+                "keeps_quorum": plan.keeps_quorum,
+                "steps": list(map(_step_json, plan.steps)),
+                "not_checked": list(plan.not_checked),
+                "summary": summary,
+                "exit_code": status,
+                "reason": reason,
+            }
+        )
+        return status
+
+    click.echo(_headline(plan))
+    for number, step in enumerate(plan.steps, 1):
+        click.echo(f"{number:4}. {printable(step.text)}")
+        click.echo(f"      {step.state}")
+    for key in plan.not_checked:
+        click.echo(f"not checked: {printable(key)}")
+    click.echo(f"the new file: {summary}")
+    print_exit_reason(status, reason)
+    return status
+
+
+def _exit_status(plan: Plan, old: Report, new: Report, accepted: Collection[str]) -> tuple[int, str]:
+    """Return the exit status and the reason for it. Only regressions from the old file count."""
+    for number, step in enumerate(plan.steps, 1):
+        if not step.is_quorate:
+            return EXIT_PROBLEM, f"the cluster loses quorum in step {number}"
+
+    ignored = {*accepted, *(verdict.name for verdict in old.bad)}
+    new_status = new.exit_code_accepting(ignored)
+    if new_status == EXIT_PROBLEM:
+        return EXIT_PROBLEM, f"the new file introduces a problem: {exit_reason(new, ignored)}"
+    if plan.not_checked:
+        return EXIT_INCONCLUSIVE, f"changes to these keys were not checked: {', '.join(plan.not_checked)}"
+    if new_status == EXIT_INCONCLUSIVE and old.exit_code_accepting(ignored) == EXIT_OK:
+        return EXIT_INCONCLUSIVE, f"the check of the new file is inconclusive ({exit_reason(new, ignored)})"
+    return EXIT_OK, ""
+
+
+def _headline(plan: Plan) -> str:
+    if not plan.keeps_quorum:
+        return "the cluster loses quorum during the change"
+    if plan.not_checked:
+        return "the plan is incomplete: it is unknown how a running cluster can apply some of the changes"
+    if not plan.steps:
+        return "nothing changes: both files have the same effective settings"
+    return "the cluster keeps quorum during the change"
+
+
+def _step_json(step: Step) -> dict[str, object]:
+    return {"step": step.text, "quorate": step.is_quorate, "survives": step.survives}

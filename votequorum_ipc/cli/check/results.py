@@ -1,0 +1,154 @@
+"""Run the checks, and derive the exit status from their results."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+import click
+
+from ...check import Bounds, DeviceKind, Property, Report, Stopped, check
+from ...check.availability import Estimate
+from ...check.qdevice_keys import device_kind, startup_error, unchecked_device_settings
+from ...check.remedies import with_remedies
+from ...check.report import EXIT_INCONCLUSIVE, EXIT_OK, EXIT_PROBLEM, summarize_problem
+from ...check.report_json import availability_json, report_json
+from ...check.search import MIN_SECONDS
+from ...node.json_values import status_json
+from .inputs import Source
+from .options import Options, combine_probabilities, validate_components
+from .progress import ProgressPrinter, show_status
+from .running import describe_status, runtime_changes
+
+_SEARCH_SHARE: Final = 0.8
+"""The fraction of the time limit that the search may use. The rest is reserved for remedies."""
+
+_SECONDS_PER_REMEDY: Final = 5.0
+
+
+@dataclass(frozen=True)
+class Result:
+    """Everything that is reported about one configuration. `estimate` is None without `--down`."""
+
+    source: Source
+    report: Report
+    estimate: Estimate | None
+
+    @property
+    def warnings(self) -> list[str]:
+        """Likely mistakes in the configuration."""
+        conf = self.source.conf
+        warnings = list(conf.warnings)
+        if error := startup_error(conf.cluster):
+            warnings.append(f"corosync-qdevice does not start: {error}")
+        if self.source.status is not None:
+            warnings.extend(runtime_changes(conf.cluster, self.source.status))
+        return warnings
+
+    @property
+    def not_checked(self) -> list[str]:
+        """Factors that affect this particular cluster but are outside the model."""
+        conf = self.source.conf
+        return [*conf.not_looked_at, *unchecked_device_settings(conf.cluster)]
+
+    def closing_sections(self) -> dict[str, list[str]]:
+        """Return the lists at the end of the text and HTML reports, by heading."""
+        sections = {}
+        if before_upgrade := self.source.conf.before_upgrade:
+            sections["Before upgrading beyond corosync 3.1.10"] = [before_upgrade]
+        sections["Not checked"] = [*self.not_checked, "fencing"]
+        if self.source.status is not None:
+            sections["Current state"] = describe_status(self.source.status)
+        return sections
+
+    def to_json(self) -> dict[str, Any]:
+        status = self.source.status
+        return {
+            "name": self.source.name,
+            "warnings": self.warnings,
+            "not_looked_at": self.not_checked,
+            "before_upgrade": self.source.conf.before_upgrade,
+            **report_json(self.report),
+            "running": None if status is None else status_json(status),
+            "availability": None if self.estimate is None else availability_json(self.estimate.availability),
+        }
+
+
+def check_all(
+    sources: Sequence[Source], properties: Sequence[Property], options: Options, *, find_remedies: bool
+) -> list[Report]:
+    """Check each configuration, dividing the remaining time evenly among those that are left."""
+    deadline = time.monotonic() + options.seconds
+    reports = []
+    for index, source in enumerate(sources):
+        seconds = max(MIN_SECONDS, deadline - time.monotonic()) / (len(sources) - index)
+        reports.append(_check(source, properties, options, seconds, find_remedies))
+    return reports
+
+
+def estimate_availability(source: Source, options: Options) -> Estimate | None:
+    """Return the estimate requested with `--down`, or None."""
+    if not options.down:
+        return None
+    config = source.conf.cluster
+    probabilities = combine_probabilities(options.down)
+    try:
+        validate_components(probabilities, config.nodeids, len(options.sites))
+        return Estimate(config, probabilities, device=_device(source, options), sites=options.sites)
+    except ValueError as error:
+        raise click.UsageError(f"{source.name}: {error}") from None
+
+
+def exit_status(results: Sequence[Result], accepted: Collection[str]) -> tuple[int, str]:
+    """Return the most severe exit status among the results, and the reason for it."""
+    for status in (EXIT_PROBLEM, EXIT_INCONCLUSIVE):
+        for result in results:
+            if result.report.exit_code_accepting(accepted) != status:
+                continue
+            reason = exit_reason(result.report, accepted)
+            if len(results) > 1:
+                reason = f"{result.source.name}: {reason}"
+            return status, reason
+    return EXIT_OK, ""
+
+
+def exit_reason(report: Report, accepted: Collection[str]) -> str:
+    """Explain why a report has a nonzero exit status."""
+    problems = [verdict.name for verdict in report.bad if verdict.name not in accepted]
+    if problems:
+        return "; ".join(map(summarize_problem, problems))
+    inconclusive = [verdict.name for verdict in report.inconclusive if verdict.name not in accepted]
+    return f"not settled: {', '.join(inconclusive)}"
+
+
+def _device(source: Source, options: Options) -> DeviceKind | None:
+    if options.device:
+        return DeviceKind(options.device)
+    return device_kind(source.conf.cluster)
+
+
+def _check(
+    source: Source, properties: Sequence[Property], options: Options, seconds: float, find_remedies: bool
+) -> Report:
+    deadline = time.monotonic() + seconds
+    report = check(
+        source.conf.cluster,
+        device=_device(source, options),
+        bounds=Bounds(faults=options.faults, seconds=seconds * _SEARCH_SHARE),
+        properties=properties,
+        operator=options.operator,
+        progress=ProgressPrinter(),
+        absent=source.conf.absent,
+    )
+    show_status("")
+    if not find_remedies or report.effort.stopped is Stopped.INTERRUPTED:
+        return report
+    return with_remedies(
+        report,
+        seconds=_SECONDS_PER_REMEDY,
+        processes=options.processes,
+        total_seconds=deadline - time.monotonic(),
+        absent=source.conf.absent,
+    )
