@@ -90,7 +90,7 @@ async def test_tasks_that_share_the_events_of_a_handle_are_warned_once(simulated
 
     async with Votequorum.initialize() as vq:
         await vq.trackstart()
-        with pytest.warns(UserWarning, match="each event goes to one of them") as warned:  # noqa: PT031
+        with pytest.warns(UserWarning, match="several tasks or threads are iterating") as warned:  # noqa: PT031
             async with task_group() as group:
                 for _ in range(3):
                     group.start(follow)

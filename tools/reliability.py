@@ -1,6 +1,6 @@
-"""The figures in docs/reliability.md: `python -m tools.reliability [NAME...]`.
+"""Measure the figures in docs/reliability.md: `python -m tools.reliability [NAME...]`.
 
-Each figure is a function that prints a line for the document. Timings depend on the machine.
+Each measurement is a function that prints its result. Timings depend on the machine.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ TRANSPORTS: tuple[Transport, ...] = ("shm", "socket")
 
 @contextlib.contextmanager
 def corosync(transport: Transport) -> Iterator[Daemon]:
-    """A daemon; the calling thread is in its network namespace."""
+    """Start a daemon, and move the calling thread into its network namespace."""
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         daemon = stack.enter_context(one_node(Config(transport=transport), directory))
@@ -50,12 +50,12 @@ def corosync(transport: Transport) -> Iterator[Daemon]:
 
 
 def spread(seconds: Sequence[float]) -> str:
-    """Median and maximum in milliseconds."""
-    return f"median {statistics.median(seconds) * 1e3:.2f} ms, longest {max(seconds) * 1e3:.2f} ms"
+    """Format the median and the maximum in milliseconds."""
+    return f"median {statistics.median(seconds) * 1e3:.2f} ms, maximum {max(seconds) * 1e3:.2f} ms"
 
 
 async def until_library(times: int = 10) -> None:
-    """The time from the closing of the sockets, seen by another thread, to the end of each waiting call."""
+    """Measure how long pending calls take to fail after another thread sees the sockets close."""
     for transport in TRANSPORTS:
         taken: list[float] = []
         for _ in range(times):
@@ -64,7 +64,7 @@ async def until_library(times: int = 10) -> None:
                     daemon.signal(signal.SIGSTOP)
                     async with trio.open_nursery() as nursery:
                         for call in [handle.getinfo] * 50 + [handle.next_event] * 3:
-                            nursery.start_soon(_note_end, call, taken)
+                            nursery.start_soon(_record_end, call, taken)
                         await trio.testing.wait_all_tasks_blocked()
                         closed = _Observer(daemon)
                         daemon.signal(signal.SIGKILL)
@@ -91,35 +91,33 @@ class _Observer(threading.Thread):
         return self._closed
 
 
-async def _note_end(call: Callable[[], Awaitable[Any]], ends: list[float]) -> None:
+async def _record_end(call: Callable[[], Awaitable[Any]], ends: list[float]) -> None:
     await code_of(call())
     ends.append(time.perf_counter())
 
 
 async def deadlines(times: int = 100) -> None:
-    """How long after its deadline a call to a frozen daemon returns, minus the time without a CPU."""
+    """Measure how late a call to a frozen daemon times out, excluding time spent waiting for a CPU."""
     for transport in TRANSPORTS:
         with corosync(transport) as daemon:
             async with await Votequorum.initialize() as handle:
                 late = []
                 with daemon.frozen():
                     for _ in range(times):
-                        deadline, waited = trio.current_time() + 0.02, waited_for_a_cpu()
+                        deadline, waited = trio.current_time() + 0.02, run_queue_seconds()
                         with trio.move_on_at(deadline):
                             await handle.getinfo()
-                        late.append(trio.current_time() - deadline - (waited_for_a_cpu() - waited))
+                        late.append(trio.current_time() - deadline - (run_queue_seconds() - waited))
         print(f"after the deadline of 20 ms, frozen daemon, {transport}, {times} calls: {spread(late)}")
 
 
-def waited_for_a_cpu() -> float:
-    """Seconds in which this process was ready to run but had no CPU."""
+def run_queue_seconds() -> float:
+    """Return the total time that this process has spent on the run queue, in seconds."""
     return int(Path("/proc/self/schedstat").read_text().split()[1]) / 1e9
 
 
 async def watcher(times: int = 10) -> None:
-    """The time from the daemon's death to the view that reports it, and from its readiness to the view of its
-    state.
-    """
+    """Measure how long a watcher takes to report that the daemon has died, and that it is ready again."""
     lost, found = [], []
     with corosync("shm") as daemon:
         async with watch_quorum() as watched:
@@ -140,56 +138,54 @@ async def watcher(times: int = 10) -> None:
                         break
                 found.append(time.perf_counter() - start)
     print(f"watch_quorum, SIGKILL to unknown, {times} times: {spread(lost)}")
-    print(f"watch_quorum, daemon ready to its state shown, {times} times: {spread(found)}")
+    print(f"watch_quorum, daemon ready to first view, {times} times: {spread(found)}")
 
 
 async def checks() -> None:
-    """The cost of checking the lengths of the shared files."""
+    """Measure the cost of one check of the shared files' sizes."""
     for transport in TRANSPORTS:
         with corosync(transport):
             async with await Votequorum.initialize() as handle:
                 check = handle.connection._transport.check_lengths
                 best = min(timeit.repeat(check, number=1000, repeat=20)) / 1000
-        print(f"a check of the files' lengths, {transport}: {best * 1e6:.1f} us")
+        print(f"one file size check, {transport}: {best * 1e6:.1f} us")
 
 
 async def calls(times: int = 15) -> None:
-    """The cost of calls with and without the checks of the files' lengths, alternating: a median of best
-    rounds.
-    """
+    """Compare calls with and without the file size checks, in alternating best-of-three rounds."""
     message = wire.GETINFO.encode(nodeid=1)
 
-    async def ask(connection: Connection, count: int) -> None:
+    async def sequential(connection: Connection, count: int) -> None:
         for _ in range(count):
             await connection.request(message, response_size=wire.GETINFO_RESPONSE.fixed_size)
 
-    async def at_once(connection: Connection, count: int) -> None:
+    async def concurrent(connection: Connection, count: int) -> None:
         async with trio.open_nursery() as nursery:
             for _ in range(20):
-                nursery.start_soon(ask, connection, count // 20)
+                nursery.start_soon(sequential, connection, count // 20)
 
     for transport in TRANSPORTS:
         with corosync(transport):
             async with await connect("votequorum") as connection:
-                for name, make in (("one after another", ask), ("by 20 tasks", at_once)):
+                for name, run in (("sequentially", sequential), ("from 20 tasks", concurrent)):
                     taken: dict[float, list[float]] = {exchange.LENGTH_CHECK_INTERVAL: [], math.inf: []}
                     for interval in [*taken] * times:
                         exchange.LENGTH_CHECK_INTERVAL = interval  # type: ignore[misc]
                         connection._exchange._check_lengths_at = 0.0
-                        taken[interval].append(min([await _seconds(make, connection) for _ in range(3)]))
-                    with_looks, without = (statistics.median(each) * 1e6 for each in taken.values())
+                        taken[interval].append(min([await _time_per_call(run, connection) for _ in range(3)]))
+                    checked, without = (statistics.median(each) * 1e6 for each in taken.values())
                     exchange.LENGTH_CHECK_INTERVAL = min(taken)  # type: ignore[misc]
-                    print(f"calls {name}, {transport}: {with_looks:.1f} us, {without:.1f} us unchecked")
+                    print(f"calls {name}, {transport}: {checked:.1f} us, {without:.1f} us unchecked")
 
 
-async def _seconds(make: Callable[[Connection, int], Awaitable[None]], connection: Connection) -> float:
+async def _time_per_call(run: Callable[[Connection, int], Awaitable[None]], connection: Connection) -> float:
     start = time.perf_counter()
-    await make(connection, 2000)
+    await run(connection, 2000)
     return (time.perf_counter() - start) / 2000
 
 
 async def event_limit() -> None:
-    """How many events reach the limit, and how much memory they take."""
+    """Measure how many unread events reach the limit, and how much memory they use."""
     async with simulated_cluster(3) as cluster:
         handle = await cluster.connect(1)
         await handle.trackstart()
@@ -204,12 +200,12 @@ async def event_limit() -> None:
 
 
 def resident() -> int:
-    """This process's resident memory in bytes."""
+    """Return this process's resident set size in bytes."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
 async def unread_ring(seconds: float = 2.0) -> None:
-    """What a client that takes no events costs corosync, before its ring is full and after."""
+    """Measure corosync's CPU use while a client leaves events unread, before and after its ring fills."""
     for transport in TRANSPORTS:
         for changes in (100, 1000):
             with corosync(transport) as daemon:
@@ -221,11 +217,11 @@ async def unread_ring(seconds: float = 2.0) -> None:
                     before = cpu_seconds(daemon)
                     await trio.sleep(seconds)
                     spent = (cpu_seconds(daemon) - before) / seconds
-            print(f"{changes} events of 40 bytes untaken, {transport}: corosync uses {spent:.0%} of a CPU")
+            print(f"{changes} events of 40 bytes unread, {transport}: corosync uses {spent:.0%} of a CPU")
 
 
 def cpu_seconds(daemon: Daemon) -> float:
-    """User and system time of a daemon."""
+    """Return the daemon's user plus system CPU time, in seconds."""
     fields = Path(f"/proc/{daemon.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -249,7 +245,7 @@ trio.run(main, sys.argv[1], float(sys.argv[2]))
 
 
 async def truncations(times: int = 200) -> None:
-    """How often a truncation at a random moment kills a client that calls at once, or after a pause."""
+    """Count how often a truncation at a random moment kills a client, for several intervals between calls."""
     async with simulated_cluster(1) as cluster:
         for name, pause in (("without a pause", 0.0), ("10 ms apart", 0.01), ("100 ms apart", 0.1)):
             outcomes = {"MessageError": 0, "Library": 0, "SIGBUS": 0}
@@ -265,17 +261,17 @@ async def _truncate_until_dead(
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     process = await trio.lowlevel.open_process(argv, stdout=subprocess.PIPE, env=environment)
     assert process.stdout
-    said = b""
+    output = b""
     try:
         while sum(outcomes.values()) < times:
-            while b"ready\n" not in said:
+            while b"ready\n" not in output:
                 if not (more := await process.stdout.receive_some()):
                     outcomes["SIGBUS"] += await process.wait() == -signal.SIGBUS
                     return
-                said += more
+                output += more
                 for outcome in ("MessageError", "Library"):
                     outcomes[outcome] += more.decode().split().count(outcome)
-            said = b""
+            output = b""
             await trio.sleep(random.uniform(0.01, 0.03 + pause))
             for path in Path("/dev/shm").glob(f"qb-{os.getpid()}-{process.pid}-*/*"):
                 with contextlib.suppress(OSError):

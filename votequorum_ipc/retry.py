@@ -1,7 +1,7 @@
 """Retrying calls that raise `TryAgain`, with exponential backoff.
 
-The clients pass `TryAgain` on to the caller, except for `Cpg`, which retries `join`, `leave` and `mcast`
-itself. Delays have random jitter, so that nodes that were refused at the same time do not retry in lockstep.
+The clients pass `TryAgain` on to the caller, except that `Cpg` retries by itself and `Cmap` repeats reads.
+Delays have random jitter, so that nodes that were refused at the same time do not retry in lockstep.
 """
 
 from __future__ import annotations
