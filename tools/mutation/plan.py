@@ -37,7 +37,7 @@ _ALSO: Final[Mapping[str, tuple[str, ...]]] = {
     "cluster/votes.py": _MODEL,
     "cluster/node.py": _MODEL,
     "cluster/multicasts.py": _MODEL,
-    "cluster/answers.py": _MODEL,
+    "cluster/requests.py": _MODEL,
     "qdevice/device.py": _DEVICE,
     "qdevice/withdrawal.py": _DEVICE,
     "qdevice/run.py": _DEVICE,

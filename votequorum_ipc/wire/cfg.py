@@ -70,8 +70,8 @@ LOCAL_GET_RESPONSE = MESSAGES.response("local_get", 12, *padded("local_nodeid" /
 RELOAD_CONFIG = MESSAGES.request("reload_config", 7)
 RELOAD_CONFIG_RESPONSE = MESSAGES.response("reload_config", 14)
 
-REOPEN_LOG_FILES = MESSAGES.request("reopen_log_files", 8)
-REOPEN_LOG_FILES_RESPONSE = MESSAGES.response("reopen_log_files", 15)
+REOPEN_LOG_FILES = MESSAGES.request("reopen_log_files", 8, since="3.0.0")
+REOPEN_LOG_FILES_RESPONSE = MESSAGES.response("reopen_log_files", 15, since="3.0.0")
 
 LINK_STATUS = FastStruct(
     "enabled" / c.Int8un,
@@ -85,7 +85,7 @@ LINK_STATUS = FastStruct(
 """`struct corosync_knet_link_status_v1`: 520 bytes."""
 
 NODESTATUSGET = MESSAGES.request(
-    "nodestatusget", 9, *padded("nodeid" / c.Int32un), *padded("version" / c.Int32un)
+    "nodestatusget", 9, *padded("nodeid" / c.Int32un), *padded("version" / c.Int32un), since="3.1.1"
 )
 NODESTATUSGET_RESPONSE = MESSAGES.response(
     "nodestatusget",
@@ -101,6 +101,7 @@ NODESTATUSGET_RESPONSE = MESSAGES.response(
     c.Padding(2),
     "link_status" / c.Bytes(MAX_LINKS * LINK_STATUS.sizeof()),
     c_name="res_lib_cfg_nodestatusget_v1",
+    since="3.1.1",
 )
 """`link_status` is an array of `MAX_LINKS` `LINK_STATUS` structs."""
 NODESTATUSGET_ERROR = MESSAGES.response(
@@ -112,11 +113,11 @@ NODESTATUSGET_ERROR = MESSAGES.response(
 )
 """The response to a failed nodestatusget. It has the usual id, but is shorter."""
 
-TRACKSTART = MESSAGES.request("trackstart", 10, *padded("track_flags" / c.Int8un))
-TRACKSTART_RESPONSE = MESSAGES.response("trackstart", 2)
+TRACKSTART = MESSAGES.request("trackstart", 10, *padded("track_flags" / c.Int8un), since="3.1.1")
+TRACKSTART_RESPONSE = MESSAGES.response("trackstart", 2, since="3.1.1")
 
-TRACKSTOP = MESSAGES.request("trackstop", 11)
-TRACKSTOP_RESPONSE = MESSAGES.response("trackstop", 3)
+TRACKSTOP = MESSAGES.request("trackstop", 11, since="3.1.1")
+TRACKSTOP_RESPONSE = MESSAGES.response("trackstop", 3, since="3.1.1")
 
 TESTSHUTDOWN = MESSAGES.event("testshutdown", 10, *padded("flags" / c.Int32un))
 """The header's `error` is CS_ERR_TIMEOUT if the shutdown was cancelled because replies were missing."""

@@ -66,8 +66,10 @@ TRACK_ADD_RESPONSE = MESSAGES.response("track_add", 7, "track_handle" / c.Int64u
 TRACK_DELETE = MESSAGES.request("track_delete", 8, "track_handle" / c.Int64un)
 TRACK_DELETE_RESPONSE = MESSAGES.response("track_delete", 8, "track_inst_handle" / c.Int64un)
 
-SET_CURRENT_MAP = MESSAGES.request("set_current_map", 9, *padded("map" / c.Int32sn))
-SET_CURRENT_MAP_RESPONSE = MESSAGES.response("set_current_map", 10, c_name="qb_ipc_response_header")
+SET_CURRENT_MAP = MESSAGES.request("set_current_map", 9, *padded("map" / c.Int32sn), since="3.0.0")
+SET_CURRENT_MAP_RESPONSE = MESSAGES.response(
+    "set_current_map", 10, c_name="qb_ipc_response_header", since="3.0.0"
+)
 
 MAP_DEFAULT = 0
 MAP_STATS = 1

@@ -108,7 +108,7 @@ class PlainRun(c.Construct):  # type: ignore[misc]
 
     def pack(self, fields: Mapping[str, Any]) -> bytes:
         """Return the bytes for a mapping that has a value for each of `names`."""
-        values = [fields[name] for name in self.names]
+        values = list(map(fields.__getitem__, self.names))
         for index, encode in self._encoders:
             values[index] = encode(values[index], "")
         return self._struct.pack(*values)
@@ -116,9 +116,12 @@ class PlainRun(c.Construct):  # type: ignore[misc]
     def _parse(self, stream: IO[bytes], context: Context, path: str) -> None:
         data = stream.read(self._struct.size)
         try:
-            context.update(zip(self.names, self.unpack(data), strict=True))
+            values = self.unpack(data)
         except RUN_ERRORS:
             parse_fields(self.fields, io.BytesIO(data), context, path)
+        else:
+            for index, name in enumerate(self.names):
+                context[name] = values[index]
 
     def _build(self, obj: None, stream: IO[bytes], context: Context, path: str) -> None:
         try:
@@ -129,7 +132,7 @@ class PlainRun(c.Construct):  # type: ignore[misc]
         except RUN_ERRORS:
             build_fields(self.fields, stream, context, path)
         else:
-            c.stream_write(stream, data, len(data), path)
+            stream.write(data)
 
 
 def parse_fields(fields: Iterable[c.Construct], stream: IO[bytes], context: Context, path: str) -> None:
@@ -165,8 +168,8 @@ def build_fields(fields: Iterable[c.Construct], stream: IO[bytes], context: Cont
 
 def _record_path(error: Any, field: c.Construct, path: str) -> None:
     """Give an exception from an adapter or a lambda the `path` attribute that construct's own have."""
-    if field.name and getattr(error, "path", None) is None:
-        error.path = f"{path} -> {field.name}"
+    if runs_user_code(field) and getattr(error, "path", None) is None:
+        error.path = f"{path} -> {field.name}" if field.name else path
 
 
 def nested_context(definition: c.Struct, parent: Context, stream: IO[bytes]) -> Context:
@@ -203,8 +206,8 @@ def group_plain_fields(fields: Iterable[c.Construct]) -> list[c.Construct]:
     return steps
 
 
-def needs_container(step: c.Construct) -> bool:
-    """Return whether a step may evaluate `this` expressions, for which a plain dict is no valid context."""
+def runs_user_code(step: c.Construct) -> bool:
+    """Return whether a step may call adapters, lambdas or `this` expressions. These need a full context."""
     if isinstance(step, PlainRun):
         return False
     return step.parsed is not None or type(unnamed(step)) not in _COUNTED_FIELDS

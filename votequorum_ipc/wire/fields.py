@@ -15,7 +15,7 @@ from typing import IO, Any, Final
 import construct as c
 
 from ..types import RingId
-from .exceptions import BuildError, ParseError
+from .exceptions import BuildError, ParseError, TruncatedError
 
 NATIVE_BYTE_ORDER: Final = ("=", "<" if sys.byteorder == "little" else ">")
 """The `struct` prefixes that select this machine's byte order."""
@@ -259,15 +259,19 @@ class CountedField(c.Construct):  # type: ignore[misc]
             if self.count_field is not None:
                 path = f"{path.rpartition(' -> ')[0]} -> {self.count_field}"
             raise ParseError(f"count must be between 0 and {self.most}, got {count}", path)
-        return self._unpack(c.stream_read(stream, count * self.width, path), context)
+        size = count * self.width
+        data = stream.read(size)
+        if len(data) < size:
+            raise TruncatedError(f"expected {size} bytes, got {len(data)}", path)
+        return self._unpack(data, context)
 
     def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
-        count = self.count_items(obj, path)
+        self.count_items(obj, path)
         try:
             data = self._pack(obj, path)
         except (struct.error, TypeError, ValueError) as error:
             raise BuildError(f"invalid value {obj!r}: {error}", path) from None
-        c.stream_write(stream, data, count * self.width, path)
+        stream.write(data)
         return obj
 
     def _length(self, value: Any) -> int:

@@ -140,7 +140,9 @@ class Layout:
             self._extend_byte_arrays(fields)
         try:
             data: bytes = self.construct.build_bytes(fields, self.title)
-        except Exception as error:  # An adapter may raise anything.
+        except Exception as error:
+            if not self._is_from_field(error):
+                raise
             raise self._invalid_param(error, fields) from error
         return data
 
@@ -156,7 +158,9 @@ class Layout:
             data = memoryview(data).tobytes()
         try:
             values = self.construct.parse_values(data, self.title)
-        except Exception as error:  # An adapter may raise anything.
+        except Exception as error:
+            if not self._is_from_field(error):
+                raise
             raise MessageError(reason_of(error), field=self._failed_field(error)) from error
         return tuple.__new__(self.record, values)
 
@@ -221,10 +225,17 @@ class Layout:
                 return InvalidParam(f"{where}: expected {part.type}, got {fields[part.name]!r}")
         return InvalidParam(f"{where}: {reason_of(error)}")
 
-    def _failed_field(self, error: Exception) -> str:
+    def _is_from_field(self, error: Exception) -> bool:
+        """Return whether a field raised an exception, as opposed to a signal handler, for example."""
+        return isinstance(error, c.ConstructError) or self._has_path(error)
+
+    def _has_path(self, error: Exception) -> bool:
         path = getattr(error, "path", None)
-        if isinstance(path, str) and path.startswith(self.title):
-            return field_name(path)
+        return isinstance(path, str) and path.startswith(self.title)
+
+    def _failed_field(self, error: Exception) -> str:
+        if self._has_path(error):
+            return field_name(vars(error)["path"])
         return self.title
 
 

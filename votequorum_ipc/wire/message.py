@@ -20,10 +20,10 @@ from .fast_struct import (
     PlainRun,
     build_fields,
     group_plain_fields,
-    needs_container,
     nested_context,
     parse_fields,
     root_context,
+    runs_user_code,
 )
 from .fields import AS_TUPLES, CountedField, CountOf, fixed_size, unnamed
 from .header import ID_AND_SIZE, REQUEST_HEADER
@@ -87,7 +87,7 @@ class MessageStruct(FastStruct):
         self._defaults = defaults
         body = _body_of(subcons)
         self._steps = group_plain_fields(body)
-        self._needs_container = any(needs_container(step) for step in self._steps)
+        self._needs_container = any(runs_user_code(step) for step in self._steps)
 
         self.value_names: list[str] = []
         for field in body:
@@ -114,6 +114,7 @@ class MessageStruct(FastStruct):
 
         # Most of corosync's messages are a single run, which needs neither a stream nor a context.
         self._only_run: PlainRun | None = None
+        self._fixed_header = ID_AND_SIZE.pack(id_, self.min_size)
         if self.is_fixed_size and not self._needs_container:
             run = PlainRun(body)
             if run.names == self.value_names:
@@ -151,23 +152,26 @@ class MessageStruct(FastStruct):
 
     def parse_values(self, data: bytes, path: str) -> Sequence[Any]:
         """Parse exactly one message, and return the values of `value_names`."""
-        self.check_header(data, path)
-        if self._only_run is not None:
+        run = self._only_run
+        size = len(data)
+        if run is not None and size == self.min_size and ID_AND_SIZE.unpack_from(data) == (self._id, size):
             try:
-                return self._only_run.unpack(data, _HEADER_SIZE)
+                return run.unpack(data, _HEADER_SIZE)
             except RUN_ERRORS:
                 pass  # The general path below reports the field.
+        self.check_header(data, path)
         message = io.BytesIO(data)
         context = self._own_context(message, parsing=True)
         context[AS_TUPLES] = True
-        self._parse_body(message, len(data), context, path)
+        self._parse_body(message, size, context, path)
         return list(map(context.get, self.value_names))
 
     def build_bytes(self, values: Mapping[str, Any], path: str) -> bytes:
         """Build a message, and return its bytes."""
-        if self._only_run is not None and len(values) == len(self.value_names):
+        run = self._only_run
+        if run is not None and len(values) == len(run.names):
             try:
-                return ID_AND_SIZE.pack(self._id, self.min_size) + self._only_run.pack(values)
+                return self._fixed_header + run.pack(values)
             except RUN_ERRORS:
                 pass  # The general path below reports the field.
         message = io.BytesIO()
@@ -181,8 +185,7 @@ class MessageStruct(FastStruct):
         id_, size = ID_AND_SIZE.unpack_from(data)
         if size != length:
             raise ParseError(f"header says {size} bytes, got {length}", f"{path} -> size")
-        if id_ != self._id:
-            self._check_id(id_, path)
+        self._check_id(id_, path)
         if self.is_fixed_size and size != self.min_size:
             raise ParseError(f"expected {self.min_size}, got {size}", f"{path} -> size")
 

@@ -29,8 +29,8 @@ from ...cluster import (
     configuration,
     effective_rules,
 )
-from ...cluster.requests import node_info
 from ...cluster.corosync_conf import CorosyncConf, parse_corosync_conf
+from ...cluster.requests import node_info
 from ...daemon.admission import AccessRule
 from ...daemon.simulation import Simulation, open_simulation
 from ...errors import CsError
