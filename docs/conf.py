@@ -1,8 +1,7 @@
-"""Sphinx's configuration: the site, and the man pages.
+"""Sphinx configuration for the site and the man pages.
 
-Strategy: the source directory is the whole checkout, so that a link between two Markdown files is the same in
-the repository and on the site. `make docs` and `make man` build; warnings are errors. Docstrings are Markdown
-too, and become reStructuredText here.
+The source directory is the whole checkout, so links between Markdown files work both in the repository and on
+the site. Docstrings use Markdown code spans and fences, which are converted to reStructuredText here.
 """
 
 from __future__ import annotations
@@ -15,19 +14,19 @@ from typing import Any, Final
 
 from votequorum_ipc import __version__
 
-# hypothesis is told of trio's random numbers, and warns that it need not look after them.
+# trio registers its random number generator with hypothesis, which warns about that during the build.
 warnings.filterwarnings("ignore", message="It looks like `register_random`")
 sys.path.insert(0, str(Path(__file__).parent / "_site"))
 
 from code_links import link_code  # noqa: E402
-from command_pages import command_pages, write_command_pages  # noqa: E402 - it is beside this file
+from command_pages import command_pages, write_command_pages  # noqa: E402
 
 project = "votequorum_ipc"
 author = "the votequorum_ipc authors"
 version = release = __version__
 root_doc = "docs/index"
 
-extensions = ["myst_parser", "sphinx.ext.autodoc"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon"]
 include_patterns = [
     "README.md",
     "docs/**.md",
@@ -53,11 +52,14 @@ nitpicky = False
 # A single backtick in a docstring is code, and a link where it names something of the library.
 default_role = "py:obj"
 highlight_language = "none"
-# Texts from a terminal are shown as they are: no quotes or dashes of a typesetter.
+# Keep the quotes and dashes in terminal output as they are.
 smartquotes = False
 
 myst_enable_extensions = ["colon_fence", "deflist", "attrs_block"]
 myst_heading_anchors = 4
+
+napoleon_numpy_docstring = False
+napoleon_use_ivar = True
 
 autodoc_member_order = "bysource"
 autodoc_typehints = "signature"
@@ -76,7 +78,7 @@ html_css_files = ["site.css"]
 html_extra_path = ["_site/root"]
 
 man_pages = [(f"docs/man/{page.name}", page.name, page.description, "", 1) for page in command_pages()]
-# The date of a page would make each build another one.
+# Omit the date, so that builds are reproducible.
 today = version
 
 
@@ -85,7 +87,7 @@ def _to_restructured_text(
 ) -> None:
     """A docstring's fences become code blocks, and single backticks that hold no name become literals."""
     if lines and lines[0].startswith("Alias for field number "):
-        # What Python says of a named tuple's field that has no text.
+        # The default docstring of a named tuple's field.
         lines.clear()
     text = re.sub(
         r"^```(\w*)[^\n]*\n(.*?)^```$",
@@ -103,7 +105,7 @@ def _to_restructured_text(
 def _without_private_signature(
     _app: Any, what: str, _name: str, obj: Any, _options: object, _signature: str, _returns: str
 ) -> tuple[str, None] | None:
-    """A class that a function makes has no arguments to show."""
+    """Hide the constructor of a class that users get from a factory function."""
     if what == "class" and (obj.__init__.__doc__ or "").startswith("Not public"):
         return "", None
     return None
@@ -115,7 +117,7 @@ def _to_role(found: re.Match[str]) -> str:
 
 
 def setup(app: Any) -> dict[str, bool]:
-    """What Sphinx calls."""
+    """Register the hooks."""
     app.connect("builder-inited", lambda _app: write_command_pages(for_man=FOR_MAN))
     app.connect("autodoc-process-docstring", _to_restructured_text)
     app.connect("autodoc-process-signature", _without_private_signature)

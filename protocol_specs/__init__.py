@@ -1,11 +1,9 @@
-"""The protocol's specification, and the programs that keep it true.
+"""The protocol specification, and the programs that keep it up to date. This package is not installed.
 
-  libqb-ipc.md votequorum.md quorum.md cmap.md cfg.md    the specification
-  vectors/    frames recorded between corosync and its C clients, one file per service
-  frames      reads and writes those files
-  layouts     walks a construct declaration: offsets, names, and padding
-  generate    writes tables and dumps into the specification, or reports where they have drifted
-  record      records the frames again, with real daemons
-
-This belongs to the repository, not to the installed package.
+vectors/       frames recorded between corosync and its C clients, one file per service
+recorded/      traces of corosync's tools and of Pacemaker
+frames         loads and saves the vectors
+generate       updates the tables and hex dumps in the documents
+record         records the vectors with real daemons, using `scenarios` and `tape`
+conversations  loads and records the traces
 """

@@ -1,8 +1,8 @@
-"""Recordings of what corosync's own programs and Pacemaker say to corosync.
+"""Traces of the IPC traffic of corosync's own tools and of Pacemaker.
 
-Strategy: each file in `recorded/` is a compressed recording of `votequorum_ipc.trace`, with one real node.
-The embedded daemon must answer as corosync did. `python -m protocol_specs.conversations` makes them again, as
-root where corosync is installed, and Pacemaker if that is to be recorded.
+Each file in `recorded/` is a compressed `votequorum-ipc trace` recording from a single real node. Tests check
+that the embedded daemon responds as corosync did. `python -m protocol_specs.conversations` records them
+again. It requires root and corosync, and skips Pacemaker if that is not installed.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ from tests.real.daemon import Daemon, one_node
 from tests.real.waiting import eventually
 from votequorum_ipc.fuzzing import conversations
 from votequorum_ipc.strategies.steps import Step
-from votequorum_ipc.trace.following import Following
 from votequorum_ipc.trace.messages import Client, Seen, SeenCall, SeenEvent
 from votequorum_ipc.trace.recording import Recorder, read
+from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire import Kind
 
 DIRECTORY: Final = Path(__file__).parent / "recorded"
 
 CONFIG: Final = Config()
-"""The node that they were recorded with."""
+"""The configuration of the recorded node."""
 
 COMMANDS: Final = {
     "quorumtool": ("corosync-quorumtool -s", "corosync-quorumtool -l", "corosync-quorumtool -e 1"),
@@ -51,22 +51,22 @@ COMMANDS: Final = {
 
 
 def conversation(name: str) -> list[Seen]:
-    """A recorded conversation: "quorumtool", "pacemaker" and so on."""
+    """Load one recording, such as "quorumtool" or "pacemaker"."""
     return [*read(DIRECTORY / f"{name}.pcap.gz")]
 
 
 def steps() -> list[tuple[Step, ...]]:
-    """What each client in them sent, for attacks to begin with."""
+    """Return the requests of each recorded client, as seeds for fuzzing."""
     return [steps for path in sorted(DIRECTORY.iterdir()) for steps in conversations(path)]
 
 
 def names() -> list[str]:
-    """All conversations that were recorded."""
+    """Return the names of all recordings."""
     return sorted(path.name.removesuffix(".pcap.gz") for path in DIRECTORY.iterdir())
 
 
 def messages() -> Iterator[tuple[str, Kind, bytes]]:
-    """Every message in all of them, with its service."""
+    """Yield the service, kind and bytes of every recorded message."""
     for name in names():
         for seen in conversation(name):
             service = seen.client.service
@@ -86,17 +86,17 @@ def _without_origin(client: Client) -> Client:
     return Client(replace(client.program, origin=""), client.service)
 
 
-def _record(name: str, daemon: Daemon, speak: Callable[[], None]) -> None:
-    """Write down what is said to a daemon while `speak` runs."""
-    with tempfile.TemporaryDirectory() as directory, Following(daemon.pid) as following:
+def _record(name: str, daemon: Daemon, workload: Callable[[], None]) -> None:
+    """Record a daemon's traffic while `workload` runs."""
+    with tempfile.TemporaryDirectory() as directory, Tracer(daemon.pid) as tracer:
         path = Path(directory) / "file"
         with contextlib.closing(Recorder(path)) as recorder:
-            following.look()
-            speaking = threading.Thread(target=speak)
-            speaking.start()
-            while speaking.is_alive() or len(following):
-                for seen in following.look():
-                    # Where it was recorded is nobody's business.
+            tracer.poll()
+            thread = threading.Thread(target=workload)
+            thread.start()
+            while thread.is_alive() or len(tracer):
+                for seen in tracer.poll():
+                    # Keep details of the recording machine out of the repository.
                     recorder.add(replace(seen, client=_without_origin(seen.client)))
         DIRECTORY.mkdir(exist_ok=True)
         (DIRECTORY / f"{name}.pcap.gz").write_bytes(gzip.compress(path.read_bytes(), mtime=0))
@@ -108,7 +108,7 @@ def _run_each(commands: Sequence[str], daemon: Daemon) -> None:
 
 
 def _pacemaker(daemon: Daemon) -> None:
-    """Let Pacemaker start, elect its node and end, with files of its own."""
+    """Start Pacemaker with private state, wait for its election, and stop it."""
     daemon.host.run(["sh", "-c", _PREPARE], check=True)
     log = daemon.directory / "pacemaker.log"
     pacemaker = daemon.host.start(["unshare", "--uts", "sh", "-c", "hostname node1; exec pacemakerd"], log)
@@ -128,17 +128,17 @@ _PREPARE: Final = """
 
 
 def main() -> None:
-    """Record them all."""
+    """Record all conversations."""
     if reason := requirements.missing():
         sys.exit(reason)
-    speakers: dict[str, Callable[[Daemon], object]] = {
+    workloads: dict[str, Callable[[Daemon], object]] = {
         name: functools.partial(_run_each, commands) for name, commands in COMMANDS.items()
     }
     if shutil.which("pacemakerd"):
-        speakers["pacemaker"] = _pacemaker
-    for name, speak in speakers.items():
+        workloads["pacemaker"] = _pacemaker
+    for name, workload in workloads.items():
         with tempfile.TemporaryDirectory() as directory, one_node(CONFIG, Path(directory)) as daemon:
-            _record(name, daemon, functools.partial(speak, daemon))
+            _record(name, daemon, functools.partial(workload, daemon))
             print(f"{name}: {len(conversation(name))} calls and events")
 
 

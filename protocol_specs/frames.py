@@ -1,8 +1,8 @@
-"""Recorded frames: the files in `vectors/`, one per service, readable by people and programs.
+"""Load and save the recorded frames in `vectors/`.
 
-Strategy: a file is TOML. A frame's bytes are the lines of a hex dump, an offset and up to 16 bytes each.
-Lines of zeros are left out, as `size` gives the number of bytes. Every frame says in words when it was sent,
-which call of which C client sent it, and over which transport.
+There is one TOML file per service. A frame's bytes are stored as a hex dump with up to 16 bytes per line.
+Lines of zeros are omitted, and `size` gives the total length. Each frame also records the circumstances, the
+C function that sent it, and the transport.
 """
 
 from __future__ import annotations
@@ -20,8 +20,7 @@ from votequorum_ipc.wire.setup import CHUNK_HEADER, CONTROL_BLOCK, RING_HEADER
 VECTORS: Final = Path(__file__).parent / "vectors"
 
 REFUSAL: Final = "refusal"
-"""The `message` of a bare response header with id 0, the answer to a request that the daemon refused.
-"""
+"""The `message` of a bare response header with id 0, with which the daemon rejects an unknown request."""
 
 STRUCTURES: Final = {"ring header": RING_HEADER, "chunk header": CHUNK_HEADER, "control block": CONTROL_BLOCK}
 """The recorded structures of shared memory."""
@@ -47,7 +46,7 @@ class Frame:
     case: str
     """Distinguishes it from other frames of the same message."""
     context: str
-    """The situation, in words."""
+    """A description of the circumstances."""
     client: str
     """The C client, and its call."""
     transport: str
@@ -59,24 +58,24 @@ class Frame:
 
 
 def layout_of(service: str, frame: Frame) -> Layout | None:
-    """The layout that a frame's message names; None for a refusal and for structures."""
+    """Return a frame's layout, or None for a refusal or a shared memory structure."""
     return next((layout for layout in SERVICES[service] if str(layout) == frame.message), None)
 
 
 @functools.cache
 def load(service: str) -> tuple[Frame, ...]:
-    """The frames of a service; "setup" has those that set a connection up, the same for every service."""
+    """Return the frames of a service. "setup" has the handshake, which is the same for all services."""
     document = tomllib.loads(_path(service).read_text())
     return tuple(_frame(entry) for entry in document["frame"])
 
 
 def origin(service: str) -> Origin:
-    """The versions and the machine that a service's frames were recorded with."""
+    """Return the versions and the machine that a service's frames were recorded with."""
     return Origin(**tomllib.loads(_path(service).read_text())["recorded_with"])
 
 
 def find(service: str, message: str, case: str) -> Frame:
-    """One frame. Raises KeyError if it does not exist."""
+    """Return one frame, or raise `KeyError`."""
     for frame in load(service):
         if (frame.message, frame.case) == (message, case):
             return frame
@@ -87,7 +86,7 @@ def save(service: str, origin: Origin, frames: Iterable[Frame]) -> None:
     """Write a service's file."""
     parts = [
         f"# Frames of {service}, recorded between corosync and its C clients by protocol_specs/record.py.",
-        "# Lines of `bytes` that hold nothing but zeros are left out; `size` counts them.",
+        "# Lines of `bytes` that contain only zeros are omitted; `size` includes them.",
         "",
         "[recorded_with]",
         *(f"{key} = {_quoted(value)}" for key, value in asdict(origin).items()),
@@ -100,14 +99,14 @@ def save(service: str, origin: Origin, frames: Iterable[Frame]) -> None:
 
 
 def hex_lines(data: bytes) -> list[str]:
-    """A hex dump of `data` without the lines that are all zero."""
+    """Return a hex dump of `data`, without the lines that are all zero."""
     starts = range(0, len(data), _ROW)
     rows = [(start, data[start : start + _ROW]) for start in starts]
     return [f"{start:04x}  {row.hex(' ')}" for start, row in rows if any(row)]
 
 
 def from_hex_lines(size: int, lines: Sequence[str]) -> bytes:
-    """The inverse of `hex_lines`. ValueError for lines that do not fit."""
+    """Convert the result of `hex_lines` back to bytes. Raise `ValueError` if a line does not fit."""
     data = bytearray(size)
     for line in lines:
         offset, _, row = line.partition(" ")

@@ -1,13 +1,12 @@
-"""Writes tables and dumps into the specification: `python -m protocol_specs.generate [--check]`.
+"""Update the tables and hex dumps in the specification: `python -m protocol_specs.generate [--check]`.
 
-Strategy: this program writes the text between a pair of markers such as
+This program replaces the text between pairs of markers such as
 
   <!-- layout: votequorum / getinfo response -->  ...  <!-- /layout -->
 
-It takes offsets and types from the construct declarations, and dumps from the recorded frames. People write
-the rest, including the meaning of each field: that column is read before a table is rewritten. A new field
-gets the meaning "?", which is an error until somebody replaces it. `--check` writes nothing and reports what
-has drifted.
+Offsets and types come from the construct definitions, and dumps from the recorded frames. The "meaning"
+column is written by hand and preserved. A new field gets the meaning "?", which is an error until it is
+replaced. `--check` only reports outdated documents.
 
   layout: SERVICE / MESSAGE          the table of a message, or of `setup / ring header`
   frame: SERVICE / MESSAGE / CASE    the annotated dump of a recorded frame
@@ -49,14 +48,14 @@ _HEADERS: Final = {
 
 
 class Drift(Exception):
-    """The specification cannot be written as it is; the text says why."""
+    """A marker in the specification is invalid."""
 
 
 # --- tables -----------------------------------------------------------------------------------------------
 
 
 def _layout_table(subject: str, old: str) -> Iterator[str]:
-    """The table of a message; meanings are kept."""
+    """Yield the table of a message, preserving the meanings in `old`."""
     service, message = _parts(subject, 2)
     meanings = {found[1]: found[2].strip() for line in old.splitlines() if (found := _ROW.match(line))}
     declaration, summary, header = _declared(service, message)
@@ -78,7 +77,7 @@ def _layout_table(subject: str, old: str) -> Iterator[str]:
 
 
 def whole_size(declaration: c.Struct) -> str:
-    """The size of such a message in bytes, such as "48 + 4 * view_list_entries"."""
+    """Return the size of a message as a formula, such as "48 + 4 * view_list_entries"."""
     *_, end = parts(c.Struct(*declaration.subcons, "end" / c.Pass))
     return end.offset
 
@@ -104,7 +103,7 @@ def _header_text(service: str, message: str, declaration: c.Struct) -> str:
 
 
 def _messages_table(service: str, old: str) -> Iterator[str]:
-    """All messages of a service."""
+    """Yield the table of a service's messages."""
     yield "| id | | message | bytes | since |"
     yield "|---|---|---|---|---|"
     for layout in SERVICES[service]:
@@ -115,12 +114,11 @@ def _messages_table(service: str, old: str) -> Iterator[str]:
 
 
 def _errno_table(subject: str, old: str) -> Iterator[str]:
-    """The code for each errno; errnos without a specific code share the last row."""
+    """Yield the table that maps each errno to a `cs_error_t`."""
     yield "| errno | cs_error_t |"
     yield "|---|---|"
     by_code: dict[CsErrorCode, list[str]] = {}
-    # Not errno.errorcode: where two names share a number, Python versions disagree about which of them it
-    # has.
+    # errno.errorcode is unsuitable: if two names share a number, its choice depends on the Python version.
     for name in sorted(name for name in dir(errno) if name.startswith("E")):
         by_code.setdefault(error_from_errno(getattr(errno, name)).code, []).append(name)
     del by_code[CsErrorCode.LIBRARY]
@@ -133,7 +131,7 @@ def _errno_table(subject: str, old: str) -> Iterator[str]:
 
 
 def _frame_dump(subject: str, old: str) -> Iterator[str]:
-    """A recorded frame, with the meaning of each byte."""
+    """Yield the annotated dump of a recorded frame."""
     service, message, case = _parts(subject, 3)
     frame = find(service, message, case)
     yield f"Recorded: {frame.context} ({frame.client})."
@@ -163,32 +161,35 @@ def _layout(service: str, message: str) -> Layout:
     for layout in SERVICES.get(service, ()):
         if str(layout) == message:
             return layout
-    raise Drift(f"there is no message {service} / {message}")
+    raise Drift(f"unknown message {service} / {message}")
 
 
 def _parts(subject: str, count: int) -> list[str]:
     parts = subject.split(" / ")
     if len(parts) != count:
-        raise Drift(f"{subject!r} has not {count} parts")
+        raise Drift(f"{subject!r} must have {count} parts")
     return parts
 
 
 def written(text: str) -> str:
-    """A document with everything between markers rewritten. Raises `Drift`, and `KeyError` for an unknown
-    frame.
+    """Return a document with all generated blocks updated.
+
+    Raises:
+        Drift: If a marker is invalid.
+        KeyError: If a marker names an unknown frame.
     """
 
     def block(found: re.Match[str]) -> str:
         begin, kind, subject, old, end = found.groups()
         if kind not in _WRITERS:
-            raise Drift(f"{kind!r} is no kind of block")
+            raise Drift(f"unknown kind of block {kind!r}")
         return "\n".join([begin.rstrip("\n"), "", *_WRITERS[kind](subject or "", old), "", end])
 
     return _BLOCK.sub(block, text)
 
 
 def missing() -> list[str]:
-    """Messages without a table or, where corosync 3.1.7 has them, without a dump."""
+    """List the messages that lack a table, or that lack a dump although corosync 3.1.7 has them."""
     text = "\n".join(path(name).read_text() for name in DOCUMENTS)
     return [
         f"{service} / {layout} has no {kind}"
@@ -201,7 +202,7 @@ def missing() -> list[str]:
 
 
 def without_meaning(text: str) -> list[str]:
-    """The fields in a document's tables that still have no meaning."""
+    """List the fields in a document whose meaning is still "?"."""
     return [
         f"{subject}: the field `{row[1]}` has no meaning"
         for _, _, subject, table, _ in _BLOCK.findall(text)
@@ -211,27 +212,27 @@ def without_meaning(text: str) -> list[str]:
 
 
 def path(name: str) -> Path:
-    """Path of a document."""
+    """Return the path of a document."""
     return DIRECTORY / f"{name}.md"
 
 
 def main(arguments: list[str]) -> None:
     """Write the documents, or check them."""
-    complaints = missing()
+    problems = missing()
     for name in DOCUMENTS:
         text = path(name).read_text()
         try:
             new = written(text)
         except (Drift, KeyError) as problem:
-            complaints.append(f"{name}.md: {problem}")
+            problems.append(f"{name}.md: {problem}")
             continue
-        complaints += [f"{name}.md: {field}" for field in without_meaning(new)]
+        problems += [f"{name}.md: {field}" for field in without_meaning(new)]
         if new != text and "--check" in arguments:
-            complaints.append(f"{name}.md has drifted: run python -m protocol_specs.generate")
+            problems.append(f"{name}.md has drifted: run python -m protocol_specs.generate")
         elif new != text:
             path(name).write_text(new)
-    if complaints:
-        sys.exit("\n".join(complaints))
+    if problems:
+        sys.exit("\n".join(problems))
 
 
 if __name__ == "__main__":

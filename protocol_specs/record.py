@@ -1,8 +1,8 @@
-"""Records the frames in `vectors/` again: `python -m protocol_specs.record [service...]`.
+"""Record the frames in `vectors/`: `python -m protocol_specs.record [SERVICE...]`.
 
-Needs root and a corosync, because it starts daemons: one node, one node over sockets, and a cluster of three
-whose links it cuts. It reads messages from shared memory (see `tape`). The two messages that set a connection
-up go over a socket; for them the client talks to a relay, which passes its credentials on.
+This requires root and corosync. It starts single nodes with each transport, and a three-node cluster that it
+partitions. Messages are read from shared memory (see `tape`). The handshake uses a socket instead, so it is
+captured by a relay that forwards the client's credentials.
 """
 
 from __future__ import annotations
@@ -47,14 +47,13 @@ _SETUP_SIZES: Final = {
 }
 
 
-# --- setting up: a relay between client and daemon ------------------------------------------------------
+# --- The handshake, captured by a relay ----------- ------------------------------------------------------
 
 
 class Relay(threading.Thread):
-    """Relays one connection to a service, and keeps the two setup messages.
+    """Relays one connection to a service, and stores the two handshake messages.
 
-    As root it may pass on the client's credentials, so that the daemon deals with the client and not with the
-    relay.
+    Root may send another process's credentials, so the daemon sees the client instead of the relay.
     """
 
     def __init__(self, place: Host, name: str, daemon: Daemon, service: str) -> None:
@@ -85,7 +84,7 @@ class Relay(threading.Thread):
             self._forward(client)
 
     def _forward(self, client: socket.socket) -> None:
-        """Forward the doorbell's bytes both ways until one end closes."""
+        """Forward notification bytes in both directions until either end closes."""
         other = {client: self._server, self._server: client}
         while True:
             for ready in select.select(list(other), [], [])[0]:
@@ -97,8 +96,8 @@ class Relay(threading.Thread):
     def _receive(self) -> tuple[bytes, bytes]:
         received, credentials = b"", b""
         while len(received) < _SETUP_SIZES["response"]:
-            room = _SETUP_SIZES["response"] - len(received)
-            data, ancillary, _, _ = self._server.recvmsg(room, socket.CMSG_SPACE(_UCRED.size))
+            remaining = _SETUP_SIZES["response"] - len(received)
+            data, ancillary, _, _ = self._server.recvmsg(remaining, socket.CMSG_SPACE(_UCRED.size))
             assert data, "the daemon closed the connection"
             received += data
             credentials = ancillary[0][2] if ancillary else credentials
@@ -109,7 +108,7 @@ Transport = Literal["shm", "socket"]
 
 
 def setup(shm: Daemon, sockets: Daemon, place: Host) -> list[Frame]:
-    """The setup of a connection, over both transports, and the contents of its shared memory."""
+    """Record the handshake with both transports, and the contents of the shared memory."""
     return [*_over_shared_memory(shm, place), *_over_sockets(sockets), *_refused(shm, place)]
 
 
@@ -125,7 +124,7 @@ def _over_shared_memory(daemon: Daemon, place: Host) -> list[Frame]:
     relay.join()
     assert len(header) == RING_HEADER.sizeof(), len(header)
     call = "libvotequorum, votequorum_getinfo"
-    context = "the -header file of the request ring, one call later"
+    context = "the -header file of the request ring, after one call"
     return [
         *_handshake(relay, "shm", "the daemon accepts", "libvotequorum, votequorum_initialize"),
         Frame("ring header", "after one request", context, call, "shm", header),
@@ -158,7 +157,7 @@ def _refused(daemon: Daemon, place: Host) -> list[Frame]:
 
 
 def _handshake(relay: Relay, transport: str, context: str, client: str, case: str = "") -> list[Frame]:
-    assert relay.request, f"no client has called: {client}"
+    assert relay.request, f"no client has connected: {client}"
     case = case or f"over {transport}"
     first = "the first message of a connection"
     return [
@@ -180,7 +179,7 @@ def _versions() -> Origin:
 
 
 class Machines:
-    """The daemons that scenarios ask for; each starts when it is first asked for."""
+    """Starts the daemons for the scenarios on demand."""
 
     def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
         self._directory = directory
@@ -188,18 +187,18 @@ class Machines:
         self._cluster: Cluster | None = None
 
     def directory(self, name: str) -> Path:
-        """A new directory."""
+        """Create a directory."""
         path = self._directory / name
         path.mkdir()
         return path
 
     def node(self, name: str, transport: Transport = "shm", device: Device | None = None) -> Daemon:
-        """A single node."""
+        """Start a single node."""
         config = Config(transport=transport, device=device)
         return self._stack.enter_context(one_node(config, self.directory(name)))
 
     def cluster(self) -> Cluster:
-        """Three nodes; always the same cluster."""
+        """Return the shared three-node cluster."""
         if self._cluster is None:
             whole = cluster(Config(nodes=three_nodes()), self.directory("cluster"))
             self._cluster = self._stack.enter_context(whole)

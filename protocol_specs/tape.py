@@ -1,8 +1,7 @@
-"""Records a C client's conversation: what it and the daemon write into the rings of one connection, as
-frames.
+"""Capture the messages between a C client and the daemon from the rings of their connection.
 
-Strategy: over shared memory, a payload that was read stays in the ring's data file until the ring wraps
-around. The C libraries ask for rings of 1 MiB, so a whole conversation can be read from them afterwards.
+A message stays in the ring's data file after it has been read, until the ring wraps around. The C libraries
+request rings of 1 MiB, so a whole conversation can be recovered afterwards.
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ from votequorum_ipc.wire import SERVICES, Kind, message_id
 from .frames import REFUSAL, Frame
 
 Step = tuple[str, str, str]
-"""A case, its context in words, and the client with its call; see `Frame`."""
+"""The `case`, `context` and `client` of a `Frame`."""
 
-_WAYS: Final = {"request": Kind.REQUEST, "response": Kind.RESPONSE, "event": Kind.EVENT}
+_RING_KINDS: Final = {"request": Kind.REQUEST, "response": Kind.RESPONSE, "event": Kind.EVENT}
 
 
 class Tape:
@@ -33,7 +32,7 @@ class Tape:
         self._service = service
         self._daemon = daemon
         self.directory = directory
-        self._rings = {way: _ring(directory / f"qb-{way}-{service}") for way in _WAYS}
+        self._rings = {direction: _ring(directory / f"qb-{direction}-{service}") for direction in _RING_KINDS}
         self.frames: list[Frame] = []
 
     def step(
@@ -46,23 +45,23 @@ class Tape:
         events: int = 0,
         refused: bool = False,
     ) -> Any:
-        """Do something and keep the resulting messages, until at least this many events have come.
+        """Call `act`, wait for at least `events` events, and store the resulting messages as frames.
 
-        `refused`: the daemon has no such message, so a bare header answers it.
+        Pass `refused` if the daemon does not know the request, and so responds with a bare header.
         """
         result = act()
-        said: dict[str, list[bytes]] = {way: [] for way in self._rings}
+        captured: dict[str, list[bytes]] = {direction: [] for direction in self._rings}
 
         def enough() -> bool:
-            for way, ring in self._rings.items():
-                said[way] += ring.take() or ()
-            return len(said["event"]) >= events
+            for direction, ring in self._rings.items():
+                captured[direction] += ring.take() or ()
+            return len(captured["event"]) >= events
 
-        eventually(enough, otherwise=lambda: f"{case}: {events} events came{self._daemon.log_tail()}")
-        for way, messages in said.items():
-            names = [self._message(way, data, refused) for data in messages]
+        eventually(enough, otherwise=lambda: f"{case}: {events} events arrived{self._daemon.log_tail()}")
+        for direction, messages in captured.items():
+            names = [self._message(direction, data, refused) for data in messages]
             for number, (name, data) in enumerate(zip(names, messages, strict=True)):
-                # If a message came more than once, the case is about the last one.
+                # If a message occurs more than once, the last occurrence gets the plain name.
                 later = names[number + 1 :].count(name)
                 numbered = f"{case}, {later} before that" if later else case
                 self.frames.append(Frame(name, numbered, context, client, "shm", data))
@@ -77,23 +76,23 @@ class Tape:
         for ring in self._rings.values():
             ring.take()
 
-    def _message(self, way: str, data: bytes, refused: bool) -> str:
-        if refused and way == "response":
+    def _message(self, direction: str, data: bytes, refused: bool) -> str:
+        if refused and direction == "response":
             return REFUSAL
         for layout in SERVICES[self._service]:
-            if layout.kind is _WAYS[way] and layout.id == message_id(data):
+            if layout.kind is _RING_KINDS[direction] and layout.id == message_id(data):
                 return str(layout)
-        raise LookupError(f"{self._service} has no {way} {message_id(data)}")
+        raise LookupError(f"{self._service} has no {direction} {message_id(data)}")
 
 
 def _ring(stem: Path) -> WatchedRing:
     header, data = (os.open(f"{stem}-{part}", os.O_RDONLY) for part in ("header", "data"))
-    return WatchedRing(header, data, place=0)
+    return WatchedRing(header, data, 0)
 
 
 @contextlib.contextmanager
 def taped(daemon: Daemon, service: str, open_client: Callable[[], Any], opening: Step) -> Iterator[Any]:
-    """A C client on the daemon, and the tape of its connection."""
+    """Connect a C client to the daemon, and yield it with the tape of its connection."""
     before = set(daemon.connections())
     with daemon.namespace():
         client = open_client()
@@ -102,4 +101,4 @@ def taped(daemon: Daemon, service: str, open_client: Callable[[], Any], opening:
         with contextlib.closing(Tape(daemon, directory, service)) as tape:
             tape.step(*opening, lambda: None)
             yield client, tape
-    eventually(lambda: directory not in daemon.connections(), otherwise="the connection has ended")
+    eventually(lambda: directory not in daemon.connections(), otherwise="the connection is closed")

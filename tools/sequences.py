@@ -38,8 +38,8 @@ class Kind(Enum):
     REQUEST = ("request", "stroke-width='1.5'", True)
     RESPONSE = ("response", f"stroke-width='1.5'{DASHES}", True)
     EVENT = ("event", f"stroke-width='1.5'{DASHES}", False)
-    CLUSTER = ("message of the cluster", "stroke-width='3'", True)
-    CALL = ("sent or done", "stroke-width='1.5'", True)
+    CLUSTER = ("cluster message", "stroke-width='3'", True)
+    CALL = ("message or system call", "stroke-width='1.5'", True)
     ATTACHED = ("attached by the kernel", f"stroke-width='1.5'{DASHES}", True)
 
 
@@ -244,7 +244,7 @@ VOTEQUORUM: Final = Diagram(
             (_request("qdevice_poll(new ring id)"), _response("status: CS_OK")),
         ),
         Message(COROSYNC, OTHERS, "votes and flags of this node", Kind.CLUSTER),
-        Note((COROSYNC, OTHERS), "synchronisation is complete"),
+        Note((COROSYNC, OTHERS), "synchronization is complete"),
         _event("quorum_notification"),
     ],
 )
@@ -259,7 +259,7 @@ QUORUM: Final = Diagram(
         _event("v1_nodelist_notification, no node joined or left"),
         _event("v1_quorum_notification"),
         _response("trackstart: CS_OK"),
-        Note((COROSYNC,), "a neighbour is lost, nodes synchronise"),
+        Note((COROSYNC,), "a neighbor is lost, nodes synchronize"),
         _event("v1_nodelist_notification, who remains, who has left"),
         _event("v1_quorum_notification"),
     ],
@@ -273,13 +273,13 @@ HANDSHAKE: Final = Diagram(
         Message(CLIENT, CLIENT, "setsockopt SO_PASSCRED", Kind.CALL),
         Message(CLIENT, COROSYNC, "connection request, 24 bytes", Kind.CALL),
         Message(KERNEL, COROSYNC, "SCM_CREDENTIALS: the client's pid, uid, gid", Kind.ATTACHED),
-        Message(COROSYNC, COROSYNC, "check rights; make rings or sockets", Kind.CALL),
+        Message(COROSYNC, COROSYNC, "check access; create rings or sockets", Kind.CALL),
         Message(COROSYNC, CLIENT, "connection response, 12328 bytes", Kind.CALL),
         Message(KERNEL, CLIENT, "SCM_CREDENTIALS: the server's pid, uid, gid", Kind.ATTACHED),
         Message(CLIENT, CLIENT, "open what the response names", Kind.CALL),
         Note(
             (CLIENT, COROSYNC),
-            "the stream socket stays open: doorbell (shared memory), and liveness (both)",
+            "the stream socket stays open: notifications (shared memory), and liveness (both)",
         ),
     ],
 )

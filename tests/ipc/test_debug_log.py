@@ -65,5 +65,8 @@ async def test_only_the_header_of_an_unknown_message_is_logged(caplog):
     with served_elsewhere("shm") as server, caplog.at_level(logging.DEBUG, "votequorum_ipc"):
         async with connect("held", address=server.address) as connection:
             await connection.request(request(AT_ONCE, 0x77777777))
-    assert [line.partition(", header")[0] for line in caplog.messages] == ["held -> 24 bytes", "held <- 32 bytes"]
+    assert [line.partition(", header")[0] for line in caplog.messages] == [
+        "held -> 24 bytes",
+        "held <- 32 bytes",
+    ]
     assert "77" not in "".join(caplog.messages)

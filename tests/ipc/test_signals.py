@@ -22,7 +22,18 @@ import pytest
 from tests.real.daemon import Daemon
 from tests.real.waiting import DEADLINE, eventually
 from tests.support import nothing_left
-from votequorum_ipc import BadHandle, Busy, DispatchFlags, Library, QuorumNotification, NodelistNotification, NotExist, QuorumState, Timeout, TrackFlags
+from votequorum_ipc import (
+    BadHandle,
+    Busy,
+    DispatchFlags,
+    Library,
+    QuorumNotification,
+    NodelistNotification,
+    NotExist,
+    QuorumState,
+    Timeout,
+    TrackFlags,
+)
 from votequorum_ipc.blocking import Cpg, Votequorum, watch_quorum
 from votequorum_ipc.ipc import lifetime
 from votequorum_ipc.testing import simulated_cluster_in_process
