@@ -9,6 +9,7 @@ versions run alternately, so that changes in the machine's load affect both equa
 from __future__ import annotations
 
 import argparse
+import os
 import resource
 import statistics
 import subprocess
@@ -36,10 +37,13 @@ def children_cpu_seconds() -> float:
 
 def measure(python: Path, file: Path) -> float:
     """Return the CPU time of one run in seconds, including interpreter startup."""
+    # An installed package has cached bytecode. Provide a cache even if the checkout is read-only.
+    environment = {**os.environ, "PYTHONPYCACHEPREFIX": str(file.parent / "pycache")}
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)
     before = children_cpu_seconds()
     # Run outside the checkout, or `-m` would import the checkout's package with both interpreters.
     command = [str(python), "-m", "votequorum_ipc", "check", file.name]
-    subprocess.run(command, cwd=file.parent, stdout=subprocess.DEVNULL, check=True)
+    subprocess.run(command, cwd=file.parent, env=environment, stdout=subprocess.DEVNULL, check=True)
     return children_cpu_seconds() - before
 
 

@@ -2,7 +2,7 @@
 
 All nodes of a healthy cluster have the same votequorum state, and so do nodes that have just started
 together. One node can therefore represent its partition, and the model's vote calculation (`cluster.votes`)
-only has to run once per partition. This takes microseconds for a few nodes and a millisecond for 384.
+only has to run once per partition.
 """
 
 from __future__ import annotations
@@ -153,7 +153,14 @@ class HealthyCluster:
         return quorate
 
     def _new_state(self, members: tuple[int, ...], expected: int, device_vote: bool) -> VotequorumState:
-        nodes = [ClusterNode(nodeid, NodeState.MEMBER, self._votes[nodeid], expected) for nodeid in members]
+        if self.rules.two_node or self.rules.auto_tie_breaker:
+            nodes = [
+                ClusterNode(nodeid, NodeState.MEMBER, self._votes[nodeid], expected) for nodeid in members
+            ]
+        else:
+            # Only the sum of the votes matters. A single entry is much faster to build in a large cluster.
+            total_votes = sum(self._votes[nodeid] for nodeid in members)
+            nodes = [ClusterNode(members[0], NodeState.MEMBER, total_votes, expected)]
         nodes[0].flags = NodeFlags.QDEVICE_CAST_VOTE if device_vote else 0
         state = VotequorumState(
             rules=self.rules,
