@@ -72,7 +72,7 @@ def test_an_invalid_address_is_wrong_usage(words: list[str], address: str) -> No
     assert result.exit_code == os.EX_USAGE
     assert "Invalid value for '--address': a" in result.output
     shown = address.removeprefix("@").replace("{service}", "votequorum")
-    assert f"has 1 to 107 bytes: {shown!r}" in result.output
+    assert f"must be 1 to 107 bytes without NUL, got {shown!r}" in result.output
 
 
 def test_a_daemon_that_was_killed_is_not_running(start_daemon: StartDaemon) -> None:

@@ -123,7 +123,7 @@ def test_a_deleted_key_is_gone_and_a_missing_key_is_exit_code_1(examples: Daemon
     for words in (["delete", "example.i8"], ["get", "example.i8"]):
         refused = ours(examples, *words)
         assert (refused.returncode, refused.stdout) == (1, "")
-        assert "there is no key 'example.i8'" in refused.stderr
+        assert "key 'example.i8' does not exist" in refused.stderr
 
 
 def test_a_key_that_corosync_acts_on_is_not_changed_without_yes(shm_daemon: Daemon) -> None:

@@ -208,8 +208,8 @@ def test_ranges_are_those_of_the_guidelines(text: str, good: list[float], bad: l
         (["-c", "margin=1:2:3"], "invalid range '1:2:3'"),
         (["-t", "soon"], "'soon' is not a valid float range"),
         (["--nonsense"], "No such option"),
-        (["--address", "@" + "x" * 200], "an abstract socket's name has 1 to 107 bytes"),
-        (["--address", "@leads-to-one-service"], "put {service} in place of its name"),
+        (["--address", "@" + "x" * 200], "abstract socket name must be 1 to 107 bytes"),
+        (["--address", "@leads-to-one-service"], "use a {service} placeholder"),
     ],
 )
 def test_what_it_cannot_do_is_unknown_and_one_line(words: list[str], why: str) -> None:

@@ -62,7 +62,7 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
             ["setvotes", "99", "1"],
             "NAME_NOT_FOUND",
             17,
-            "this node does not know a node 99: votequorum-ipc status lists",
+            "unknown node 99; run 'votequorum-ipc status' to list",
         ),
         (
             ["setvotes", "nod1", "1"],

@@ -12,7 +12,7 @@ import sys
 from importlib.util import find_spec
 from typing import Final, NoReturn
 
-from .._process.inherited import take_signals_back
+from .._process.inherited import restore_signals
 
 _REQUIRED_PACKAGES: Final = ("click", "rich")
 
@@ -23,7 +23,7 @@ _EXIT_PLUGIN_UNKNOWN: Final = 3
 def main() -> None:
     """Run the command and exit with its status."""
     _prepare_standard_streams()
-    take_signals_back()
+    restore_signals()
     for package in _REQUIRED_PACKAGES:
         if find_spec(package) is None:
             _abort(f"{package} is not installed; run: pip install 'votequorum-ipc[cli]'")
