@@ -1,5 +1,4 @@
-"""`python -m bench.tracing`: what `votequorum-ipc trace` sees of a fast C client, and what it costs while
-nobody calls."""
+"""`python -m bench.tracing`: measure the capture rate and the idle CPU use of `votequorum-ipc trace`."""
 
 from __future__ import annotations
 
@@ -11,13 +10,12 @@ import time
 
 from .measure import Clients, clients_of_a_daemon, cpu_time
 
-CALLS = 10_000
-"""In each second."""
-SECONDS = 10
+CALLS_PER_SECOND = 10_000
+IDLE_SECONDS = 10
 
 
-def start() -> subprocess.Popen[str]:
-    """`trace --summary`, once it follows the existing connections."""
+def start_trace() -> subprocess.Popen[str]:
+    """Start `trace --summary` and wait until it has attached to the existing connections."""
     argv = [sys.executable, "-m", "votequorum_ipc", "trace", "--summary"]
     trace = subprocess.Popen(argv, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     assert trace.stderr
@@ -26,29 +24,31 @@ def start() -> subprocess.Popen[str]:
 
 
 def calls_seen(clients: Clients) -> int:
-    """Of `CALLS` calls in one second."""
-    trace = start()
+    """Make calls for one second, and return how many of them were traced."""
+    trace = start_trace()
     begin = time.perf_counter()
     for hundredth in range(1, 101):
-        clients.run("C", "getinfo", CALLS // 100)
+        clients.run("C", "getinfo", CALLS_PER_SECOND // 100)
         time.sleep(max(0, begin + hundredth / 100 - time.perf_counter()))
     trace.send_signal(signal.SIGINT)
     found = re.search(r"(\d+) .* votequorum\.getinfo$", trace.communicate()[0], re.MULTILINE)
-    return int(found[1]) if found else 0
+    if found is None:
+        return 0
+    return int(found[1])
 
 
 def idle_share() -> float:
-    """The CPU time that it uses in a second without calls."""
-    trace = start()
+    """Return the fraction of a CPU that the tracer uses when there is no traffic."""
+    trace = start_trace()
     before = cpu_time(trace.pid)
-    time.sleep(SECONDS)
+    time.sleep(IDLE_SECONDS)
     used = cpu_time(trace.pid) - before
     trace.kill()
     trace.communicate()
-    return used / 1e9 / SECONDS
+    return used / 1e9 / IDLE_SECONDS
 
 
 if __name__ == "__main__":
     with clients_of_a_daemon() as clients:
-        print(f"calls seen: {calls_seen(clients) / CALLS:.1%}")
-        print(f"CPU time while nobody calls: {idle_share():.1%}")
+        print(f"calls seen: {calls_seen(clients) / CALLS_PER_SECOND:.1%}")
+        print(f"idle CPU use: {idle_share():.1%}")

@@ -4,32 +4,68 @@ from __future__ import annotations
 
 import re
 import signal
+import subprocess
 from subprocess import PIPE
 
+import pytest
+
 from tests.real.waiting import DEADLINE
-from votequorum_ipc.cli.demo import SESSION
 
-from .command import start, without_daemon
+from .command import COMMAND, ENVIRONMENT, start, without_daemon
 
 
-def test_each_line_is_shown_with_what_it_gives() -> None:
+@pytest.fixture(scope="module")
+def output() -> str:
     result = without_daemon("demo", "--pace", "0")
     assert (result.returncode, result.stderr) == (0, "")
-    lines = result.stdout.splitlines()
-    assert [line for _, code in SESSION for line in code.splitlines()] == [
-        line.removeprefix(">>> ") for line in lines if line.startswith(">>> ")
+    return result.stdout
+
+
+def test_it_shows_calls_then_events_then_a_frame_then_a_device(output: str) -> None:
+    expected = [
+        "getinfo()",
+        "(True, 3, 2)",
+        "trackstart()",
+        "dispatch(",
+        "members: (1, 2, 3)",
+        "quorate: True",
+        "size = 24",
+        "members: (1,)",
+        "quorate: False",
+        "qdevice_register(",
+        "qdevice_poll(",
     ]
-    assert [text for text, _ in SESSION if text not in lines] == []
-    quorate = re.findall(r"^QuorumNotification\(context=0, quorate=(\w+)", result.stdout, re.MULTILINE)
-    assert quorate == ["True", "True", "False", "True"]
-    assert "nodeid = 1" in result.stdout
+    assert re.search(".*".join(map(re.escape, expected)), output, re.DOTALL)
+
+
+def test_the_votes_of_each_node_follow_the_failures_and_the_device(output: str) -> None:
+    rows = re.findall(r"^    node \d +(?:.* (\d) of 3 votes, 2 needed +)?(\S.*)$", output, re.MULTILINE)
+    assert [f"{votes} {verdict}".strip() for votes, verdict in rows] == [
+        *["3 quorate", "3 quorate", "3 quorate"],
+        *["1 NOT QUORATE", "2 quorate", "2 quorate"],
+        *["2 quorate", "2 quorate", "down"],
+        *["1 NOT QUORATE", "1 NOT QUORATE"],
+        *["2 quorate, with the device's vote", "1 NOT QUORATE"],
+    ]
+
+
+def test_it_fits_into_80_columns(output: str) -> None:
+    # The last line has the path of the interpreter.
+    assert [line for line in output.splitlines()[:-1] if len(line) > 80] == []
+
+
+def test_an_ascii_terminal_gets_no_escapes() -> None:
+    environment = {**ENVIRONMENT, "PYTHONIOENCODING": "ascii"}
+    output = subprocess.check_output([*COMMAND, "demo", "--pace", "0"], env=environment, timeout=DEADLINE)
+    assert b"# + .   2 of 3 votes" in output
+    assert b"\\u" not in output
 
 
 def test_ctrl_c_ends_it_quietly_with_exit_code_0() -> None:
     with start("demo", "--pace", "60", stdout=PIPE, stderr=PIPE) as process:
         assert process.stdout
         assert process.stderr
-        assert any(line.startswith("NodeInfo") for line in process.stdout)
+        assert any("node 3" in line for line in process.stdout)
         process.send_signal(signal.SIGINT)
         assert (process.wait(DEADLINE), process.stderr.read()) == (0, "")
-        assert SESSION[1][0] not in process.stdout.read()
+        assert "Events" not in process.stdout.read()

@@ -1,6 +1,6 @@
 """Each command that a page shows exists: its program, subcommand, options, target, module and files.
 
-Strategy: other tests run most commands of the pages and compare their output. This one only parses every
+Other tests run most commands of the pages and compare their output. This one only parses every
 command. So it also covers new pages and renamed options.
 """
 
