@@ -53,15 +53,15 @@ class WatchedRing:
     Args:
         header: The file descriptor of the header file. `close` closes it.
         data: The file descriptor of the data file. `close` closes it.
-        place: The position of the first message to read, or None if it is unknown.
+        position: The position of the first message to read, or None if it is unknown.
     """
 
-    def __init__(self, header: int, data: int, place: int | None) -> None:
+    def __init__(self, header: int, data: int, position: int | None) -> None:
         self._header = header
         self._data = data
         self._size = os.fstat(data).st_size
         self.words = self._size // WORD
-        self.position = place
+        self.position = position
         """The position of the next message to read, or None if it is unknown."""
         self._largest_message = 1024
         """Used as an estimate of how much the writer may have written beyond the write pointer."""
