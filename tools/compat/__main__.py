@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import datetime
 import functools
 import os
 import re
@@ -14,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from . import results, site_packages
+from . import clone, results, site_packages
 from .cells import CELLS, Cell, Way, named
 from .chroot import ROOT, CannotMake, Chroot, export
 from .machine import Machine, last_report
@@ -70,14 +69,14 @@ class Matrix:
         log = self.directory / f"{cell.name}.log"
         log.unlink(missing_ok=True)
         started = time.monotonic()
+        commit = _commit()
         print(f"{cell.name}: {cell.title} ({cell.way.value})", flush=True)
         try:
             outcome = self._run(cell, log)
         except (CannotMake, OSError, subprocess.CalledProcessError) as error:
             outcome = Outcome(cell, problem=str(error))
         seconds = time.monotonic() - started
-        today = datetime.datetime.now(datetime.UTC).date()
-        outcome = replace(outcome, seconds=seconds, date=today)
+        outcome = replace(outcome, seconds=seconds, commit=commit)
         if not self._pytest_args:  # they may have left tests out
             results.store(self.directory, outcome)
         said = "good" if outcome.good else outcome.problem or f"{len(outcome.unexplained)} tests failed"
@@ -87,6 +86,8 @@ class Matrix:
         return outcome
 
     def _run(self, cell: Cell, log: Path) -> Outcome:
+        if cell.way is Way.CLONE:
+            return self._in_clone(cell, log)
         if cell.way is Way.PREFIX:
             return self._from_prefix(cell, log)
         chroot = Chroot(cell, self.directory)
@@ -95,6 +96,19 @@ class Matrix:
         if cell.way is Way.DAEMON_ONLY:
             return self._against(cell, chroot, log)
         return self._inside(cell, chroot, log)
+
+    def _in_clone(self, cell: Cell, log: Path) -> Outcome:
+        checkout = self._checkout(cell)
+        clone.set_up(cell, checkout, clone.find_python(cell, self.directory, log), log)
+        python = str(checkout / ".venv/bin/python")
+
+        def enter(argv: list[str]) -> list[str]:
+            return clone.as_user(cell.user, checkout, ["tools/with-namespaces", *argv])
+
+        def run(argv: list[str]) -> subprocess.CompletedProcess[str]:
+            return subprocess.run(argv, capture_output=True, text=True, check=False)
+
+        return self.tried(cell, Place(checkout, checkout, python, {}, enter), log, _versions(run, python))
 
     def _from_prefix(self, cell: Cell, log: Path) -> Outcome:
         if self._prefix is None:
@@ -114,7 +128,7 @@ class Matrix:
         wrapper.write_text(_WRAPPER.format(root=chroot.path))
         wrapper.chmod(0o755)
         place = self._here(cell, {"COROSYNC": str(wrapper)})
-        return self.tried(cell, place, log, replace(_versions_inside(chroot), python=_python_here()))
+        return self.tried(cell, place, log, replace(_versions(chroot.run), python=_python_here()))
 
     def _here(self, cell: Cell, environment: dict[str, str]) -> Place:
         """This machine, with its Python."""
@@ -129,7 +143,7 @@ class Matrix:
         return checkout
 
     def _inside(self, cell: Cell, chroot: Chroot, log: Path) -> Outcome:
-        versions = _versions_inside(chroot)
+        versions = _versions(chroot.run)
         minor = ".".join(versions.python.split(".")[:2])
         packages = self.directory / f"packages-{minor}-{cell.arch}"
         left_out = site_packages.install(packages, minor, cell.arch)
@@ -217,14 +231,22 @@ class Matrix:
                 process.wait()
 
 
-def _versions_inside(chroot: Chroot) -> Versions:
+def _commit() -> str:
+    """Return the commit being tested, with the suffix "-dirty" if there are uncommitted changes."""
+    command = ["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.strip()
+
+
+def _versions(
+    run: Callable[[list[str]], subprocess.CompletedProcess[str]], python: str = "python3"
+) -> Versions:
     script = (
         "corosync -v | head -1; dpkg-query -W -f '${Version}\\n' libqb100; "
-        "python3 -c 'import platform; print(platform.python_version())'"
+        f"{python} -c 'import platform; print(platform.python_version())'"
     )
-    lines = chroot.run(["sh", "-c", script]).stdout.splitlines()
+    lines = run(["sh", "-c", script]).stdout.splitlines()
     if len(lines) != 3:
-        raise CannotMake(f"{chroot.path} has no corosync, libqb or Python that runs")
+        raise CannotMake("corosync, libqb or Python is missing or does not run")
     return Versions(_corosync_version(lines[0]), lines[1].split("-")[0], lines[2])
 
 

@@ -1,8 +1,8 @@
-"""The matrix: each release, Python and architecture that is tried, and what is run there.
+"""The compatibility matrix. Each cell is a platform and the tests that run on it.
 
-Strategy: a cell is a row of a table. Where its Python runs this package, the tests run inside its chroot
-against that release's corosync. Where it does not, this machine's client is tested against the daemon of the
-chroot. Emulated processors are some twenty times slower: they run what depends on the processor.
+Cells for other users and Pythons run on this machine. Cells for other releases run in a chroot, or, if its
+Python is too old, test this machine's client against the chroot's daemon. Emulated processors are about
+twenty times slower, so they run only the tests that depend on the processor.
 """
 
 from __future__ import annotations
@@ -15,11 +15,21 @@ from dataclasses import dataclass, field
 class Way(enum.Enum):
     """Who runs the tests, and against which corosync."""
 
+    CLONE = "a fresh copy on this machine"
     INSIDE = "the chroot's Python and corosync"
     DAEMON_ONLY = "this machine's Python, the chroot's corosync"
     PREFIX = "this machine's Python, corosync from a directory"
     REFUSAL = "the chroot's Python: refuses, and says why"
     PACKAGE = "no tests: the Debian package is built or installed there"
+
+
+class User(enum.Enum):
+    """The privileges with which the tests run."""
+
+    ROOT = "root"
+    ORDINARY = "ordinary user"
+    CONFINED_ROOT = "root without namespaces"
+    """Lacks CAP_SYS_ADMIN and cannot map itself into a user namespace, as in a default container."""
 
 
 EVERYTHING = ("tests",)
@@ -96,6 +106,9 @@ class Cell:
     """Packages change every day, so that a mirror may be behind its own expiry date."""
     explained: Mapping[str, str] = field(default_factory=dict)
     """Why tests fail there, by the beginning of their ids; none of them is a defect of this package."""
+    user: User = User.ROOT
+    conda_python: str = ""
+    """The version of Python to install from conda-forge; empty for the system's Python."""
 
     def explanation(self, test: str) -> str:
         """Why a test fails there; empty where nobody knows."""
@@ -103,13 +116,24 @@ class Cell:
 
 
 CELLS = (
+    Cell("user", "Debian 12", Way.CLONE, EVERYTHING, user=User.ORDINARY),
+    Cell("confined", "Debian 12", Way.CLONE, EVERYTHING, user=User.CONFINED_ROOT),
+    Cell("conda-3.12", "Debian 12, conda-forge Python", Way.CLONE, EVERYTHING, conda_python="3.12"),
+    Cell(
+        "conda-3.14",
+        "Debian 12, conda-forge Python",
+        Way.CLONE,
+        EVERYTHING,
+        user=User.ORDINARY,
+        conda_python="3.14",
+    ),
     Cell(
         "debian-11",
         "Debian 11",
         Way.DAEMON_ONLY,
         DAEMON,
         "bullseye",
-        note="Its own Python, 3.9, is too old for this package.",
+        note="Its Python 3.9 is too old, so a newer Python is tested against its corosync.",
     ),
     Cell("debian-12", "Debian 12", Way.INSIDE, EVERYTHING, "bookworm"),
     Cell("debian-13", "Debian 13", Way.INSIDE, EVERYTHING, "trixie"),
@@ -126,7 +150,7 @@ CELLS = (
         "corosync main",
         Way.PREFIX,
         DAEMON,
-        note="A build from source, with its own libqb. It refuses unencrypted totem; its daemons have a key.",
+        note="Pass the installation prefix of a build of corosync and libqb as `COROSYNC=PREFIX`.",
     ),
     Cell(
         "arm64",
@@ -152,7 +176,7 @@ CELLS = (
         "s390x",
         "qemu-s390x",
         "linux-image-s390x",
-        note="The processor is big-endian, and so is the kernel, which is booted on an emulated machine.",
+        note="This big-endian platform runs with its own kernel in an emulated machine.",
     ),
     Cell(
         "i386",
@@ -161,7 +185,7 @@ CELLS = (
         REFUSED,
         "bookworm",
         "i386",
-        note="32-bit processes are not supported. The tests: client and embedded daemon say so at once.",
+        note="32-bit processes are unsupported. The tests check that they get a clear error.",
     ),
 )
 

@@ -1,14 +1,12 @@
-"""What came of each cell, kept between runs, and the table of it.
+"""The outcome of each cell, and the page that shows them.
 
-Strategy: a cell takes up to an hour, so a run may be of some cells only. Each outcome is stored beside its
-chroot; the table has the last outcome of every cell, with its date. A test that failed beside others is
-run again by itself, as workers on a busy machine can fail one another's tests. The table lists both kinds,
-and a failure is explained beside its cell, in `cells`, or it is not explained.
+A cell can take an hour, so a run may cover only some cells. Outcomes are stored between runs, and the page
+shows the latest outcome of each cell with the commit that was tested. A failed test is retried alone, because
+parallel workers on a busy machine can make each other time out.
 """
 
 from __future__ import annotations
 
-import datetime
 import json
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable
@@ -16,7 +14,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .cells import CELLS, EVERYTHING, Cell, Way
+from .cells import CELLS, EVERYTHING, Cell
 
 
 @dataclass(frozen=True)
@@ -44,8 +42,8 @@ class Outcome:
     problem: str = ""
     """Why the cell could not be run; empty where it was."""
     seconds: float = 0.0
-    date: datetime.date | None = None
-    """The day of the run."""
+    commit: str = ""
+    """The commit that was tested."""
 
     @property
     def good(self) -> bool:
@@ -91,7 +89,6 @@ def store(directory: Path, outcome: Outcome) -> None:
     """Keep an outcome for later tables, in place of the cell's last one."""
     values: dict[str, Any] = asdict(outcome)
     values["cell"] = outcome.cell.name
-    values["date"] = outcome.date.isoformat() if outcome.date else None
     (directory / f"{outcome.cell.name}.json").write_text(json.dumps(values, indent=1) + "\n")
 
 
@@ -106,78 +103,55 @@ def stored(directory: Path) -> list[Outcome]:
             values["versions"] = Versions(**values["versions"])
             for tests in ("alone", "failures"):
                 values[tests] = tuple(values.get(tests, ()))
-            values["date"] = datetime.date.fromisoformat(values["date"]) if values["date"] else None
             outcomes.append(Outcome(**values))
     return outcomes
 
 
 _HEAD = """# Compatibility
 
-`make compat` runs the tests on other releases, Pythons and architectures, each in a chroot that it makes
-itself, and writes this table. *Inside* means the release's own Python and corosync. *Client against it* means
-a newer Python against that corosync. *Selected* tests are named below.
+This page lists the platforms on which the tests have run, and the commit that they ran on. The library requires 64-bit
+Linux and Python 3.11 or newer. `make compat CELLS=NAME`, as root on Debian 12, runs one row and updates this page.
 
-A test that fails is run again by itself, except on emulated processors, where tests never run side by side.
-*Alone* counts those that then pass, *failed* the others.
-
-| system | how | tests | corosync, libqb | Python | passed | alone | skipped | failed | minutes | date |
-|---|---|---|---|---|--:|--:|--:|--:|--:|---|
+| name | platform | user | Python | corosync, libqb | tests | passed | on retry | skipped | failed | commit |
+|---|---|---|---|---|---|--:|--:|--:|--:|---|
 """
 
-_HOW = {
-    Way.INSIDE: "inside",
-    Way.DAEMON_ONLY: "client against it",
-    Way.PREFIX: "client against it",
-    Way.REFUSAL: "refuses, as it must",
-}
+_LEGEND = """Failed tests are retried one at a time; "on retry" counts those that then passed. The test subsets are listed in
+`tools/compat/cells.py`. Platforms that are not in the table, including other kernels and musl, are untested.
+"""
 
 
 def table(outcomes: Iterable[Outcome]) -> str:
-    """The document: the table, what each selection is, then what failed or could not be run."""
+    """Return the page: a row for every cell, followed by notes and failures."""
     outcomes = list(outcomes)
-    lines = [_HEAD + "\n".join(map(_row, outcomes)), ""]
-    ran = {outcome.cell.name for outcome in outcomes}
-    missing = [cell.title for cell in CELLS if cell.name not in ran]
-    if missing:
-        lines += [f"No row yet, because the cell has not been run to its end: {', '.join(missing)}.", ""]
-    for outcome in outcomes:
-        notes = _notes(outcome)
-        if notes:
-            lines += [f"## {outcome.cell.title}", "", *notes]
-    return "\n".join(lines)
+    tested = {outcome.cell.name for outcome in outcomes}
+    outcomes += [Outcome(cell, problem="untested") for cell in CELLS if cell.name not in tested]
+    notes = [note for outcome in outcomes for note in _notes(outcome)]
+    return "\n".join([_HEAD + "\n".join(map(_row, outcomes)), "", _LEGEND, *notes, ""])
 
 
 def _row(outcome: Outcome) -> str:
-    cell, versions = outcome.cell, outcome.versions
-    daemon = ", ".join(filter(None, [versions.corosync, versions.libqb])) or "-"
-    how = _HOW[cell.way] + (", emulated" if cell.emulator else "")
-    tests = "all" if cell.paths == EVERYTHING else "selected"
-    failed = "not run" if outcome.problem else len(outcome.failures)
-    date = outcome.date.isoformat() if outcome.date else "-"
-    minutes = f"{outcome.seconds / 60:.1f}"
-    counts = [outcome.passed, len(outcome.alone), outcome.skipped, failed, minutes]
-    return (
-        f"| {' | '.join(map(str, [cell.title, how, tests, daemon, versions.python or '-', *counts, date]))} |"
-    )
+    cell = outcome.cell
+    versions = outcome.versions
+    columns = [f"`{cell.name}`", cell.title + (", emulated" if cell.emulator else ""), cell.user.value]
+    if outcome.problem:
+        columns += ["", "", "untested", "", "", "", "", ""]
+    else:
+        columns.append(versions.python)
+        columns.append(", ".join(filter(None, [versions.corosync, versions.libqb])))
+        columns.append("all" if cell.paths == EVERYTHING else "subset")
+        columns += map(str, [outcome.passed, len(outcome.alone), outcome.skipped, len(outcome.failures)])
+        columns.append(outcome.commit)
+    return f"| {' | '.join(columns)} |"
 
 
 def _notes(outcome: Outcome) -> list[str]:
-    """What a cell's row does not say, as paragraphs that end with an empty line."""
     cell = outcome.cell
-    notes = [cell.note, ""] if cell.note else []
-    if cell.paths not in ((), EVERYTHING):
-        notes += ["Tests: " + ", ".join(f"`{path}`" for path in cell.paths) + ".", ""]
-    if outcome.problem:
-        notes += [outcome.problem, ""]
-    if outcome.failures:
-        notes += ["Failed:", ""]
-        notes += [f"- `{test}`: {cell.explanation(test) or 'not explained'}" for test in outcome.failures]
-        notes += [""]
-    if outcome.alone:
-        notes += [
-            "Failed beside others, and passed alone:",
-            "",
-            *(f"- `{test}`" for test in outcome.alone),
-            "",
-        ]
-    return notes
+    notes = []
+    if cell.note:
+        notes.append(cell.note)
+    if outcome.problem and outcome.commit:
+        notes.append(f"The run failed: {outcome.problem}")
+    for test in outcome.failures:
+        notes.append(f"`{test}` failed: {cell.explanation(test) or 'cause unknown.'}")
+    return [f"- `{cell.name}`: {note}" for note in notes]

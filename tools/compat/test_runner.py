@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime
 import os
 import shutil
 import subprocess
@@ -26,7 +25,6 @@ CELL = Cell(
     "asuite",
     explained={"tests/test_it.py::test_old[": "its corosync has no such call"},
 )
-DATE = datetime.date(2026, 11, 21)
 
 SUITE = """
 import pytest
@@ -53,7 +51,7 @@ def test_every_path_of_a_cell_is_there() -> None:
 def test_no_name_means_all_cells_and_an_unknown_one_is_an_error() -> None:
     assert named([]) == list(CELLS)
     assert [cell.name for cell in named(["i386"])] == ["i386"]
-    with pytest.raises(ValueError, match="no such cell: vax; there are debian-11"):
+    with pytest.raises(ValueError, match="no such cell: vax; there are user"):
         named(["vax"])
 
 
@@ -90,19 +88,20 @@ def test_a_report_of_pytest_is_counted(tmp_path: Path) -> None:
 
 def test_the_table_names_what_failed_and_what_could_not_be_run() -> None:
     outcomes = [
-        Outcome(CELL, Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, seconds=90, date=DATE),
+        Outcome(
+            CELL, Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, seconds=90, commit="0123abcd"
+        ),
         Outcome(CELL, passed=4, failures=("tests/test_it.py::test_fails",)),
         Outcome(CELL, passed=3, failures=("tests/test_it.py::test_old[shm]",)),
         Outcome(CELL, passed=2, alone=("tests/test_it.py::test_slow",)),
-        Outcome(CELL, problem="mmdebstrap is not installed"),
+        Outcome(CELL, problem="mmdebstrap is not installed", commit="0123abcd"),
     ]
     text = table(outcomes)
-    assert "| A cell | inside | all | 3.1.7, 2.0.6 | 3.11.2 | 5 | 0 | 1 | 0 | 1.5 | 2026-11-21 |" in text
-    assert "- `tests/test_it.py::test_fails`: not explained" in text
-    assert "- `tests/test_it.py::test_old[shm]`: its corosync has no such call" in text
-    assert "passed alone:\n\n- `tests/test_it.py::test_slow`\n" in text
-    assert "| not run |" in text
-    assert "not been run to its end: Debian 11," in text
+    assert "| `a-cell` | A cell | root | 3.11.2 | 3.1.7, 2.0.6 | all | 5 | 0 | 1 | 0 | 0123abcd |" in text
+    assert "`tests/test_it.py::test_fails` failed: cause unknown" in text
+    assert "`tests/test_it.py::test_old[shm]` failed: its corosync has no such call" in text
+    assert "| 2 | 1 | 0 | 0 |" in text
+    assert "| Debian 11 | root |  |  | untested |" in text
     assert "mmdebstrap is not installed" in text
     assert [outcome.good for outcome in outcomes] == [True, False, True, True, False]
 
@@ -160,7 +159,9 @@ def test_the_directory_of_a_corosync_is_no_program_for_the_tests(
 
 def test_outcomes_of_earlier_runs_stay_in_the_table(tmp_path: Path) -> None:
     first, second, again = (
-        Outcome(CELLS[1], Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, failures=("a::b",), date=DATE),
+        Outcome(
+            CELLS[1], Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, failures=("a::b",), commit="0123abcd"
+        ),
         Outcome(CELLS[0], problem="no mirror", seconds=7.5),
         Outcome(CELLS[1], passed=6),
     )
