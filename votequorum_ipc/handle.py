@@ -257,7 +257,7 @@ class Handle(Generic[EventT]):
                 raise Interrupt("a signal handler interrupted the reassembly of a message, which may be lost")
             self._decode_finished = message
             return
-        callback = self._callbacks.get(type(event)) or self._callbacks.get(type(event).__name__)
+        callback = self._callbacks.get(type(event))
         self._decode_finished = message
         self._ready.append((event, callback))
 

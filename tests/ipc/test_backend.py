@@ -18,7 +18,7 @@ from votequorum_ipc import BadHandle, CsError, Library, Votequorum
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc import Connection, backend, blocking_backend, connect, wait_for_any
 from votequorum_ipc.ipc.backend import INFINITY, current_time, move_on_after, shielded, sleep
-from votequorum_ipc.ipc.tasks import run_beside
+from votequorum_ipc.ipc.tasks import run_with_background_task
 
 FOREVER = 10**6
 
@@ -266,7 +266,7 @@ async def test_a_companion_that_cancels_work_after_its_end_cancels_nothing() -> 
             cancel()
             await shielded(FOREVER, sleep, 0.001)
 
-    assert await run_beside(work, companion) == "done"
+    assert await run_with_background_task(work, companion) == "done"
     await sleep(0.001)
 
 

@@ -5,18 +5,16 @@ from __future__ import annotations
 import socket
 import subprocess
 import sys
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 import votequorum_ipc.ipc.diagnosis as diagnosis
 from tests.cli.command import ENVIRONMENT
-from tests.conftest import StartCluster, StartDaemon
+from tests.conftest import StartDaemon
 from tests.ipc.test_refusals import NOBODY
-from tests.real.config import Config, Node
+from tests.real.config import Config
 from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
 from votequorum_ipc import Library
 from votequorum_ipc.ipc import connect
 
@@ -69,7 +67,7 @@ async def test_a_corosync_without_a_provider_is_not_called_stopped(start_daemon:
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), pytest.raises(Library) as caught:
         await connect("votequorum")
-    assert tells(caught.value, "runs", "quorum, cmap, cfg", "provider: corosync_votequorum")
+    assert tells(caught.value, "running without", "quorum, cmap, cfg", "provider: corosync_votequorum")
 
 
 async def test_sockets_in_another_place_are_named_instead_of_a_missing_provider(
@@ -90,18 +88,6 @@ def test_a_devshm_that_is_not_the_daemons_is_distinguished_from_a_dead_daemon(
     hide = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs /dev/shm && exec "$@"', "sh"]
     said = ask(daemon, *hide)
     assert tells(said, "Library", "running", "IPC namespace")
-
-
-def test_a_corosync_with_an_older_configuration_stops_and_the_message_names_that_reason(
-    start_cluster: StartCluster,
-) -> None:
-    cluster = start_cluster(Config(nodes=(Node(1), Node(2)), totem={"config_version": 4}))
-    node = cluster[2]
-    node.discard()
-    node.config = replace(node.config, totem={"config_version": 3})
-    node.start()
-    eventually(lambda: not node.alive)
-    assert tells(ask(node), "not running", "config_version")
 
 
 def test_a_dead_daemon_is_not_called_hidden() -> None:
@@ -125,7 +111,7 @@ def test_in_another_network_namespace_the_error_says_that_sockets_do_not_cross(r
     done = subprocess.run(
         [*argv, sys.executable, "-c", program], env=ENVIRONMENT, capture_output=True, text=True, check=True
     )
-    assert tells(done.stdout, "Library", "nothing listens", "another network namespace"), done
+    assert tells(done.stdout, "Library", "nothing listens", "different network namespace"), done
 
 
 @pytest.mark.parametrize(
@@ -135,18 +121,18 @@ def test_in_another_network_namespace_the_error_says_that_sockets_do_not_cross(r
         (True, True, "in a container"),
         (None, False, "systemctl start corosync"),
         (None, True, "in a container"),
-        (False, False, "another network namespace"),
+        (False, False, "different network namespace"),
     ],
 )
 async def test_unknown_facts_about_the_network_are_not_claimed(
     monkeypatch: pytest.MonkeyPatch, shares: bool | None, in_a_container: bool, cause: str
 ) -> None:
     monkeypatch.setattr(diagnosis, "_listens", lambda *_: False)
-    monkeypatch.setattr(diagnosis, "_shares_network_with_the_first_process", lambda: shares)
+    monkeypatch.setattr(diagnosis, "_shares_network_with_init", lambda: shares)
     monkeypatch.setattr(diagnosis, "_is_in_a_container", lambda: in_a_container)
-    monkeypatch.setattr(diagnosis.os.path, "exists", lambda _: True)  # it has a corosync.conf
+    monkeypatch.setattr(diagnosis, "_COROSYNC_CONF", Path(__file__))  # any file that exists
     error = diagnosis.unreachable("cmap", None, "it", ConnectionRefusedError(111, "refused"))
-    causes = ("systemctl start corosync", "in a container", "another network namespace")
+    causes = ("systemctl start corosync", "in a container", "different network namespace")
     assert [each for each in causes if tells(error, each)] == [cause]
 
 
@@ -164,4 +150,4 @@ def test_without_proc_nothing_is_guessed(monkeypatch: pytest.MonkeyPatch) -> Non
 
     monkeypatch.setattr(diagnosis, "proc_text", missing)
     assert diagnosis.listening_sockets() == set()
-    assert diagnosis._outside(7, "uid_map") == 7
+    assert diagnosis._id_in_parent_namespace(7, "uid_map") == 7

@@ -240,7 +240,7 @@ def test_a_user_that_is_not_mapped_in_a_user_namespace_is_not_identified(caller:
         check=True,
     )
     refused, allowed = done.stdout.splitlines()
-    assert refused.startswith("Security pid 7 answers on it, and its user is unknown")
+    assert refused.startswith("Security the server on it (pid 7) runs as an unknown user")
     assert "server_uids={65534}" in refused
     assert allowed == "believed"
 
@@ -263,5 +263,5 @@ def test_without_proc_the_overflow_uid_is_unknown(
     monkeypatch.setattr(identity, "proc_text", missing)
     monkeypatch.setattr(os, "geteuid", lambda: NOBODY)
     assert identity.is_unmapped(NOBODY)
-    with pytest.raises(Security, match="its user is unknown"):
+    with pytest.raises(Security, match="an unknown user"):
         check_server(Credentials(7, NOBODY, NOBODY), WHERE, None, is_default_address=True)

@@ -140,7 +140,7 @@ def test_a_chunk_that_was_announced_but_not_written_is_named(ends: tuple[Ring, R
     with Path(stem + "-data").open("r+b") as data:
         data.seek(4)
         data.write(struct.pack("=I", 0xA110CED0))
-    with pytest.raises(MessageError, match=r"chunk\.magic: 0xa110ced0 instead of 0xa1a1a1a1"):
+    with pytest.raises(MessageError, match=r"chunk\.magic: expected 0xa1a1a1a1, got 0xa110ced0"):
         reader.read()
 
 
@@ -163,7 +163,7 @@ def test_a_semaphore_raised_without_a_chunk_is_an_error_and_gives_no_old_message
     assert writer.write(b"message")
     assert reader.read() == b"message"
     writer.publish(1)
-    with pytest.raises(MessageError, match="it announces a chunk, but the ring is empty"):
+    with pytest.raises(MessageError, match="the value is positive, but the ring is empty"):
         reader.read()
 
 
@@ -191,7 +191,7 @@ def test_a_chunk_is_released_only_after_it_was_copied(ends: tuple[Ring, Ring], s
         def acquire(self) -> None:
             self.release()
 
-    reader._loads = Barrier()  # type: ignore[assignment]
+    reader._barrier = Barrier()  # type: ignore[assignment]
     assert reader.read() == b"message"
     assert given_back == [0, 0]
     assert reader._header[offset_of(RING_HEADER, "read_pt") // 4] == chunk_words(7)
@@ -243,10 +243,10 @@ def test_truncating_a_file_under_an_untrusting_end_is_an_error_and_no_sigbus(
 
 def test_a_ring_of_another_size_is_refused(stem: str) -> None:
     ring = Ring.create(stem, MESSAGE_SIZE)
-    with pytest.raises(MessageError, match="word_size: 3072 instead of 263168"):
+    with pytest.raises(MessageError, match="word_size: expected 263168, got 3072"):
         Ring.open(stem, 1 << 20)
     poke(stem, "word_size", 1024)
-    with pytest.raises(MessageError, match=r"word_size: 1024 instead of 3072"):
+    with pytest.raises(MessageError, match=r"word_size: expected 3072, got 1024"):
         Ring.open(stem, MESSAGE_SIZE)
     ring.close()
     ring.unlink()

@@ -46,7 +46,7 @@ def test_a_directory_that_is_a_link_is_not_followed(directory: Path, tmp_path: P
     (tmp_path / "victim-header").touch()
     (directory / "elsewhere").symlink_to(tmp_path)
     for name in ("link/qb-request-x", "elsewhere/victim"):
-        with pytest.raises(MessageError, match="leads elsewhere"):
+        with pytest.raises(MessageError, match="refusing to follow"):
             Ring.open(f"{directory}/{name}", MAX_MSG_SIZE)
         remove_shared_file(f"{directory}/{name}-header")
     assert (tmp_path / "victim-header").exists()

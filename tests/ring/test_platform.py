@@ -23,13 +23,13 @@ def in_32_bits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_client_of_32_bits_refuses_before_it_connects(in_32_bits: None) -> None:
-    with pytest.raises(NotSupported, match=r"this Python has 32 bits.*qb_ipc_type does not change that"):
+    with pytest.raises(NotSupported, match=r"32-bit Python.*with any qb_ipc_type"):
         await Votequorum.initialize(address="@nobody-is-here")
 
 
 async def test_a_server_of_32_bits_refuses_before_it_listens(in_32_bits: None) -> None:
     for transport in ("shm", "socket"):
-        with pytest.raises(NotSupported, match="this Python has 32 bits"):
+        with pytest.raises(NotSupported, match="32-bit Python"):
             async with simulated_cluster(1, transport=transport):
                 pytest.fail("the server announced itself")
 
@@ -37,5 +37,5 @@ async def test_a_server_of_32_bits_refuses_before_it_listens(in_32_bits: None) -
 def test_a_machine_with_unknown_system_calls_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     set_pointer_size(monkeypatch, 8)
     monkeypatch.setattr(platform, "MACHINE", "sparc64")
-    with pytest.raises(NotSupported, match="sparc64 is unknown here; known are x86_64, aarch64"):
+    with pytest.raises(NotSupported, match="architecture sparc64; supported: x86_64, aarch64"):
         check_platform()

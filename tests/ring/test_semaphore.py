@@ -20,7 +20,7 @@ from votequorum_ipc import MessageError
 from votequorum_ipc.ring.files import create_shared_file
 from votequorum_ipc.ring.memory import GuardedMemory
 from votequorum_ipc.ring.platform import futex_number
-from votequorum_ipc.ring.semaphore import adding, create_semaphore, guarded_semaphore, place_of_value
+from votequorum_ipc.ring.semaphore import atomic_adder, create_semaphore, guarded_semaphore, value_offset
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import CONTROL_BLOCK
 
@@ -50,11 +50,11 @@ COUNT_IN_NOISE = """
 import os, struct, sys
 from votequorum_ipc.ring.memory import GuardedMemory
 from votequorum_ipc.ring.platform import futex_number
-from votequorum_ipc.ring.semaphore import guarded_semaphore, place_of_value
+from votequorum_ipc.ring.semaphore import guarded_semaphore, value_offset
 descriptor = os.open(sys.argv[1], os.O_RDWR)
 memory = GuardedMemory(descriptor, 4096)
 memory.content[0:32] = struct.pack("=8I", *[int(sys.argv[2])] * 8)
-memory.words[place_of_value() // 4] = 4
+memory.words[value_offset() // 4] = 4
 semaphore = guarded_semaphore(memory, 0)
 semaphore.post()
 print(semaphore.value(), semaphore.try_wait(), semaphore.value())
@@ -74,8 +74,8 @@ def test_counting_touches_the_value_and_nothing_else(memory: GuardedMemory, path
     """
     noise = os.urandom(SIZE)
     memory.content[0:SIZE] = noise
-    place = place_of_value()
-    memory.words[place_of_value() // 4] = 7
+    place = value_offset()
+    memory.words[value_offset() // 4] = 7
     semaphore = guarded_semaphore(memory, 0)
     semaphore.post()
     assert semaphore.try_wait() == 0
@@ -106,7 +106,7 @@ def test_a_post_wakes_a_waiter_of_the_c_library_whatever_the_count_of_waiters_sa
             assert waiter.stdout
             pid = int(waiter.stdout.readline())
             eventually(lambda: _sleeps_on_a_futex(pid), otherwise="it waits")
-            memory.words[1 - place_of_value() // 4] = 0  # the number of waiters is the other word
+            memory.words[1 - value_offset() // 4] = 0  # the number of waiters is the other word
             guarded_semaphore(memory, 0).post()
             assert waiter.stdout.readline() == "woken\n"
         finally:
@@ -120,7 +120,7 @@ def test_a_count_of_the_control_block_is_decremented_alone_and_below_zero(memory
     place = offset_of(CONTROL_BLOCK, "response.sent")
     words = struct.Struct("=6i")
     memory.content[0 : words.size] = words.pack(1, 2, 1, 2, 1, 2)
-    count = adding(memory, place // 4, -1)
+    count = atomic_adder(memory, place // 4, -1)
     count()
     count()
     assert words.unpack(memory.content[0 : words.size]) == (1, 2, -1, 2, 1, 2)
@@ -129,6 +129,6 @@ def test_a_count_of_the_control_block_is_decremented_alone_and_below_zero(memory
 def test_a_count_in_a_truncated_file_is_an_error(memory: GuardedMemory, path: str) -> None:
     semaphore = guarded_semaphore(memory, 0)
     os.truncate(path, 0)
-    for step in (semaphore.post, semaphore.try_wait, semaphore.value, adding(memory, 0, -1)):
+    for step in (semaphore.post, semaphore.try_wait, semaphore.value, atomic_adder(memory, 0, -1)):
         with pytest.raises(MessageError, match="truncated"):
             step()

@@ -1,4 +1,4 @@
-"""Keeps our internal nurseries out of the exceptions that callers see."""
+"""Hides the library's internal nurseries from the exceptions that callers see."""
 
 from __future__ import annotations
 
@@ -8,17 +8,20 @@ from collections.abc import Iterator
 
 @contextlib.contextmanager
 def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Iterator[None]:
-    """Unwrap an exception group with a single exception, keeping its cause; repeat for `levels` levels.
+    """Unwrap an exception group that contains a single exception. The exception keeps its cause.
 
-    One level stands for one of our nurseries: a group that was raised inside the nursery stays a group. If
-    all of a nursery's tasks do the same, they are `alike`: the first exception then stands for all.
+    Args:
+        levels: The number of nested groups to unwrap, one for each internal nursery. A group that was raised
+            inside the innermost nursery stays a group.
+        alike: All tasks in the nursery do the same thing, so the first exception represents all of them.
     """
     try:
         yield
     except BaseExceptionGroup as group:
         error: BaseException = group
         while levels and isinstance(error, BaseExceptionGroup) and (alike or len(error.exceptions) == 1):
-            error, levels = error.exceptions[0], levels - 1
+            error = error.exceptions[0]
+            levels -= 1
         if error is group:
             raise
         raise error from error.__cause__

@@ -1,15 +1,17 @@
-"""libqb's client half by itself: `await connect(service)`, then `request` and `next_event`.
+"""The client side of libqb's IPC protocol: `await connect(service)`, then `request` and `next_event`.
 
-It works with any libqb service; messages are bytes, headers included. In the order in which a connection uses
-them:
+It works with any libqb service. Messages are `bytes` and include their header.
 
-opening, handshake, identity   connect, and judge who answers
-connection                     what a program calls: requests, events and the end
-exchange                       which requests may be sent, and whose answer has come; no I/O
-waiting, backend               tasks that wait, under trio, asyncio or without an event loop
-transport, shm, datagram       messages through shared memory or sockets
-lifetime                       what a connection holds, and how it ends
-diagnosis                      why a connection could not be made
+| modules | purpose |
+|---|---|
+| `opening`, `handshake`, `identity` | connect, and authenticate the server |
+| `diagnosis` | explain why connecting failed |
+| `connection`, `multiplex` | the public API |
+| `exchange` | match requests with responses, and queue events |
+| `waiting` | schedule the tasks that wait on a connection |
+| `backend`, `*_backend`, `run_lock`, `polling` | wait under trio, under asyncio, or in threads |
+| `transport`, `shm`, `datagram` | carry messages over shared memory or sockets |
+| `lifetime` | own and release the resources |
 """
 
 from __future__ import annotations
@@ -17,9 +19,10 @@ from __future__ import annotations
 from ..addresses import Address, sibling
 from .connection import Connection
 from .exchange import MAX_UNREAD_EVENT_BYTES
-from .exchange import MAX_UNREAD_EVENT_BYTES as EVENT_LIMIT  # noqa: F401 - its earlier name
 from .multiplex import let_servers_end, wait_for_any
 from .opening import DEFAULT_MAX_MSG_SIZE, connect
+
+EVENT_LIMIT = MAX_UNREAD_EVENT_BYTES  # the former name
 
 __all__ = [
     "DEFAULT_MAX_MSG_SIZE",

@@ -1,6 +1,6 @@
-"""`async with Votequorum.initialize() as vq`: an awaitable that is a context manager too.
+"""Lets a function be used both as `await connect(...)` and as `async with connect(...) as connection`.
 
-Strategy: `initialize` still returns a coroutine. A program may also await it, or start it as a task.
+The decorated function still returns a coroutine, so it can also be started as a task.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ T = TypeVar("T", bound=AbstractAsyncContextManager[Any])
 
 
 class Connecting(Coroutine[Any, Any, T], Generic[T]):
-    """A coroutine that returns a context manager. `async with` awaits it, and enters what it returns."""
+    """A coroutine whose result is an async context manager. `async with` awaits it and enters the result."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
         self._coroutine = coroutine
@@ -25,11 +25,11 @@ class Connecting(Coroutine[Any, Any, T], Generic[T]):
     def __await__(self) -> Generator[Any, Any, T]:
         return self._coroutine.__await__()
 
-    if not TYPE_CHECKING:  # which see the mistake by themselves
+    if not TYPE_CHECKING:  # __getattr__ would hide this mistake from type checkers
 
         def __getattr__(self, name: str) -> Any:
             raise AttributeError(
-                f"no {name} yet: write `async with` or `await` before the call that connects"
+                f"a coroutine has no attribute {name!r}; did you forget `async with` or `await`?"
             )
 
     def send(self, value: Any) -> Any:
@@ -50,15 +50,22 @@ class Connecting(Coroutine[Any, Any, T], Generic[T]):
 
 
 def connecting(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Connecting[T]]:
-    """Decorate an async function that returns a context manager, so that its call works in `async with`."""
-    return cast("Callable[P, Connecting[T]]", functools.update_wrapper(_Connects(function), function))
+    """Make an async function that returns a context manager usable in `async with`."""
+    return cast(
+        "Callable[P, Connecting[T]]", functools.update_wrapper(_ConnectingFunction(function), function)
+    )
 
 
-class _Connects(functools.partial[Any]):
-    """Calls an async function, and counts as one for `inspect`: a mock of `initialize` can be awaited."""
+class _ConnectingFunction(functools.partial[Any]):
+    """Wraps the result of an async function in `Connecting`.
+
+    `inspect.iscoroutinefunction` looks through a `partial`, so mocks of the function are awaitable.
+    """
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         return Connecting(super().__call__(*args, **kwargs))
 
     def __get__(self, instance: Any, owner: Any = None) -> Any:
-        return self if instance is None else types.MethodType(self, instance)
+        if instance is None:
+            return self
+        return types.MethodType(self, instance)

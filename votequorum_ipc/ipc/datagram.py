@@ -26,7 +26,7 @@ from typing import Any, Final
 from ..errors import Library, MessageError, error_from_errno, is_system_error
 from ..ring.files import checked_path, remove_shared
 from ..ring.memory import WORD, open_memory
-from ..ring.semaphore import adding
+from ..ring.semaphore import atomic_adder
 from ..ring.sockets import datagram_socket
 from ..wire.parts import offset_of
 from ..wire.setup import CONTROL_BLOCK
@@ -66,8 +66,8 @@ class SocketTransport(Transport):
                 epoll.register(sock, EDGES)
             cleanup.pop_all()
         self.files = [self._control]
-        self._decrement_responses = adding(self._control, _RESPONSE_SENT, -1)
-        self._decrement_events = adding(self._control, _EVENT_SENT, -1)
+        self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
+        self._decrement_events = atomic_adder(self._control, _EVENT_SENT, -1)
         self._unanswered = 0
         # The server drops a response that does not fit into its socket buffer, which is as large as ours.
         self.response_capacity = self.request_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2

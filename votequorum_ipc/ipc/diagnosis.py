@@ -1,10 +1,12 @@
-"""Why a connection could not be made, and what to do about it, in the words of an error.
+"""Builds error messages that explain why a connection failed, and what to do about it.
 
-Strategy: an errno says little, but the system around the caller often shows the cause. The other sockets of
-corosync distinguish a stopped one from one without the service, or with its sockets elsewhere. The namespaces
-of this process reveal a container that does not share what corosync needs. If the server still holds its end
-of the setup socket, a missing file means that /dev/shm is not the server's. What /proc does not show is left
-out of the advice, or becomes an "if". This runs only after a failure.
+An errno says little, but the environment often reveals the cause:
+
+- corosync's other sockets show whether it is stopped, lacks the service, or listens somewhere else.
+- The namespaces of this process reveal a container that does not share the host's network.
+- If a shared file is missing while the server is still connected, this process has a different /dev/shm.
+
+A message never claims anything that /proc does not show. This code only runs after a failure.
 """
 
 from __future__ import annotations
@@ -14,178 +16,191 @@ import errno
 import os
 import socket
 from collections.abc import Container
+from pathlib import Path
 from typing import Final
 
 from ..addresses import FORCE_FILESYSTEM_SOCKETS, KNOWN_SERVICES, SOCKET_DIRECTORIES, Address, locate, sibling
 from ..errors import CsError, InvalidParam, Library, error_from_errno
 from .identity import proc_text
 
-_LISTENS: Final = "00010000"
+_LISTENING_FLAGS: Final = "00010000"
 """The flags of a listening socket in /proc/net/unix (__SO_ACCEPTCON in linux/net.h)."""
 
-_FIRST_PID_NAMESPACE: Final = "pid:[4026531836]"
-"""PROC_PID_INIT_INO in linux/proc_ns.h: a process in any other namespace is in some kind of container."""
+_INITIAL_PID_NAMESPACE: Final = "pid:[4026531836]"
+"""PROC_PID_INIT_INO in linux/proc_ns.h. A process in any other pid namespace is in some kind of container."""
 
-_NOT_SHARED: Final = (
-    "Abstract sockets do not cross network namespaces: run this program in corosync's (with containers, "
-    "share the host's network)"
+_COROSYNC_CONF: Final = Path("/etc/corosync/corosync.conf")
+
+_NETWORK_NAMESPACE_HINT: Final = (
+    "Abstract sockets do not cross network namespaces, so run this program in corosync's namespace (for a "
+    "container, use host networking)"
 )
 
 
 def unreachable(service: str, address: Address, where: str, error: OSError) -> CsError:
-    """Return the error that says why a socket could not be connected."""
-    number = error.errno
-    if number in (errno.ECONNREFUSED, errno.ENOENT):
-        return Library(_not_listening(service, address, where))
-    if number == errno.EAGAIN:
-        return error_from_errno(number, f"{where} cannot take another connection now: try again")
-    return error_from_errno(number, f"cannot connect to {where}: {error.strerror}")
+    """Return the exception for a failed `connect()`. `where` is a human-readable form of the address."""
+    if error.errno in (errno.ECONNREFUSED, errno.ENOENT):
+        return Library(_explain_no_listener(service, address, where))
+    if error.errno == errno.EAGAIN:
+        return error_from_errno(error.errno, f"the listen backlog of {where} is full; try again later")
+    return error_from_errno(error.errno, f"cannot connect to {where}: {error.strerror}")
 
 
-def _not_listening(service: str, address: Address, where: str) -> str:
-    paths = listening_sockets()
+def _explain_no_listener(service: str, address: Address, where: str) -> str:
+    listening = listening_sockets()
     if address is None:
-        for place in (f"@{service}", *(f"{directory}/{service}" for directory in SOCKET_DIRECTORIES)):
-            if _listens(service, place, paths):
+        candidates = [f"@{service}"]
+        candidates += [f"{directory}/{service}" for directory in SOCKET_DIRECTORIES]
+        for candidate in candidates:
+            if _listens(service, candidate, listening):
+                template = candidate.replace(service, "{service}")
                 return (
-                    f"corosync listens on {place}, but this program looks at {where}: the file "
-                    f"{FORCE_FILESYSTEM_SOCKETS} exists for only one of them. Make that the same for "
-                    f"both, or give the address {place.replace(service, '{service}')!r}"
+                    f"corosync is listening on {candidate}, but this program tried {where}, because only one "
+                    f"of them sees the file {FORCE_FILESYSTEM_SOCKETS}. Make it visible to both or neither, "
+                    f"or use the address {template!r}"
                 )
-    others = [name for name in KNOWN_SERVICES if name != service and _listens(name, address, paths)]
+
+    others = [name for name in KNOWN_SERVICES if name != service and _listens(name, address, listening)]
     if others:
-        advice = "It may still be starting"
+        hint = "It may still be starting"
         if service == "votequorum":
-            advice = (
-                "Unless it is just starting, set 'provider: corosync_votequorum' in the quorum section of "
+            hint = (
+                "Unless it is still starting, set 'provider: corosync_votequorum' in the quorum section of "
                 "corosync.conf and restart it"
             )
         return (
-            f"corosync runs, but without {service}: nothing listens on {where}, while {', '.join(others)} "
-            f"can be reached. {advice}"
+            f"corosync is running without {service}: nothing listens on {where} (available services: "
+            f"{', '.join(others)}). {hint}"
         )
+
     if address is not None:
         return (
-            f"nothing listens on {where}: is the daemon at this address running? ({{service}} in an "
-            f"address stands for the service's name, here {service!r})"
+            f"nothing listens on {where}; check that the daemon is running ({{service}} in an address is "
+            f"replaced with {service!r})"
         )
-    text = f"corosync is not running here: nothing listens on {where}. "
-    if _shares_network_with_the_first_process() is False:
+    return f"corosync is not running here: nothing listens on {where}. {_not_running_hint()}"
+
+
+def _not_running_hint() -> str:
+    if _shares_network_with_init() is False:
         return (
-            f"{text}This process is in another network namespace than the system's first one. "
-            f"{_NOT_SHARED}. If corosync should run in this one, start it"
+            f"This process is in a different network namespace than pid 1. {_NETWORK_NAMESPACE_HINT}, or "
+            "start corosync in this namespace"
         )
     if _is_in_a_container():
-        # The first process here is the container's own, and says nothing about the host's network.
-        return (
-            f"{text}This process is in a container. {_NOT_SHARED}. If corosync should run in this "
-            f"container, or the network is shared already, start corosync"
-        )
-    if os.path.exists("/etc/corosync/corosync.conf"):  # noqa: PTH110
-        return (
-            f"{text}Start it (systemctl start corosync). If it stops again as soon as it meets the other "
-            f"nodes, its corosync.conf has an older config_version than theirs"
-        )
-    return f"{text}Start it; or, to try things out, a simulated cluster (votequorum-ipc serve)"
+        # Here pid 1 belongs to the container, so the comparison above says nothing about the host's network.
+        return f"This process is in a container. {_NETWORK_NAMESPACE_HINT}, and make sure corosync is started"
+    if os.path.exists(_COROSYNC_CONF):  # noqa: PTH110 - Path.exists() can raise PermissionError
+        return "Start it (systemctl start corosync)"
+    return "Start it; or, to experiment, run a simulated cluster (votequorum-ipc serve)"
 
 
-def _listens(service: str, address: Address, paths: Container[str]) -> bool:
-    """Return whether something listens on a service's socket. An address must contain a service's name."""
+def _listens(service: str, address: Address, listening: Container[str]) -> bool:
+    """Return whether a service's socket has a listener. False if the address cannot name other services."""
     try:
-        place = sibling(address, service)
+        service_address = sibling(address, service)
     except InvalidParam:
         return False
-    assert not isinstance(place, socket.socket)
-    target, _ = locate(service, place)
+    assert not isinstance(service_address, socket.socket)
+    target, _ = locate(service, service_address)
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)
         probe.connect(target)
         return True
-    # The path of a socket may be hidden from this process, as in a container, and its listener not.
-    return isinstance(target, str) and target in paths
+    # In a container, /proc can list a socket whose path is not visible.
+    return isinstance(target, str) and target in listening
 
 
 def listening_sockets() -> set[str]:
-    """Return where something listens in this network namespace: paths, and abstract names after an "@". Empty
-    without /proc."""
+    """Return the listening Unix sockets of this network namespace, or an empty set if /proc is unavailable.
+
+    Abstract names start with "@".
+    """
     try:
         lines = proc_text("/proc/thread-self/net/unix").splitlines()[1:]
     except OSError:
         return set()
-    sockets = (line.split(maxsplit=7) for line in lines)
-    return {fields[7] for fields in sockets if len(fields) == 8 and fields[3] == _LISTENS}
+    addresses = set()
+    for line in lines:
+        fields = line.split(maxsplit=7)
+        if len(fields) == 8 and fields[3] == _LISTENING_FLAGS:
+            addresses.add(fields[7])
+    return addresses
 
 
-def _shares_network_with_the_first_process() -> bool | None:
-    """Return None if /proc does not show it."""
+def _shares_network_with_init() -> bool | None:
+    """Return whether this thread is in the network namespace of pid 1, or None if that is unknown."""
     try:
-        return os.path.samefile("/proc/1/ns/net", "/proc/thread-self/ns/net")  # noqa: PTH121
+        return Path("/proc/1/ns/net").samefile("/proc/thread-self/ns/net")
     except OSError:
         return None
 
 
 def _is_in_a_container() -> bool:
     try:
-        return os.readlink("/proc/self/ns/pid") != _FIRST_PID_NAMESPACE  # noqa: PTH115
+        return str(Path("/proc/self/ns/pid").readlink()) != _INITIAL_PID_NAMESPACE
     except OSError:
         return False
 
 
 def refusal(service: str, where: str, number: int) -> CsError:
-    """Return the error that says what this errno in a server's answer means."""
+    """Return the exception for the errno in a server's handshake response."""
     if number == errno.EACCES:
-        text = f"{where} refuses {_who_we_are()}"
+        message = _explain_access_denied(where)
     elif number == errno.EAGAIN:
-        text = f"corosync is still starting and does not accept connections on {where} yet: try again"
+        message = f"corosync is still starting and does not accept connections on {where} yet; try again"
     elif number == errno.EMFILE:
-        text = f"corosync has no file descriptors left for a connection on {where}"
+        message = f"corosync is out of file descriptors and refused the connection on {where}"
+    elif number in errno.errorcode:
+        reason = f"{errno.errorcode[number]} ({os.strerror(number)})"
+        message = f"{where} refused the connection to {service!r}: {reason}"
     else:
-        name = errno.errorcode.get(number)
-        why = f"{name} ({os.strerror(number)})" if name else f"error {number}, which Linux does not have"
-        text = f"{where} refused the connection to {service!r}: {why}"
-    return error_from_errno(number, text)
+        message = f"{where} refused the connection to {service!r}: unknown error {number}"
+    return error_from_errno(number, message)
 
 
-def _who_we_are() -> str:
-    uid, gid = os.getuid(), os.getgid()  # the kernel's credentials
-    outer_uid, outer_gid = _outside(uid, "uid_map"), _outside(gid, "gid_map")
-    who, advice = f"uid {uid}, gid {gid}", "Run as root, or allow this user"
-    if (outer_uid, outer_gid) != (uid, gid):
-        who = (
-            f"uid {outer_uid}, gid {outer_gid}, as which corosync sees this program from outside of its user "
-            f"namespace (here it is {who})"
-        )
+def _explain_access_denied(where: str) -> str:
+    # The kernel passes the real ids to the server, not the effective ones.
+    uid = os.getuid()
+    gid = os.getgid()
+    outer_uid = _id_in_parent_namespace(uid, "uid_map")
+    outer_gid = _id_in_parent_namespace(gid, "gid_map")
+    if (outer_uid, outer_gid) == (uid, gid):
+        user = f"uid {uid}, gid {gid}"
+        advice = "Run as root, or allow this user"
+    else:
+        user = f"uid {outer_uid}, gid {outer_gid} (uid {uid}, gid {gid} inside this user namespace)"
         advice = "Allow that user"
     return (
-        f"{who}. {advice}: 'uidgid {{', 'uid: {outer_uid}' and '}}', each on its own line, in corosync.conf "
-        f"or a file in /etc/corosync/uidgid.d, then 'corosync-cfgtool -R'"
+        f"{where} refuses {user}. {advice}: add 'uidgid {{', 'uid: {outer_uid}' and '}}', each on its own "
+        "line, to corosync.conf or a file in /etc/corosync/uidgid.d, then run 'corosync-cfgtool -R'"
     )
 
 
-def _outside(number: int, table: str) -> int:
-    """Return what the parent user namespace calls this uid or gid; unchanged if /proc does not say."""
+def _id_in_parent_namespace(number: int, map_name: str) -> int:
+    """Translate a uid or gid to the parent user namespace. Returns it unchanged if /proc has no mapping."""
     try:
-        lines = proc_text(f"/proc/self/{table}").splitlines()
+        lines = proc_text(f"/proc/self/{map_name}").splitlines()
     except OSError:
         return number
-    for inside, outside, count in (map(int, line.split()) for line in lines):
+    for line in lines:
+        inside, outside, count = map(int, line.split())
         if inside <= number < inside + count:
             return outside + number - inside
     return number
 
 
 def shared_memory_missing(setup: socket.socket, path: str) -> CsError:
-    """Return the error for a server that answered, but named a file that does not exist."""
+    """Return the exception for a handshake response that names a file which does not exist."""
     try:
-        is_alive = setup.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) != b""
+        is_connected = setup.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) != b""
     except BlockingIOError:
-        is_alive = True
+        is_connected = True
     except OSError:
-        is_alive = False
-    if not is_alive:
-        return Library(f"the daemon ended this connection at once, and its shared memory is gone: {path}")
+        is_connected = False
+    if not is_connected:
+        return Library(f"the daemon closed the connection during setup, and removed its shared file {path}")
     return Library(
-        f"the daemon is running, but its shared memory is not in this process's /dev/shm: there is no "
-        f"{path}. In a container or its own mount namespace, this program needs the daemon's /dev/shm "
-        f"(with containers, share the host's IPC namespace, or mount its /dev/shm)"
+        f"the daemon is running, but its shared memory is not in this process's /dev/shm: {path} does not "
+        "exist. In a container or mount namespace, share the host's IPC namespace or mount its /dev/shm"
     )

@@ -1,9 +1,11 @@
-"""Sets up a connection: the socket, the credentials, and the two setup messages.
+"""The handshake that starts every connection.
 
-Strategy: everything goes over one stream socket that stays open afterwards; when it closes, each side learns
-that the other is gone. SO_PASSCRED makes the kernel attach the server's pid, uid and gid to the response. It
-is set before the connect, so that no server can send without credentials, and `identity` judges them before
-the response is read. Sources: libqb's lib/ipc_setup.c; `protocol_specs/libqb-ipc.md`.
+It uses a stream socket, the setup socket, which stays open afterwards so that each side notices when the
+other one disconnects. SO_PASSCRED makes the kernel attach the server's pid, uid and gid to the response. The
+option is set before connecting, so that a server cannot send anything without credentials, and `identity`
+checks them before the response is parsed.
+
+See libqb's lib/ipc_setup.c and `protocol_specs/libqb-ipc.md`.
 """
 
 from __future__ import annotations
@@ -22,8 +24,8 @@ from .backend import current
 from .diagnosis import refusal, unreachable
 from .identity import check_server, unknown_server
 
-MOST_ACCEPTED_MSG_SIZE: Final = 1 << 24
-"""The largest message size accepted from a server. corosync's own limit is 1 MiB."""
+MAX_ACCEPTED_MSG_SIZE: Final = 1 << 24
+"""Upper limit for the message size that a server may grant. corosync's own limit is 1 MiB."""
 
 
 class Setup(NamedTuple):
@@ -39,28 +41,27 @@ class Setup(NamedTuple):
 async def set_up(
     service: str, max_msg_size: int, address: Address, server_uids: Collection[int] | None = None
 ) -> Setup:
-    """Connect to a service and shake hands. The caller owns the returned socket.
+    """Connect to a service and perform the handshake. The caller must close the returned socket.
 
-    Raises `Library` when nothing listens there, `Access` when this user may not connect, `Security` for a
-    server whose user is not trusted (see `identity`), `TryAgain` while the daemon starts, `NotSupported`,
-    `NoResources` and so on when the server refuses, `MessageError` for an invalid response.
+    The arguments and errors are those of `votequorum_ipc.ipc.connect`.
     """
     if isinstance(address, socket.socket):
-        sock, where = address, "the given socket"
+        sock = address
+        where = "the given socket"
     else:
         sock, where = _open(service, address)
     servers = []
 
-    def check(sender: Credentials | None) -> None:
+    def check_sender(sender: Credentials | None) -> None:
         servers.append(sender or unknown_server())
         is_default = address is None
         check_server(servers[-1], where, server_uids, is_default_address=is_default)
-        if not isinstance(address, socket.socket):  # else it may have no listener
+        if not isinstance(address, socket.socket):  # a caller's socket may come from socketpair()
             listener = credentials(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.sizeof()))
             check_server(listener, where, server_uids, is_default_address=is_default, is_listener=True)
 
-    with contextlib.ExitStack() as undo:
-        undo.callback(sock.close)
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(sock.close)
         try:
             backend = current()
             await backend.checkpoint()
@@ -68,7 +69,7 @@ async def set_up(
             sock.set_inheritable(False)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
             await send_all(sock, CONNECTION_REQUEST.encode(max_msg_size=max_msg_size), backend.wait_writable)
-            raw = await receive_all(sock, CONNECTION_RESPONSE.least_size, backend.wait_readable, check)
+            raw = await receive_all(sock, CONNECTION_RESPONSE.least_size, backend.wait_readable, check_sender)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 0)
         except OSError as error:
             if not is_system_error(error):
@@ -76,15 +77,18 @@ async def set_up(
             raise Library(f"the connection to {where} broke during setup: {error.strerror}") from error
         if len(raw) < CONNECTION_RESPONSE.least_size:
             raise Library(
-                f"{where} closed the connection before it answered: it is stopping, or it is not a libqb "
-                f"service like {service!r}"
+                f"{where} closed the connection during the handshake; it is shutting down, or it is not the "
+                f"libqb service {service!r}"
             )
         response = CONNECTION_RESPONSE.decode(raw)
         if response.error:
             raise refusal(service, where, -response.error)
-        if not 0 < response.max_msg_size <= MOST_ACCEPTED_MSG_SIZE:
-            raise TooBig(f"{where} wants messages of {response.max_msg_size} bytes")
-        undo.pop_all()
+        if not 0 < response.max_msg_size <= MAX_ACCEPTED_MSG_SIZE:
+            raise TooBig(
+                f"{where} set the maximum message size to {response.max_msg_size} bytes; it must be between "
+                f"1 and {MAX_ACCEPTED_MSG_SIZE}"
+            )
+        cleanup.pop_all()
     return Setup(service, sock, servers[-1], response)
 
 
@@ -97,8 +101,8 @@ def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.
     try:
         sock.setblocking(False)  # the sockets of gevent and eventlet ignore SOCK_NONBLOCK
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-        # A connect on a Unix socket never finishes later: it succeeds, is refused, or fails with EAGAIN for a
-        # full backlog.
+        # connect() on a Unix socket is never asynchronous. It succeeds, is refused, or fails with EAGAIN if
+        # the backlog is full.
         sock.connect(target)
     except OSError as error:
         sock.close()
@@ -107,5 +111,5 @@ def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.
 
 
 def nothing_listens(error: CsError) -> bool:
-    """Return whether connecting failed because there is no such service, and not for a temporary reason."""
+    """Return whether connecting failed because the service does not exist, rather than temporarily."""
     return isinstance(error.__cause__, ConnectionRefusedError | FileNotFoundError)

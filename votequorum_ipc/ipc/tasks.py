@@ -59,7 +59,3 @@ async def wait_for_first_news(connections: Sequence[Any], interrupt: Event | Non
                 start(wait_then_cancel, connection.wait_for_news)
             if interrupt is not None:
                 start(wait_then_cancel, interrupt.wait)
-
-
-run_beside = run_with_background_task
-run_together = run_concurrently

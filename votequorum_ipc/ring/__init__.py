@@ -1,6 +1,11 @@
-"""What both ends of a connection do with the shared memory and the sockets between them.
+"""Shared memory and socket primitives that both the client and the server use.
 
-From the top down: `buffer` has the rules of libqb's ring, `semaphore` its counts, `memory` the two ways to
-access a shared file; `files` opens, creates and removes such files, and `platform` knows where these layouts
-are valid. `sockets` beside them has messages with credentials, and named sockets for datagrams.
+| module | purpose |
+|---|---|
+| `buffer` | libqb's ring buffer |
+| `semaphore` | atomic counters in shared memory |
+| `memory` | access to a shared file, through a mapping or through system calls |
+| `files` | safely open, create and remove shared files |
+| `platform` | check that the memory layouts are valid on this machine |
+| `sockets` | messages with credentials, and named datagram sockets |
 """

@@ -1,29 +1,29 @@
 """libqb's ring buffer.
 
-Strategy: a ring is two files, `<stem>-header` and `<stem>-data`. One process writes chunks, another reads
-them; the writer owns `write_pt`, the reader owns `read_pt`, and both count 4-byte words. The semaphore
-publishes a chunk and counts the chunks that wait; the other end uses that count as its queue's length.
+A ring consists of two files, `<stem>-header` and `<stem>-data`. One process writes chunks and another reads
+them. The writer owns `write_pt` and the reader owns `read_pt`; both count 4-byte words. A semaphore publishes
+each chunk, and its value is the length of the queue.
 
-Trust: the other end can write anything into the ring at any time, and can truncate its files. Sizes are read
-from the files once and kept in our own memory; every pointer, length and magic is checked each time it is
-read. How the files are touched depends on who is at the other end; see `memory` and `semaphore`. A ring that
-is opened as `trusted` is mapped. Its user checks the lengths of its `files`; truncating a file between that
-check and an access is fatal. A ring that is not trusted survives everything.
+The peer can overwrite the ring or truncate its files at any time. Sizes are therefore read once and kept in
+private memory, and every pointer, length and magic number is validated each time it is read. A `trusted` ring
+is memory-mapped. Its user must check the lengths of its `files`, and a truncation between that check and an
+access is fatal. An untrusted ring is accessed through system calls, and tolerates anything the peer does. See
+`memory` and `semaphore`.
 
-Order: the semaphore's operations are barriers between the two ends. But the reader's last step, the store of
-`read_pt`, comes after both. It gives the chunk's space back to the writer, so the copy must be complete by
-then. A processor such as aarch64 may make that store visible before the loads of the copy; see `_loads`.
-libqb's reader also clears the chunk's size and marks it reclaimed. Nothing ever reads these: a writer decides
-by the pointers alone, and a reader here checks the pointers before it looks at the magic. So these two
-stores, which would need the same order, are left out.
+The semaphore operations act as memory barriers, but the reader's final store to `read_pt` comes after them.
+That store hands the chunk's space back to the writer, so the chunk must have been copied by then. Processors
+such as aarch64 can reorder the store before the loads; `_barrier` prevents that. libqb's reader also clears
+the chunk's size and marks it as reclaimed. Those two stores are omitted here, because nothing reads them: the
+writer only looks at the pointers, and this reader checks the pointers before the magic number.
 
-Sources: libqb's lib/ringbuffer.c and lib/ringbuffer_int.h; `protocol_specs/libqb-ipc.md`.
+See libqb's lib/ringbuffer.c and lib/ringbuffer_int.h, and `protocol_specs/libqb-ipc.md`.
 """
 
 from __future__ import annotations
 
 import contextlib
 import functools
+import math
 import mmap
 import os
 import struct
@@ -45,15 +45,14 @@ _HEADER_SIZE: Final[int] = CHUNK_HEADER.sizeof()
 _HEADER_WORDS: Final = _HEADER_SIZE // WORD
 _pack_header: Final = struct.Struct(struct_format(CHUNK_HEADER)).pack
 _MARGIN: Final = (_HEADER_WORDS + 1) * WORD
-"""Bytes that must be free beyond a chunk's data: its header, and a word to round the data up to whole
-words."""
+"""The space that a chunk needs in addition to its data, in bytes: its header, and one word for padding."""
 
 _PADDING: Final = (b"", bytes(3), bytes(2), bytes(1))
-"""What follows a message in its chunk, by the remainder of its length."""
+"""The padding after a message, indexed by its length modulo the word size."""
 
 _FORCED_ALIGNMENT: Final = max(mmap.PAGESIZE, 16 << 10)
 _ALIGNMENT: Final = _FORCED_ALIGNMENT if MACHINE.startswith("ppc") else mmap.PAGESIZE
-"""What libqb rounds rings up to: whole pages, and more if it was built with QB_FORCE_SHM_ALIGN."""
+"""libqb rounds ring sizes up to the page size, or to more if it was built with QB_FORCE_SHM_ALIGN."""
 
 _WRITE_PT: Final = offset_of(RING_HEADER, "write_pt") // WORD
 _READ_PT: Final = offset_of(RING_HEADER, "read_pt") // WORD
@@ -66,22 +65,21 @@ _DATA_PATH: Final = offset_of(RING_HEADER, "data_path")
 
 
 def ring_words(max_msg_size: int, alignment: int = _ALIGNMENT) -> int:
-    """Return the length of a ring in words: one largest message, its margin and a byte more, rounded up."""
+    """Return the size of a ring in words, calculated as libqb does."""
     needed = max_msg_size + _MARGIN + 1
-    return -(-needed // alignment) * alignment // WORD
+    return math.ceil(needed / alignment) * alignment // WORD
 
 
 @functools.lru_cache(maxsize=64)
 def chunk_words(size: int) -> int:
-    """Return how many words a chunk of `size` bytes takes in a ring, including its header."""
-    return _HEADER_WORDS + -(-size // WORD)
+    """Return the number of words that a message of `size` bytes occupies, including the chunk header."""
+    return _HEADER_WORDS + math.ceil(size / WORD)
 
 
 class Ring:
-    """One ring, opened or created. Either write to it or read from it, never both.
+    """One end of a ring buffer. Use it either for writing or for reading, never both.
 
-    `write` and `read` do not wait: they report that there is no room or nothing to read. Each method raises
-    `MessageError` for a broken ring.
+    No method blocks. All methods raise `MessageError` if the ring is corrupt.
     """
 
     def __init__(
@@ -93,10 +91,10 @@ class Ring:
         max_msg_size: int,
         trusted: bool,
     ) -> None:
-        """Not public: use `open` or `create`."""
+        """For internal use; call `open` or `create` instead."""
         self.files = (header, data)
         self.paths = paths
-        """The header file and the data file."""
+        """The paths of the header file and the data file."""
         self.words = words
         self.max_msg_size = max_msg_size
         self.closed = False
@@ -104,171 +102,188 @@ class Ring:
         self._header = header.words
         self._data = data.words
         self._content = data.content
-        semaphore = (trusted_semaphore if trusted else guarded_semaphore)(header, _SEM)
-        self._post, self._try_wait, self.queued = semaphore
-        # x86 does not store before it has loaded.
-        self._loads = None if MACHINE == "x86_64" else original(threading, "Lock")()
-        """A lock that is held. To release it and take it again completes all earlier loads before any later
-        store.
-
-        Releasing is a store-release, which waits for the loads before it. Taking is a load-acquire, which
-        later stores wait for. And aarch64 keeps a load-acquire after an earlier store-release. Python's locks
-        are the C library's semaphores, or (3.13) its own atomics.
-        """
-        if self._loads is not None:
-            self._loads.acquire()
+        semaphore = trusted_semaphore(header, _SEM) if trusted else guarded_semaphore(header, _SEM)
+        self._post = semaphore.post
+        self._try_wait = semaphore.try_wait
+        self.queued = semaphore.value
+        """Returns the number of published chunks that the reader has not taken yet."""
+        # Releasing this lock and acquiring it again is a memory barrier. The release is a store-release,
+        # which waits for earlier loads. The acquisition is a load-acquire, which later stores wait for, and
+        # aarch64 keeps the two in order. x86 never moves a store ahead of a load, and needs no barrier.
+        self._barrier: threading.Lock | None = None
+        if MACHINE != "x86_64":
+            barrier = original(threading, "Lock")()
+            barrier.acquire()
+            self._barrier = barrier
 
     # --- opening and creating ---
 
     @classmethod
     def open(cls, stem: str, max_msg_size: int, *, trusted: bool = False) -> Ring:
-        """Open a ring that the other end has created, and add this process to its reference count.
+        """Open a ring that the peer has created, and increment its reference count.
 
-        `stem` is a path such as "/dev/shm/qb-1-2-3-abcdef/qb-request-votequorum". `trusted` says that root
-        runs the other end. Raises `Library` when a file is missing, `Access` when it may not be opened,
-        `MessageError` if this is not a ring of that size.
+        Args:
+            stem: A path such as "/dev/shm/qb-1-2-3-abcdef/qb-request-votequorum".
+            max_msg_size: The message size that the ring was created for.
+            trusted: Whether the peer runs as root.
+
+        Raises:
+            Library: A file is missing.
+            Access: Permission to open a file was denied.
+            MessageError: The files are not a ring of the expected size.
         """
         check_platform()
         header_path = checked_path(stem + "-header", "header path")
-        with contextlib.ExitStack() as undo:
+        with contextlib.ExitStack() as cleanup:
             header = open_memory(header_path, RING_HEADER.sizeof(), trusted=trusted)
-            undo.callback(header.close)
+            cleanup.callback(header.close)
             words = header.words[_WORD_SIZE]
             expected = [ring_words(max_msg_size, each) for each in (mmap.PAGESIZE, _FORCED_ALIGNMENT)]
             if words not in expected:
-                raise MessageError(f"{words} instead of {expected[0]}", field="ring header.word_size")
-            data_path = checked_path(_text(header.content[_DATA_PATH : _DATA_PATH + PATH_MAX]), "data_path")
+                raise MessageError(f"expected {expected[0]}, got {words}", field="ring header.word_size")
+            raw_path = header.content[_DATA_PATH : _DATA_PATH + PATH_MAX]
+            data_path = checked_path(_decode_path(raw_path), "data_path")
             if data_path.rpartition("/")[0] != header_path.rpartition("/")[0]:
-                raise MessageError(f"{data_path!r} is not beside {header_path!r}", field="data_path")
+                message = f"{data_path!r} is not in the same directory as {header_path!r}"
+                raise MessageError(message, field="data_path")
             data = open_memory(data_path, words * WORD, trusted=trusted)
-            undo.callback(data.close)
+            cleanup.callback(data.close)
             ring = cls(header, data, (header_path, data_path), words, max_msg_size, trusted)
             ring.ref_count += 1
-            undo.pop_all()
+            cleanup.pop_all()
         return ring
 
     @classmethod
     def create(cls, stem: str, max_msg_size: int) -> Ring:
-        """Create both files, mode 0600, as a server does for a client that is not trusted.
+        """Create a ring for an untrusted client. Both files get mode 0600.
 
-        Raises `CsError` if the system refuses.
+        Raises:
+            CsError: The files could not be created.
         """
         check_platform()
         paths = (stem + "-header", stem + "-data")
         words = ring_words(max_msg_size)
-        with contextlib.ExitStack() as undo:
+        with contextlib.ExitStack() as cleanup:
             header = create_memory(paths[0], RING_HEADER.sizeof())
-            undo.callback(os.unlink, paths[0])
-            undo.callback(header.close)
+            cleanup.callback(os.unlink, paths[0])
+            cleanup.callback(header.close)
             data = create_memory(paths[1], words * WORD)
-            undo.callback(os.unlink, paths[1])
-            undo.callback(data.close)
+            cleanup.callback(os.unlink, paths[1])
+            cleanup.callback(data.close)
             header.words[_WORD_SIZE] = words
-            for place, path in zip((_HDR_PATH, _DATA_PATH), map(os.fsencode, paths), strict=True):
-                header.content[place : place + len(path)] = path
+            for offset, path in ((_HDR_PATH, paths[0]), (_DATA_PATH, paths[1])):
+                encoded = os.fsencode(path)
+                header.content[offset : offset + len(encoded)] = encoded
             create_semaphore(header, _SEM)
             ring = cls(header, data, paths, words, max_msg_size, trusted=False)
             ring.ref_count = 1
-            undo.pop_all()
+            cleanup.pop_all()
         return ring
 
     # --- chunks ---
 
     def write(self, message: bytes) -> bool:
-        """Add a chunk. Returns False if there is no room for it now."""
+        """Write and publish one message. Returns False if the ring is full."""
         if not self.put([message]):
             return False
         self.publish(1)
         return True
 
     def put(self, messages: Sequence[bytes]) -> int:
-        """Add a chunk for each message, as long as there is room, and return how many.
+        """Write as many of the messages as fit, and return the number written.
 
-        The reader does not see them before `publish`.
+        The reader does not see them until `publish` is called.
         """
-        header, count = self._header, self.words
-        write_pt, read_pt = header[_WRITE_PT], header[_READ_PT]
+        header = self._header
+        count = self.words
+        write_pt = header[_WRITE_PT]
+        read_pt = header[_READ_PT]
         if write_pt >= count or read_pt >= count:
             raise self._bad_pointer(write_pt)
         used = (write_pt - read_pt) % count
         parts: list[bytes] = []
+        written = 0
         for message in messages:
             size = len(message)
             free = count - used - 1 if used else count
             if free * WORD < size + _MARGIN:
                 break
-            # The semaphore publishes all of this at once. So the order of the stores does not matter, and
-            # libqb's "allocated" mark, which no reader can see, is left out.
+            # The reader sees nothing until the semaphore is posted, so the order of the stores does not
+            # matter, and libqb's intermediate "allocated" state is unnecessary.
             parts += (_pack_header(size, CHUNK_COMMITTED), message, _PADDING[size % WORD])
             used += _HEADER_WORDS + (size + 3) // WORD
+            written += 1
         chunks = b"".join(parts)
         start = write_pt * WORD
         end = start + len(chunks)
         if end <= self._size:
             self._content[start:end] = chunks
         else:
-            room = self._size - start
-            self._content[start : self._size] = chunks[:room]
-            self._content[0 : end - self._size] = chunks[room:]
+            split = self._size - start
+            self._content[start : self._size] = chunks[:split]
+            self._content[0 : end - self._size] = chunks[split:]
         header[_WRITE_PT] = end // WORD % count
-        return len(parts) // 3
+        return written
 
     def publish(self, count: int) -> None:
-        """Let the reader see `count` more chunks."""
+        """Make `count` more chunks visible to the reader."""
         for _ in range(count):
             if self._post():
-                raise MessageError("it cannot be incremented", field="ring header.posted_sem")
+                raise MessageError("sem_post() failed", field="ring header.posted_sem")
 
     def read(self) -> bytes | None:
-        """Take and return the next chunk; None if the ring is empty."""
+        """Remove and return the next message, or return None if the ring is empty."""
         if self._try_wait():
             return None
-        header, data, count = self._header, self._data, self.words
-        write_pt, read_pt = header[_WRITE_PT], header[_READ_PT]
+        header = self._header
+        count = self.words
+        write_pt = header[_WRITE_PT]
+        read_pt = header[_READ_PT]
         if write_pt >= count or read_pt >= count:
             raise self._bad_pointer(write_pt)
-        # Never 0: a writer keeps two words between the pointers of a full ring free.
+        # Equal pointers always mean an empty ring, because the writer leaves two words of a full ring free.
         used = (write_pt - read_pt) % count
         if not used:
-            raise MessageError("it announces a chunk, but the ring is empty", field="ring header.posted_sem")
-        size, magic = data[read_pt], data[(read_pt + 1) % count]
+            raise MessageError("the value is positive, but the ring is empty", field="ring header.posted_sem")
+        size = self._data[read_pt]
+        magic = self._data[(read_pt + 1) % count]
         if magic != CHUNK_COMMITTED:
-            raise MessageError(f"{magic:#x} instead of {CHUNK_COMMITTED:#x}", field="chunk.magic")
-        taken = _HEADER_WORDS + (size + 3) // WORD
-        if size > self.max_msg_size or taken > used:
-            raise MessageError(f"{size} bytes, but only {used} words are in use", field="chunk.size")
+            raise MessageError(f"expected {CHUNK_COMMITTED:#x}, got {magic:#x}", field="chunk.magic")
+        chunk_size = _HEADER_WORDS + (size + 3) // WORD
+        if size > self.max_msg_size or chunk_size > used:
+            raise MessageError(f"{size} bytes is too large; {used} words are in use", field="chunk.size")
         start = (read_pt + _HEADER_WORDS) % count * WORD
         end = start + size
         if end <= self._size:
             message: bytes = self._content[start:end]
         else:
             message = self._content[start : self._size] + self._content[0 : end - self._size]
-        if self._loads is not None:
-            self._loads.release()
-            self._loads.acquire()
-        header[_READ_PT] = (read_pt + taken) % count
+        if self._barrier is not None:
+            self._barrier.release()
+            self._barrier.acquire()
+        header[_READ_PT] = (read_pt + chunk_size) % count
         return message
 
     def _bad_pointer(self, write_pt: int) -> MessageError:
         field = "write_pt" if write_pt >= self.words else "read_pt"
-        return MessageError(f"beyond the ring's {self.words} words", field=f"ring header.{field}")
+        return MessageError(f"out of range for a ring of {self.words} words", field=f"ring header.{field}")
 
-    # --- what both ends share besides chunks ---
+    # --- other shared state ---
 
     @property
     def ref_count(self) -> int:
-        """1 when one end has it open, 2 when both have."""
+        """The number of ends that have the ring open."""
         return self._header[_REF_COUNT]
 
     @ref_count.setter
     def ref_count(self, value: int) -> None:
-        # Not atomic. Each end changes it only when it opens or closes the ring, and a lost update does no
-        # harm: the count is compared only with 2, and both ends are leaving.
+        # This is not atomic. An update can only be lost when both ends close the ring concurrently, which is
+        # harmless because the count is only ever compared with 2.
         self._header[_REF_COUNT] = value & 0xFFFFFFFF
 
     @property
     def flow_control(self) -> int:
-        """For the request ring: 0 send, 1 try again later, 2 requests are accepted but wait (qb/qbipcs.h)."""
+        """The flow control level of a request ring (qb/qbipcs.h): 0 is off, 1 rejects and 2 delays."""
         return self._header[_FLOW_CONTROL]
 
     @flow_control.setter
@@ -276,15 +291,13 @@ class Ring:
         self._header[_FLOW_CONTROL] = value & 0xFFFFFFFF
 
     def check_length(self) -> None:
-        """Raises `MessageError` if a file was truncated, so that an access could be fatal."""
+        """Raise `MessageError` if a file was truncated, because accessing it could be fatal."""
         check_lengths(self.files)
 
     def close(self, *, count_out: bool = True) -> None:
-        """Leave the reference count and unmap the ring. The server, which created the files, removes them;
-        see `unlink`.
+        """Decrement the reference count and unmap the ring. The server removes the files with `unlink`.
 
-        With `count_out` False the shared memory is left untouched, and also if a file was truncated or the
-        kernel does not tell its length.
+        The reference count is left alone if `count_out` is false, or if a file may have been truncated.
         """
         if self.closed:
             return
@@ -299,7 +312,7 @@ class Ring:
             file.close()
 
     def unlink(self) -> None:
-        """Remove both files, if they are still there."""
+        """Remove both files, if they still exist."""
         for path in self.paths:
             remove_shared_file(path)
 
@@ -308,8 +321,8 @@ def _raise_closed() -> int:
     raise ValueError("the ring is closed")
 
 
-def _text(raw: bytes) -> str:
+def _decode_path(raw: bytes) -> str:
     end = raw.find(b"\0")
     if end < 0:
-        raise MessageError("no NUL within its 4096 bytes", field="ring header.data_path")
+        raise MessageError("the path is not NUL-terminated", field="ring header.data_path")
     return os.fsdecode(raw[:end])

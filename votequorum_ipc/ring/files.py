@@ -1,9 +1,8 @@
-"""Shared-memory files: created by a server, opened by a client where the server says, removed by either.
+"""Opens, creates and removes shared-memory files.
 
-Strategy: a path from the other end is used only if it lies below /dev/shm and none of its directories is a
-link. Each directory is opened relative to its parent without following links. So nothing elsewhere is ever
-opened or removed, and the path cannot change in between. /dev/shm itself may be a link, since it belongs to
-the system.
+A path from the peer is only used if it is below /dev/shm and contains no symbolic link. Each directory is
+opened relative to its parent without following links, so the peer cannot redirect an operation to another
+location, even by racing with it. /dev/shm itself belongs to the system and may be a link.
 """
 
 from __future__ import annotations
@@ -13,27 +12,28 @@ import errno
 import os
 import stat
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
 from ..errors import Library, MessageError, error_from_errno
 
 SHM_DIRECTORY: Final = "/dev/shm/"
-"""Where libqb keeps shared files on Linux."""
+"""The directory of libqb's shared files on Linux."""
 
-_STEP: Final = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
-_ELSEWHERE: Final = {errno.ELOOP, errno.ENOTDIR}
-"""The errors of opening a link that must not be followed."""
+_DIRECTORY_FLAGS: Final = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
+_SYMLINK_ERRORS: Final = {errno.ELOOP, errno.ENOTDIR}
+"""The errors that open() reports for a symbolic link with O_NOFOLLOW."""
 
 
 def checked_path(path: str, field: str) -> str:
-    """Return the path. Raises `MessageError`, naming `field`, unless it is a plain path below /dev/shm."""
+    """Return `path` if it is normalized and below /dev/shm. Otherwise raise `MessageError` for `field`."""
     if not path.startswith(SHM_DIRECTORY) or os.path.normpath(path) != path:
         raise MessageError(f"{path!r} is not below {SHM_DIRECTORY}", field=field)
     return path
 
 
 class SharedFileMissing(Library):
-    """Raised if this process's /dev/shm does not have a file."""
+    """A file that the peer named does not exist in this process's /dev/shm."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"the daemon's shared memory is gone: {path}")
@@ -42,26 +42,29 @@ class SharedFileMissing(Library):
 
 @contextlib.contextmanager
 def open_shared_file(path: str, size: int) -> Iterator[int]:
-    """Open a shared file of exactly `size` bytes that the other end named. Gives the block a descriptor.
+    """Open a shared file that the peer has named, and yield its file descriptor.
 
-    Raises `SharedFileMissing`, a `Library`, when it is missing, `Access` when it may not be opened,
-    `TryAgain` when a process holds a lease on it, `MessageError` when it is not below /dev/shm or not a
-    regular file of that size.
+    Raises:
+        SharedFileMissing: The file does not exist.
+        Access: Permission was denied.
+        TryAgain: Another process holds a lease on the file.
+        MessageError: The path is not below /dev/shm, or is not a regular file of exactly `size` bytes.
     """
-    descriptor = _opened(path)
+    fd = _open(path)
     try:
-        status = os.fstat(descriptor)
+        status = os.fstat(fd)
         if not stat.S_ISREG(status.st_mode) or status.st_size != size:
-            raise MessageError(f"a file of {status.st_size} bytes instead of {size}", field=path)
-        yield descriptor
+            message = f"expected a regular file of {size} bytes, got {status.st_size} bytes"
+            raise MessageError(message, field=path)
+        yield fd
     finally:
-        os.close(descriptor)
+        os.close(fd)
 
 
-def _opened(path: str) -> int:
+def _open(path: str) -> int:
     try:
         with _directory_of(path) as (directory, name):
-            # Without O_NONBLOCK, a process with a lease on the file could make this wait for 45 seconds.
+            # Without O_NONBLOCK, a process with a lease on the file could block this call for 45 seconds.
             flags = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
             return os.open(name, flags, dir_fd=directory)
     except FileNotFoundError:
@@ -73,63 +76,60 @@ def _opened(path: str) -> int:
 
 @contextlib.contextmanager
 def _directory_of(path: str) -> Iterator[tuple[int, str]]:
-    """Open the directory of a path below /dev/shm. Gives its descriptor, and the name in that directory.
+    """Open the directory that contains `path`. Yields its file descriptor and the file's name.
 
-    Raises `MessageError` for a path that leads elsewhere, and OSError as open(2) does.
+    Raises:
+        MessageError: The path is not below /dev/shm, or contains a symbolic link.
+        OSError: A directory could not be opened.
     """
-    *steps, name = checked_path(path, "shared file")[len(SHM_DIRECTORY) :].split("/")
-    descriptor = os.open(SHM_DIRECTORY, _STEP)
+    *directories, name = checked_path(path, "shared file")[len(SHM_DIRECTORY) :].split("/")
+    fd = os.open(SHM_DIRECTORY, _DIRECTORY_FLAGS)
     try:
-        for step in steps:
-            parent = descriptor
-            descriptor = _descend(parent, step, path)
+        for directory in directories:
+            parent = fd
+            fd = _open_subdirectory(parent, directory, path)
             os.close(parent)
-        yield descriptor, name
+        yield fd, name
     finally:
-        os.close(descriptor)
+        os.close(fd)
 
 
-def _descend(directory: int, step: str, path: str) -> int:
-    """Open a directory in its parent."""
+def _open_subdirectory(parent: int, name: str, path: str) -> int:
     try:
-        return os.open(step, _STEP | os.O_NOFOLLOW, dir_fd=directory)
+        return os.open(name, _DIRECTORY_FLAGS | os.O_NOFOLLOW, dir_fd=parent)
     except OSError as error:
-        if error.errno in _ELSEWHERE:
+        if error.errno in _SYMLINK_ERRORS:
             raise MessageError(
-                f"{path!r} leads elsewhere: {step!r} is not a directory", field="shared file"
+                f"refusing to follow {path!r}: {name!r} is not a directory", field="shared file"
             ) from None
         raise
 
 
 def remove_shared(*paths: str) -> None:
-    """Remove files and their directory, unless they lead elsewhere or the system refuses.
-
-    A file that cannot be removed does not stop the removal of the others. A directory that is not empty
-    stays.
-    """
+    """Remove files, and their directories if those are then empty. Ignores errors and unsafe paths."""
     for path in paths:
         remove_shared_file(path)
     for directory in {path.rpartition("/")[0] for path in paths}:
-        # Directly below /dev/shm, no link can lead elsewhere. This works also when no descriptor is free.
+        # A path directly below /dev/shm cannot be redirected, and rmdir() needs no free file descriptor.
         if f"{directory.rpartition('/')[0]}/" == SHM_DIRECTORY:
             with contextlib.suppress(OSError):
-                os.rmdir(directory)  # noqa: PTH106
+                Path(directory).rmdir()
 
 
 def remove_shared_file(path: str) -> None:
-    """Remove a file, unless it leads elsewhere or the system refuses."""
+    """Remove a file. Ignores errors and unsafe paths."""
     with contextlib.suppress(OSError, MessageError), _directory_of(path) as (directory, name):
         os.unlink(name, dir_fd=directory)
 
 
 def create_shared_file(path: str, size: int) -> int:
-    """Return a descriptor of a new shared-memory file: zeroed, mode 0600, its pages reserved."""
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    """Create a zero-filled file with mode 0600, allocate its pages, and return its file descriptor."""
+    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
         # Without this, a full /dev/shm would cause a SIGBUS at the first store.
-        os.posix_fallocate(descriptor, 0, size)
+        os.posix_fallocate(fd, 0, size)
     except BaseException:
-        os.close(descriptor)
-        os.unlink(path)  # noqa: PTH108
+        os.close(fd)
+        Path(path).unlink()
         raise
-    return descriptor
+    return fd

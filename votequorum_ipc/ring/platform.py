@@ -1,4 +1,4 @@
-"""The platforms on which this package's layouts of shared memory are valid."""
+"""Checks that this package's shared-memory layouts are valid on the current platform."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ _FUTEX_NUMBERS: Final = {
     "riscv64": 98,
     "loongarch64": 98,
 }
-"""The number of the system call futex, by machine (the kernel's syscall tables)."""
+"""The futex system call number for each architecture, from the kernel's syscall tables."""
 
 
 def check_platform() -> None:
-    """Raises `NotSupported` where libqb's setup messages and shared memory have another layout."""
+    """Raise `NotSupported` if libqb's handshake and shared memory have a different layout here."""
     if sys.platform != "linux":
-        raise NotSupported(f"corosync's IPC is known only on Linux, and this is {sys.platform}")
+        raise NotSupported(f"unsupported platform {sys.platform}: only Linux is supported")
     bits = struct.calcsize("P") * 8
     if bits != 64:
         raise NotSupported(
-            f"corosync's IPC is known only for 64-bit processes, and this Python has {bits} bits (on "
-            f"{MACHINE}). qb_ipc_type does not change that: run a 64-bit Python and a 64-bit corosync"
+            f"{bits}-bit Python (on {MACHINE}) is not supported with any qb_ipc_type; use a 64-bit Python "
+            "and a 64-bit corosync"
         )
     if MACHINE not in _FUTEX_NUMBERS:
-        raise NotSupported(f"{MACHINE} is unknown here; known are {', '.join(_FUTEX_NUMBERS)}")
+        raise NotSupported(f"unsupported architecture {MACHINE}; supported: {', '.join(_FUTEX_NUMBERS)}")
 
 
 def futex_number() -> int:
-    """Return the number of the system call futex on this machine. Call `check_platform` first."""
+    """Return the futex system call number for this machine. Call `check_platform` first."""
     return _FUTEX_NUMBERS[MACHINE]

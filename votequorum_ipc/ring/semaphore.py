@@ -1,20 +1,18 @@
-"""Counts in shared memory that both ends change: a ring's semaphore, and the socket transport's counters.
+"""Atomic counters in shared memory: a ring's semaphore, and the message counters of the socket transport.
 
-Strategy: a count must be incremented and decremented atomically. With a trusted other end, the C library's
-`sem_post` and `sem_trywait` do it in 0.14 us each. With any other they cannot be used: glibc aborts the
-process, or waits for ever, if it finds noise in the words after the value, and accessing a truncated file
-raises SIGBUS. There the kernel does it: `futex(FUTEX_WAKE_OP)` adds to the value and wakes a waiter in one
-call, looks at no other word, and reports EFAULT for a truncated file, in 1.0 us. Decrementing checks the
-value and then adds -1. It needs no compare-and-swap, because only the reader does it, and each count has one
-reader.
+With a trusted peer, the C library's `sem_post` and `sem_trywait` are used, at 0.14 us each. They are unsafe
+with any other peer: glibc aborts or hangs if the words after the value are corrupt, and accessing a truncated
+file raises SIGBUS.
 
-The kernel's way also works on counts that are not a `sem_t` (`adding`). And it also wakes a waiter with
-a different C library: musl's `sem_post` increments the count of a glibc semaphore, but does not wake its
-waiter.
+With an untrusted peer, `futex(FUTEX_WAKE_OP)` is used instead, at 1.0 us. It adds to the value and wakes a
+waiter in one call, reads no other word, and reports EFAULT for a truncated file. Decrementing checks the
+value and then adds -1. That needs no compare-and-swap, because each counter has a single reader, and only the
+reader decrements it. A futex operation is a full memory barrier on every architecture.
 
-A futex operation is a full memory barrier, in the kernel's code of every architecture.
+The futex method also works for counters that are not a `sem_t`, and across C libraries. In contrast, musl's
+`sem_post` increments a glibc semaphore but does not wake its waiter.
 
-Sources: futex(2); glibc's nptl/sem_post.c; `protocol_specs/libqb-ipc.md`.
+See futex(2), glibc's nptl/sem_post.c and `protocol_specs/libqb-ipc.md`.
 """
 
 from __future__ import annotations
@@ -32,10 +30,10 @@ from .platform import futex_number
 
 _FUTEX_WAKE_OP: Final = 5
 _FUTEX_OP_ADD: Final = 1 << 28
-"""From linux/futex.h. Besides the operation there are 12 bits for the number to add, a comparison, and the
-number to compare with; if the last two are 0, the kernel compares the old value with 0."""
+"""From linux/futex.h. The other bits encode a 12-bit operand, a comparison and its argument. With the last
+two left at 0, the kernel tests whether the old value equals 0."""
 
-# PyDLL keeps the interpreter lock: the calls take less time than releasing it and taking it again.
+# PyDLL does not release the GIL, which would take longer than these calls do.
 _libc = ctypes.PyDLL(None)
 _libc.sem_init.argtypes = [ctypes.c_void_p, ctypes.c_int, ctypes.c_uint]
 _libc.sem_post.argtypes = [ctypes.c_void_p]
@@ -46,17 +44,16 @@ _VALUE_PATTERN: Final = 0x01020304
 
 
 @functools.cache
-def place_of_value() -> int:
-    """Return the offset of the value in a `sem_t`. It is the first word, or the second with glibc on a
-    big-endian machine."""
+def value_offset() -> int:
+    """Return the byte offset of the value in a `sem_t`: 0, or 4 with glibc on a big-endian machine."""
     semaphore = ctypes.create_string_buffer(SEM_T_SIZE)
     _libc.sem_init(semaphore, 1, _VALUE_PATTERN)
-    # 32-bit C libraries shift the value, but `check_platform` refuses those.
+    # 32-bit C libraries shift the value, but `check_platform` rejects those.
     return max(semaphore.raw.find(struct.pack("=I", _VALUE_PATTERN)), 0)
 
 
 class Semaphore(NamedTuple):
-    """The operations of a process-shared `sem_t`. They return 0 if they succeed, as in C."""
+    """The operations of a process-shared `sem_t`. As in C, `post` and `try_wait` return 0 on success."""
 
     post: Callable[[], int]
     """Increments the count and wakes a waiter."""
@@ -67,44 +64,50 @@ class Semaphore(NamedTuple):
 
 
 def trusted_semaphore(memory: Memory, word: int) -> Semaphore:
-    """Return the C library's operations, for a mapping that the other end neither truncates nor corrupts."""
+    """Return the C library's operations, which require a peer that never corrupts the memory."""
     address = memory.address(word)
     return Semaphore(
         functools.partial(_libc.sem_post, address),
         functools.partial(_libc.sem_trywait, address),
-        functools.partial(memory.words.__getitem__, word + place_of_value() // WORD),
+        functools.partial(memory.words.__getitem__, word + value_offset() // WORD),
     )
 
 
 def guarded_semaphore(memory: Memory, word: int) -> Semaphore:
-    """Return the kernel's operations, which survive whatever the other end does to the memory."""
-    word += place_of_value() // WORD
+    """Return operations based on futex(), which tolerate anything the peer does to the memory."""
+    word += value_offset() // WORD
     value = functools.partial(memory.words.__getitem__, word)
-    decrement = adding(memory, word, -1)
-    return Semaphore(adding(memory, word, 1), lambda: decrement() if value() else -1, value)
+    decrement = atomic_adder(memory, word, -1)
+
+    def try_wait() -> int:
+        if not value():
+            return -1
+        return decrement()
+
+    return Semaphore(atomic_adder(memory, word, 1), try_wait, value)
 
 
 def create_semaphore(memory: Memory, word: int) -> None:
-    """Initialise a semaphore at 0, shared between processes, as this process's C library does."""
+    """Initialize a process-shared semaphore with the value 0, in the format of this process's C library."""
     semaphore = ctypes.create_string_buffer(SEM_T_SIZE)
     _libc.sem_init(semaphore, 1, 0)
     memory.content[word * WORD : word * WORD + SEM_T_SIZE] = semaphore.raw
 
 
-def adding(memory: Memory, word: int, amount: int) -> Callable[[], int]:
-    """Return a function that adds to the int32 at this place, which the other end also changes. It returns 0.
+def atomic_adder(memory: Memory, word: int, amount: int) -> Callable[[], int]:
+    """Return a function that atomically adds `amount` to a shared int32.
 
-    It raises `MessageError` if the file was truncated.
+    That function returns 0, or raises `MessageError` if the file was truncated.
     """
     address = memory.address(word)
-    # Converted once: turning Python's numbers into C's takes as long as the call. A waiter that is woken for
-    # nothing waits again.
+    # Convert the arguments only once, because that takes as long as the call. A spurious wake-up is harmless:
+    # the waiter checks the value and waits again.
     arguments = (
         futex_number(),
         address,
         _FUTEX_WAKE_OP,
         1,  # wake one waiter
-        0,  # one more if the value was 0, as the operation's comparison says: there is no other
+        0,  # additional waiters to wake if the comparison is true
         address,
         _FUTEX_OP_ADD | (amount & 0xFFF) << 12,
     )
@@ -112,7 +115,10 @@ def adding(memory: Memory, word: int, amount: int) -> Callable[[], int]:
 
     def add() -> int:
         if call() < 0:
-            raise MessageError("the kernel cannot change it: its file was truncated", field="shared count")
+            raise MessageError("futex() failed because the file was truncated", field="shared count")
         return 0
 
     return add
+
+
+place_of_value = value_offset

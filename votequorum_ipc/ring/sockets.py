@@ -1,7 +1,7 @@
-"""The sockets of a connection: what both ends do with them.
+"""Socket helpers for both ends of a connection.
 
-Strategy: with SO_PASSCRED, the kernel attaches the sender's credentials to each message. Nothing else says
-who is at the other end. A function that has to wait does so through one that its caller passes.
+With SO_PASSCRED, the kernel attaches the sender's credentials to each message. They are the only reliable way
+to identify the peer. Functions that need to wait take a callback, so they work under any event loop.
 """
 
 from __future__ import annotations
@@ -16,15 +16,14 @@ from ..addresses import abstract
 from ..wire.setup import UCRED
 
 HANG_UP: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
-"""The edges of a setup socket whose other end is gone."""
+"""The epoll events that indicate a disconnected peer."""
 
 _UCRED_SIZE: Final[int] = UCRED.sizeof()
-_ANCILLARY: Final = socket.CMSG_SPACE(_UCRED_SIZE)
+_ANCILLARY_SIZE: Final = socket.CMSG_SPACE(_UCRED_SIZE)
 
 
 class Credentials(NamedTuple):
-    """Who is at the other end, according to the kernel. `pid` is 0 if its pid namespace is not visible from
-    here."""
+    """The peer's identity, as reported by the kernel. `pid` is 0 if its pid namespace is not visible."""
 
     pid: int
     uid: int
@@ -32,18 +31,18 @@ class Credentials(NamedTuple):
 
 
 Wait = Callable[[socket.socket], Awaitable[Any]]
-"""Waits until a socket can be read, or written."""
+"""An async function that waits until a socket is readable or writable."""
 
 
 def credentials(ucred: bytes) -> Credentials:
-    """Return the content of a `struct ucred`."""
+    """Parse a `struct ucred`."""
     parsed = UCRED.parse(ucred)
     return Credentials(parsed.pid, parsed.uid, parsed.gid)
 
 
 def receive(sock: socket.socket, size: int) -> tuple[bytes, Credentials | None]:
-    """Receive at most `size` bytes, and their sender if the kernel says who it is. Raises OSError."""
-    data, ancillary, _, _ = sock.recvmsg(size, _ANCILLARY)
+    """Receive up to `size` bytes, and the sender's credentials if they are attached."""
+    data, ancillary, _, _ = sock.recvmsg(size, _ANCILLARY_SIZE)
     for level, kind, value in ancillary:
         if (level, kind) == (socket.SOL_SOCKET, socket.SCM_CREDENTIALS) and len(value) == _UCRED_SIZE:
             return data, credentials(value)
@@ -53,9 +52,9 @@ def receive(sock: socket.socket, size: int) -> tuple[bytes, Credentials | None]:
 async def receive_all(
     sock: socket.socket, size: int, readable: Wait, check: Callable[[Credentials | None], Any]
 ) -> bytes:
-    """Receive exactly `size` bytes, or fewer if the other end hangs up.
+    """Receive exactly `size` bytes, or fewer if the peer disconnects.
 
-    `check` is called with the sender of each piece before the piece is used.
+    `check` is called with the sender's credentials for each piece, before that piece is used.
     """
     received = b""
     while len(received) < size:
@@ -72,7 +71,7 @@ async def receive_all(
 
 
 async def send_all(sock: socket.socket, data: bytes, writable: Wait) -> None:
-    """Send all of it."""
+    """Send all of `data`, waiting for buffer space if necessary."""
     while data:
         try:
             data = data[sock.send(data, socket.MSG_NOSIGNAL) :]
@@ -81,12 +80,12 @@ async def send_all(sock: socket.socket, data: bytes, writable: Wait) -> None:
 
 
 def datagram_socket(max_msg_size: int, name: str, peer: str | None = None) -> socket.socket:
-    """Return a socket for messages of up to that size, with a name, connected to `peer`. Raises OSError."""
+    """Return a non-blocking datagram socket that is bound to `name` and optionally connected to `peer`."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
         sock.setblocking(False)  # the sockets of gevent and eventlet ignore SOCK_NONBLOCK
-        # libqb treats a name that begins with "/" as abstract, even with filesystem sockets. If we bound
-        # first, a stranger who waits for the name could send before the connect.
+        # libqb treats a name that begins with "/" as abstract, even with filesystem sockets. Connect before
+        # binding, or any process that knows the name could send a datagram in between.
         if peer is not None:
             sock.connect(abstract(peer))
         sock.bind(abstract(name))
@@ -100,6 +99,6 @@ def datagram_socket(max_msg_size: int, name: str, peer: str | None = None) -> so
 
 
 def hang_up(setup_socket: socket.socket) -> None:
-    """Tell the other end that the connection is over, without closing the socket."""
+    """Disconnect from the peer without closing the socket. Ignores errors."""
     with contextlib.suppress(OSError):
         setup_socket.shutdown(socket.SHUT_RDWR)

@@ -2,7 +2,7 @@
 
   python -m tests.ipc.syscalls
 
-Strategy: a subject process connects, calls, takes events and closes, while strace makes one of its system
+A subject process connects, calls, takes events and closes, while strace makes one of its system
 calls fail. Each case is a scenario, a kind of call, an errno, and the number of the call that fails. The
 scenario must succeed or end in a `CsError`, in time, with nothing left behind. strace attaches when the
 subject is ready, so that the interpreter's start is not disturbed. The subject forks a child for each case,

@@ -1,6 +1,6 @@
 """Which system calls fail in a sweep, and with which errors.
 
-Strategy: a table of errors that section 2 of the man pages documents and a machine can produce. Two kinds are
+A table of errors that section 2 of the man pages documents and a machine can produce. Two kinds are
 left out: errors that only a defect of the caller could cause (EBADF, EFAULT), and errors that come with the
 end of the other side (EPIPE, ECONNRESET). strace could not make that end real; other tests cover it. Every
 kind of call that the client makes is in a table here: `make system-calls` fails when it meets another one.

@@ -1,6 +1,6 @@
 """The process whose system calls fail: `python -m tests.ipc.syscalls.subject [ADDRESS]`.
 
-Strategy: it reads the name of a scenario and forks, and the child runs the scenario once. The child reports
+It reads the name of a scenario and forks, and the child runs the scenario once. The child reports
 that it is ready, waits for a line, runs the scenario, and reports the outcome. Then it waits for another
 line, so that its descriptors and mappings can be checked from outside. It communicates through `readv` and
 `writev`, which the library does not use: those calls never fail in a sweep.

@@ -1,6 +1,6 @@
 """Runs cases and judges them.
 
-Strategy: trace a scenario without faults to count its calls of each kind; those are the cases. Then run each
+Trace a scenario without faults to count its calls of each kind; those are the cases. Then run each
 case with strace attached to the subject's child. Look for leftovers from outside: in /proc while the child
 waits, and in /dev/shm after it has exited.
 """
