@@ -63,8 +63,10 @@ class Cmap(Handle[KeyChange]):
     def keys(self, prefix: str = "", *, timeout: float | None = None) -> list[str]:
         """Return the names of all keys that start with `prefix`, in cmap's order (cmap_iter_init(3)).
 
+        Keys that other clients add or delete during the call may or may not be included.
+
         Raises:
-            MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys, or a key without the prefix.
+            MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys.
         """
         return run_blocking(self._handle.keys(prefix), timeout, self._lock)
 
