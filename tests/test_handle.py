@@ -277,3 +277,16 @@ async def test_cmap_changes_come_as_events(daemon: Daemon) -> None:
         assert cmap.connection.queued_events() == 0
         with pytest.raises(InvalidParam, match="unknown tracker"):
             await cmap.track_delete(track)
+
+
+@every_way(without={"blocking": TASKS})
+async def test_dispatch_returns_if_the_handle_is_finalized_at_its_first_checkpoint(shm_daemon):
+    async def dispatch():
+        group.start(handle.finalize)
+        results.append(await handle.dispatch())
+
+    results = []
+    handle = await Votequorum.initialize()
+    async with task_group() as group:
+        group.start(dispatch)
+    assert results == [None]

@@ -182,7 +182,10 @@ class Handle(Generic[EventT]):
         """
         wait, only_one = parse_dispatch_flags(flags)
         while True:
+            was_finalized = self._finalized
             await checkpoint()
+            if wait and self._finalized and not was_finalized:
+                return
             if not await self._fetch_event_to_dispatch(wait=wait):
                 break
             event, callback = self._ready.popleft()

@@ -144,7 +144,7 @@ class Handle(Generic[EventT]):
 
         Raises:
             TryAgain: `flags` is ONE_NONBLOCKING and no event is pending.
-            BadHandle: The handle was finalized before the call, or by a callback.
+            BadHandle: The handle was finalized before the call, or by this thread during a callback.
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
         """
@@ -152,6 +152,8 @@ class Handle(Generic[EventT]):
         deadline = _Deadline(timeout)
         has_dispatched = False
         while self._fetch_event_to_dispatch(wait, deadline, has_dispatched):
+            if self._handle._finalized:
+                return
             if has_dispatched:
                 deadline.check()
             try:
