@@ -106,7 +106,7 @@ def test_the_service_works_while_there_is_quorum(served: Served) -> None:
         assert [output.readline().strip() for _ in range(2)] == ["working", "working"]
         print("split 1:2", file=served.words, flush=True)
         try:
-            assert any("ends: no quorum" in line for line in output)
+            assert any("stops: no quorum" in line for line in output)
         finally:
             print("heal", file=served.words, flush=True)
 
@@ -155,7 +155,7 @@ def test_the_command_mails_the_state_at_once_and_its_end(served: Served, tmp_pat
         subjects.append(sent.read_text())
     assert [subject.partition(": ")[2] for subject in subjects] == [
         "quorate: 3 of 4 votes, 3 needed\n",
-        "monitor has ended: quorum is no longer followed\n",
+        "monitor has stopped: quorum is no longer monitored\n",
     ]
 
 

@@ -266,7 +266,7 @@ def test_it_says_unknown_while_a_real_corosync_is_frozen(shm_daemon: Daemon) -> 
             rows = await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")
             assert any("does not survive the loss of node1" in row for row in rows)
             with shm_daemon.frozen():
-                await app.until(QuorumState.UNKNOWN, "has not answered for 0.5 s")
+                await app.until(QuorumState.UNKNOWN, "did not respond within 0.5 s")
             await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")
 
     see()

@@ -109,4 +109,4 @@ def test_without_textual_it_says_what_to_install(
 def test_help_names_the_key_to_quit() -> None:
     text = " ".join(without_daemon("monitor", "--help").stdout.split())
     assert re.search(r"--live Show a full-screen .* q to quit\.", text)
-    assert "--demo With --live: show a simulated cluster" in text
+    assert re.search(r"--demo .*simulated cluster", text)

@@ -41,6 +41,7 @@ from votequorum_ipc import (
     NodeState,
     NodeVotesChanged,
     NotExist,
+    NotSupported,
     QueueFull,
     Quorum,
     QuorumChanged,
@@ -298,7 +299,7 @@ async def test_a_daemon_without_a_provider_is_unknown_even_though_it_calls_itsel
             assert view.status
             assert (view.state, view.status.quorum_type) == (QUORATE, QuorumType.FREE)
             assert (view.status.node_id, view.status.members[0].local) == (1, True)
-        with pytest.raises(Library, match="corosync runs, but without votequorum"):
+        with pytest.raises(Library, match="corosync is running without votequorum"):
             await Votequorum.initialize()
 
 
@@ -450,14 +451,14 @@ async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_a
         # Over shared memory 8 each, of which the mappings' are counted here.
         assert held <= 32
         requests = 0
-        prepared = Connection._prepared
+        prepared = Connection._new_call
 
         def counted(connection: Connection, *args: Any) -> Any:
             nonlocal requests
             requests += connection is not other.connection
             return prepared(connection, *args)
 
-        monkeypatch.setattr(Connection, "_prepared", counted)
+        monkeypatch.setattr(Connection, "_new_call", counted)
         await other.setvotes(1, 5)
         await until(watcher, lambda view: view.expected_votes == 5)
         assert requests
@@ -471,7 +472,7 @@ async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_a
 
 
 async def test_a_view_of_16_members_costs_21_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    prepared, requests = Connection._prepared, 0
+    prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
         nonlocal requests
@@ -483,7 +484,7 @@ async def test_a_view_of_16_members_costs_21_requests(monkeypatch: pytest.Monkey
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
     ):
         await anext(watcher)
-        monkeypatch.setattr(Connection, "_prepared", counted)
+        monkeypatch.setattr(Connection, "_new_call", counted)
         cluster.reform(1)
         view = await anext(watcher)
     assert [type(change) for change in view.changes] == [MembershipChanged]
@@ -491,7 +492,7 @@ async def test_a_view_of_16_members_costs_21_requests(monkeypatch: pytest.Monkey
 
 
 async def test_new_expected_votes_of_16_members_cost_21_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    prepared, requests = Connection._prepared, 0
+    prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
         nonlocal requests
@@ -504,7 +505,7 @@ async def test_new_expected_votes_of_16_members_cost_21_requests(monkeypatch: py
         await Votequorum.initialize(address=cluster.address(2)) as operator,
     ):
         await anext(watcher)
-        monkeypatch.setattr(Connection, "_prepared", counted)
+        monkeypatch.setattr(Connection, "_new_call", counted)
         await operator.setexpected(17)
         views = await until(watcher, lambda view: view.expected_votes == 17)
     assert [ExpectedVotesChanged(17) in view.changes for view in views] == [True]
@@ -607,7 +608,7 @@ async def test_a_healthy_daemon_is_queried_again_and_again_and_does_not_become_u
         return await read(follower, *args)
 
     monkeypatch.setattr(Follower, "read", counted)
-    monkeypatch.setattr(watch, "_INTERVAL", 0.05)
+    monkeypatch.setattr(watch, "_POLL_INTERVAL", 0.05)
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -766,7 +767,7 @@ async def test_if_one_connection_ends_the_daemon_is_lost_and_found_again_in_one_
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
     ):
         first = await anext(watcher)
-        getattr(watcher._followed.current, handle).connection._transport.setup_socket.shutdown(2)
+        getattr(watcher._follower.current, handle).connection._transport.setup_socket.shutdown(2)
         view = await anext(watcher)
         lost, found = view.changes
         assert isinstance(lost, Lost)
@@ -811,7 +812,7 @@ async def ask_and_be_cancelled_after(watcher: QuorumWatcher, steps: int) -> tupl
     return view, scope.cancelled_caught
 
 
-async def test_the_second_of_two_tasks_that_use_a_watcher_at_once_gets_an_error() -> None:
+async def test_the_second_of_two_tasks_that_iterate_concurrently_gets_an_error() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -820,8 +821,8 @@ async def test_the_second_of_two_tasks_that_use_a_watcher_at_once_gets_an_error(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(anext, watcher)
             await trio.testing.wait_all_tasks_blocked()
-            with pytest.raises(Busy, match="its own watcher"):
-                await watcher.current()
+            with pytest.raises(Busy, match="already iterating"):
+                await anext(watcher)
             nursery.cancel_scope.cancel()
         assert (await watcher.current()).state is QUORATE
 
@@ -886,3 +887,36 @@ async def test_partitions_and_restarts_of_the_embedded_daemon(transport: Literal
             found = await anext(watcher)
             assert (found.state, has_members(1, 2, 3)(found)) == (QUORATE, True)
             assert found.since > lost.since > cut.since
+
+
+@pytest.mark.parametrize("refusal", [NotSupported, InvalidParam], ids=["corosync 2.4", "corosync 3.0"])
+async def test_without_quorum_model_1_and_statistics_changes_are_still_reported(
+    monkeypatch: pytest.MonkeyPatch, refusal: type[CsError]
+) -> None:
+    initialize_quorum, initialize_cmap = Quorum.initialize, Cmap.initialize
+    models, maps = [], []
+
+    def old_quorum(*, model: int = 1, **options: Any) -> Any:
+        models.append(model)
+        if model == 1:
+            raise refusal("requires corosync 3.1.0")
+        return initialize_quorum(model=model, **options)
+
+    def old_cmap(**options: Any) -> Any:
+        maps.append(options.get("map"))
+        if options.get("map") == "stats":
+            raise NotSupported("requires corosync 3.0.0")
+        return initialize_cmap(**options)
+
+    monkeypatch.setattr(Quorum, "initialize", old_quorum)
+    monkeypatch.setattr(Cmap, "initialize", old_cmap)
+    async with (
+        simulated_cluster(3) as cluster,
+        watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
+    ):
+        assert (await watcher.current()).state is QUORATE
+        cluster.partition({1}, {2, 3})
+        view = await watcher.current()
+    assert view.state is NOT_QUORATE
+    assert view.changes[:2] == (MembershipChanged(view.ring_id, (1,), (), (2, 3)), QuorumChanged(False))
+    assert (models, maps) == ([1, 0], [None, "stats"])

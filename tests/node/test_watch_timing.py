@@ -207,7 +207,7 @@ async def test_a_connection_whose_answers_never_agree_is_replaced_after_patience
         watch_quorum(cluster.address(1), patience=patience) as watcher,
     ):
         await anext(watcher)
-        first = watcher._followed.current
+        first = watcher._follower.current
 
         async def disagree(follower: Follower) -> Any:
             return None if follower is first else await ask(follower)

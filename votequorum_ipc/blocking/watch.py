@@ -1,6 +1,6 @@
-"""Quorum as a whole for programs without an event loop: `cluster_status` and `watch_quorum`.
+"""The blocking versions of `cluster_status` and `watch_quorum`.
 
-Strategy: as for the handles, a watcher here holds an asynchronous one and runs its questions to their end.
+Like a blocking client, the blocking watcher wraps an async one and runs its coroutines in the calling thread.
 """
 
 from __future__ import annotations
@@ -10,35 +10,43 @@ from collections.abc import Collection, Iterator
 from typing import Self
 
 from ..ipc import Address
+from ..ipc.blocking_backend import RunLock, close_blocking, run_blocking
 from ..node.follow import cluster_status as async_cluster_status
-from ..node.watch import PATIENCE
+from ..node.watch import DEFAULT_TIMEOUT
+from ..node.watch import PATIENCE as PATIENCE
 from ..node.watch import QuorumWatcher as AsyncQuorumWatcher
 from ..node.watch import watch_quorum as async_watch_quorum
 from ..types import ClusterStatus, QuorumView
-from .handle import call
 
 
 def cluster_status(
     address: Address = None, *, server_uids: Collection[int] | None = None, timeout: float | None = None
 ) -> ClusterStatus:
-    """Connect, read the status of the cluster as this node knows it, and disconnect.
+    """Connect, read this node's view of the cluster, and disconnect.
 
-    Arguments and errors are those of `votequorum_ipc.cluster_status`. Raises `Timeout` after `timeout`
-    seconds; None waits as long as it takes.
+    See `votequorum_ipc.cluster_status` for the other arguments and errors.
+
+    Raises:
+        Timeout: If the call takes longer than `timeout` seconds.
     """
-    return call(async_cluster_status(address, server_uids=server_uids), timeout)
+    return run_blocking(async_cluster_status(address, server_uids=server_uids), timeout)
 
 
 class QuorumWatcher(Iterator[QuorumView]):
-    """Yields views of quorum: `for view in watcher`, or `watcher.current()`.
+    """A thread-safe context manager and iterator that produces views of quorum. Use `watch_quorum`.
 
-    Made by `watch_quorum`; a context manager. It belongs to the thread that made it. Raises `BadHandle` after
-    the block. A call that raises `Timeout` loses no change.
+    Any number of threads may call `current` concurrently, even while another thread iterates. Only one thread
+    may wait for the next view at a time. The iterating thread gets each change exactly once, from iteration
+    or from its own calls to `current`; calls by other threads never take changes away from it.
+
+    A daemon failure is reported as a view with the state UNKNOWN, not as an exception. A call that times out
+    loses no changes and does not affect other callers. A watcher that has connected cannot be used in a
+    forked child.
     """
 
     def __init__(self, watcher: AsyncQuorumWatcher) -> None:
-        """Not public: use `watch_quorum`."""
         self._watcher = watcher
+        self._lock = RunLock()
 
     def __enter__(self) -> Self:
         return self
@@ -50,29 +58,42 @@ class QuorumWatcher(Iterator[QuorumView]):
         return self.next_view()
 
     def next_view(self, *, timeout: float | None = None) -> QuorumView:
-        """Wait for the next view: the first at once, then one after each change.
+        """Wait for the next view. The first is returned immediately, and later ones after each change.
 
-        Raises `Timeout` if there is none within `timeout` seconds; asking again loses nothing.
+        Raises:
+            Timeout: If nothing changes within `timeout` seconds.
+            Busy: If another thread is already waiting for the next view.
+            BadHandle: If the watcher is closed.
         """
-        return call(self._watcher.__anext__(), timeout)
+        return run_blocking(self._watcher._next_view(), timeout, self._lock)
 
-    def current(self) -> QuorumView:
-        """The current view. Asks the daemon, or tries once to connect, for at most `patience` seconds."""
-        return call(self._watcher.current(), None)
+    def current(self, *, timeout: float | None = None) -> QuorumView:
+        """Query the daemon, connecting first if necessary, and return the current view.
+
+        Concurrent callers share a query, but never one that started before their call. A query takes at most
+        `patience` seconds, so a call that has to wait for another caller's query can take twice as long.
+
+        Raises:
+            Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads.
+            BadHandle: If the watcher is closed.
+        """
+        # Read the counter before waiting for the lock, so that all threads waiting for it can share a query.
+        queries_before_call = self._watcher._queries.started
+        return run_blocking(self._watcher._current(queries_before_call), timeout, self._lock)
 
     def close(self) -> None:
-        """End the connections."""
-        call(self._watcher.aclose(), None)
+        """Close all connections. Pending calls raise `BadHandle`. Safe to call from a signal handler."""
+        close_blocking(self._watcher.aclose, None, self._lock)
 
 
 def watch_quorum(
     address: str | os.PathLike[str] | None = None,
     *,
-    patience: float | None = PATIENCE,
+    patience: float | None = DEFAULT_TIMEOUT,
     require_provider: bool = True,
     server_uids: Collection[int] | None = None,
 ) -> QuorumWatcher:
-    """Watch quorum during the block, through restarts of the daemon.
+    """Create a watcher that tracks quorum, connecting on first use and reconnecting automatically.
 
     ```python
     with watch_quorum() as watcher:
@@ -81,10 +102,9 @@ def watch_quorum(
                 stop_services()
     ```
 
-    Arguments, views and errors are those of `votequorum_ipc.watch_quorum`.
+    See `votequorum_ipc.watch_quorum` for the arguments and errors.
     """
-    return QuorumWatcher(
-        async_watch_quorum(
-            address, patience=patience, require_provider=require_provider, server_uids=server_uids
-        )
+    watcher = async_watch_quorum(
+        address, patience=patience, require_provider=require_provider, server_uids=server_uids
     )
+    return QuorumWatcher(watcher)

@@ -24,7 +24,7 @@ from ..cmap import Cmap
 from ..errors import BadHandle, CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
 from ..handle import Handle
 from ..ipc import Address, let_servers_end, sibling, wait_for_any
-from ..ipc.backend import current_time, move_on_after, sleep
+from ..ipc.backend import Event, current_time, move_on_after, sleep
 from ..ipc.handshake import nothing_listens
 from ..quorum import Quorum
 from ..types import (
@@ -193,9 +193,9 @@ class Follower:
 
     # --- Notifications ---
 
-    async def wait(self, seconds: float = math.inf) -> None:
-        """Wait at most `seconds` for a notification to arrive or a connection to close."""
-        await wait_for_any([handle.connection for handle in self._handles()], seconds)
+    async def wait(self, seconds: float = math.inf, interrupt: Event | None = None) -> None:
+        """Wait at most `seconds` for a notification, a closed connection or the `interrupt` event."""
+        await wait_for_any([handle.connection for handle in self._handles()], seconds, interrupt)
 
     def drain(self) -> bool:
         """Process all queued notifications, and return whether any of them came from a quorum service.

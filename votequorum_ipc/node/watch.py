@@ -1,8 +1,12 @@
-"""Follows quorum for as long as a program runs: `async with watch_quorum() as watcher`.
+"""`watch_quorum`, which tracks quorum for the lifetime of a program and across daemon restarts.
 
-Strategy: nothing runs between calls. A call takes what the daemon has reported since the last one, and asks
-for its current state (`follow`). When the daemon is lost, the state is unknown at once, and the next call
-looks for it again. `async for` also asks every second, because a daemon that hangs announces nothing.
+Nothing runs between calls. Each call processes the notifications that have arrived and queries the current
+state (see `follow`). When the connection is lost, the state becomes UNKNOWN immediately and the next call
+reconnects. Iteration also polls every second, because a hung daemon sends no notifications.
+
+Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
+previous query. Views are also merged into an `_Iteration`, so that the iterating task sees every change no
+matter who ran the query.
 """
 
 from __future__ import annotations
@@ -11,16 +15,18 @@ import collections
 import contextlib
 import math
 import os
-from collections.abc import AsyncIterator, Collection, Iterator
+import threading
+from collections.abc import AsyncIterator, Collection, Coroutine, Hashable, Iterator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from .._util.kernel import boottime, suspended
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist, Timeout, TryAgain
-from ..ipc.backend import current_time, move_on_after, sleep
+from ..ipc import backend
+from ..ipc.backend import Event, current_time, move_on_after, sleep
 from ..ipc.preload import survive_upgrades
 from ..types import (
     Change,
@@ -37,34 +43,73 @@ from .explain import why_undecided
 from .failover import FailoverTimes
 from .follow import Follower
 from .services import Reconnecting, Services
+from .sharing import SharedQuery
 
 CHANGE_LIMIT: Final = 10_000
-"""The most changes that one view holds. If there are more, the oldest are dropped and counted."""
+"""Maximum number of changes in one view. Older changes are dropped and counted."""
 
-PATIENCE: Final = 1.5
-"""How many seconds a daemon may take to answer, by default."""
+DEFAULT_TIMEOUT: Final = 1.5
+"""The default for the `patience` argument: the timeout of one query, in seconds."""
+
+PATIENCE: Final = DEFAULT_TIMEOUT  # former name
 
 _DECISION_SHARE: Final = 2 / 3
-"""The share of `PATIENCE` within which quorum must be decided."""
+"""The fraction of the timeout for which a query waits for a pending quorum decision."""
 
-_INTERVAL: Final = 1.0
-"""The most seconds between two questions of `async for`. With short timeouts of totem they are fewer, so that
-a program hears of a daemon's silence before the other nodes go on without it."""
+_POLL_INTERVAL: Final = 1.0
+"""Maximum number of seconds between two queries during iteration."""
 
-_BUSY_PAUSE: Final = 0.1
-"""Seconds until the next question to a daemon that could not answer."""
+_BUSY_RETRY_DELAY: Final = 0.1
+"""Seconds before a query is retried after `TryAgain`."""
 
 _NO_PROVIDER: Final = (
-    "corosync runs without a quorum provider and therefore always calls itself quorate: name one in the "
-    "quorum section of corosync.conf (provider: corosync_votequorum) and restart it"
+    "corosync runs without a quorum provider, so it always reports quorum; set "
+    "'provider: corosync_votequorum' in the quorum section of corosync.conf and restart it"
 )
 
 
-class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["QuorumWatcher"]):
-    """Yields views of quorum: `async for view in watcher`, or `await watcher.current()`.
+class _Iteration:
+    """The changes that the iterating task has not seen yet."""
 
-    Made by `watch_quorum`; an async context manager. Raises `Busy` when another task is already asking, and
-    `BadHandle` after the block. Cancelling a call loses no change.
+    def __init__(self, task: Hashable, state: QuorumState | None) -> None:
+        self.task = task
+        """The task that most recently requested the next view."""
+        self.state = state
+        """The last state that the task has seen; None before its first view."""
+        self._changes: collections.deque[Change] = collections.deque()
+        self._dropped = 0
+
+    def add(self, view: QuorumView) -> None:
+        self._dropped += view.dropped
+        self._changes.extend(view.changes)
+        while len(self._changes) > CHANGE_LIMIT:
+            self._changes.popleft()
+            self._dropped += 1
+
+    def has_update(self, latest: QuorumView) -> bool:
+        """Return whether anything has changed since the task's last view."""
+        return bool(self._changes) or latest.state is not self.state
+
+    def take(self, latest: QuorumView) -> QuorumView:
+        """Return the latest view with all unseen changes, and mark them as seen."""
+        view = latest
+        if len(self._changes) != len(latest.changes) or self._dropped != latest.dropped:
+            view = replace(latest, changes=tuple(self._changes), dropped=self._dropped)
+        self.state = latest.state
+        self._changes.clear()
+        self._dropped = 0
+        return view
+
+
+class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["QuorumWatcher"]):
+    """An async context manager and async iterator that produces views of quorum. Use `watch_quorum`.
+
+    Any number of tasks may call `current` concurrently, even while another task iterates. Only one task may
+    wait for the next view at a time. The iterating task gets each change exactly once, from iteration or from
+    its own calls to `current`; calls by other tasks never take changes away from it.
+
+    A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
+    loses no changes and does not affect other callers.
     """
 
     def __init__(
@@ -75,213 +120,325 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         require_provider: bool,
         decision: float,
     ) -> None:
-        """Not public: use `watch_quorum`. `decision` is how many seconds a decision about quorum may take."""
         survive_upgrades()
         self.services = Services(address, server_uids)
-        """Not public: for `Observer` and the like."""
-        self._patience = patience
-        self._decision = decision
+        """The watcher's connections to cfg and cmap. For internal use by `Observer`."""
+        self._timeout = patience
+        self._decision_timeout = decision
         self._require_provider = require_provider
-        self._followed = Reconnecting(
+        self._closed = False
+
+        # The connection.
+        self._follower = Reconnecting(
             self.services.backoff,
             lambda: Follower.connect(self.services, self._record),
             Follower.aclose,
             limits=(),
-            lost=self._note_loss,
+            lost=self._record_loss,
         )
         self._connected = False
-        self._unreachable: CsError | None = None
-        """Why there is no connection, after one has failed or ended."""
-        self._interrupted = False
-        """Whether the state has changed since the last view, even if it is the same again."""
-        self._answered = math.inf
-        """When the last answer came."""
-        self._suspended = suspended()
-        """For how many seconds the machine had been suspended until the last answer."""
+        self._connection_error: CsError | None = None
         self._timed_out = False
-        """Whether a question after the last answer was not answered in time."""
-        self._outdated: tuple[RingId, float] | None = None
-        """A ring from before a suspension, and until when corosync may still believe to be in it."""
+        """Whether a query has timed out since the last response."""
+        self._responded_at = math.inf
+        self._suspended_before = suspended()
+        """The total time that the machine had spent suspended at the last response."""
+        self._stale_ring: tuple[RingId, float] | None = None
+        """A ring from before a hang or suspension, and the time until which corosync may still report it."""
+
+        # The contents of the next view.
         self._changes: collections.deque[Change] = collections.deque()
         self._dropped = 0
+        self._interrupted = False
+        """Whether the state has changed since the last view, even if it has changed back."""
+        self._queried_at = 0.0
         self._last: QuorumView | None = None
-        self._asked_at = 0.0
-        self._asked = False
-        self._closed = False
+
+        # The callers.
+        self._queries: SharedQuery[QuorumView] = SharedQuery()
+        self._active_calls = 0
+        self._active_loop: Hashable = None
+        self._last_poller: Hashable = None
+        """The task to which `current` most recently returned a view."""
+        self._iteration: _Iteration | None = None
+        self._iterating = False
+        """Whether a task is waiting for the next view."""
+        self._wakeup: Event | None = None
+        """Interrupts that task's wait for a notification."""
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
 
-    async def __anext__(self) -> QuorumView:
-        """Wait for the next view: the first at once, then one after each change.
+    def __anext__(self) -> Coroutine[Any, Any, QuorumView]:
+        """Wait for the next view. The first is returned immediately, and later ones after each change.
 
-        Raises what the class says. A failure of the daemon is a view, not an error.
+        Raises:
+            Busy: If another task is already waiting for the next view.
+            BadHandle: If the watcher is closed.
         """
-        with self._asking():
-            while True:
-                await self._until_due()
-                view = self._view(await self._query())
-                if self._last is None or view.changes or view.dropped or view.state is not self._last.state:
-                    return self._taken(view)
+        # Identify the task now, because `asyncio.wait_for` may run the coroutine in a temporary task.
+        try:
+            task = backend.current().current_task()
+        except RuntimeError:
+            task = None
+        return self._next_view(task)
 
     async def current(self) -> QuorumView:
-        """The current view. Asks the daemon, or tries once to connect, for at most `patience` seconds."""
-        with self._asking():
-            return self._taken(self._view(await self._query()))
+        """Query the daemon, connecting first if necessary, and return the current view.
+
+        Concurrent callers share a query, but never one that started before their call. A query takes at most
+        `patience` seconds, so a call that has to wait for another caller's query can take twice as long.
+
+        Raises:
+            BadHandle: If the watcher is closed.
+        """
+        return await self._current(self._queries.started)
+
+    async def _current(self, queries_before_call: int) -> QuorumView:
+        with self._calling():
+            view = await self._queries.run(self._refresh, after=queries_before_call)
+        task = backend.current().current_task()
+        self._last_poller = task
+        if self._iteration is not None and self._iteration.task == task and not self._iterating:
+            return self._iteration.take(view)
+        return view
 
     async def aclose(self) -> None:
-        """End the connections. A task that is asking gets `BadHandle`."""
+        """Close all connections. Pending calls raise `BadHandle`."""
         self._closed = True
+        self._wake_iterator()
         async with contextlib.aclosing(self.services):
-            await self._followed.aclose()
-
-    @contextlib.contextmanager
-    def _asking(self) -> Iterator[None]:
-        self._check_open()
-        if self._asked:
-            raise Busy("another task is asking this watcher: give each task its own watcher")
-        self._asked = True
-        try:
-            yield
-        finally:
-            self._asked = False
-
-    def _check_open(self) -> None:
-        if self._closed:
-            raise BadHandle("the block of watch_quorum has ended")
+            await self._follower.aclose()
 
     @property
     def failover(self) -> FailoverTimes:
-        """Not public: corosync's timeouts, or its defaults while there is no connection."""
-        follower = self._followed.current
-        return FailoverTimes.of({}) if follower is None else follower.failover
+        """corosync's timeouts, or their defaults while disconnected. For internal use."""
+        follower = self._follower.current
+        if follower is None:
+            return FailoverTimes.of({})
+        return follower.failover
 
-    # --- asking ---
+    @contextlib.contextmanager
+    def _calling(self) -> Iterator[None]:
+        """Check that the watcher is open, and that concurrent calls all come from the same event loop."""
+        self._check_open()
+        loop: Hashable = backend.current().name
+        if loop != "blocking":
+            loop = (loop, threading.get_ident())
+        if self._active_calls and loop != self._active_loop:
+            raise Busy("this watcher is in use by another event loop; create one watcher per loop")
+        self._active_loop = loop
+        self._active_calls += 1
+        try:
+            yield
+        finally:
+            self._active_calls -= 1
 
-    async def _until_due(self) -> None:
-        """Wait for an announcement, but not longer than until the next regular question."""
-        if self._last is None or self._changes:
+    def _check_open(self) -> None:
+        if self._closed:
+            raise BadHandle("the watcher is closed")
+
+    # --- Iteration ---
+
+    async def _next_view(self, task: Hashable = None) -> QuorumView:
+        with self._calling():
+            if self._iterating:
+                raise Busy("another task is already iterating over this watcher; use current() instead")
+            iteration = self._continue_iteration(task)
+            queries_before_call = self._queries.started
+            try:
+                self._iterating = True
+                while True:
+                    await self._wait_until_due(iteration)
+                    # Join a query that is in flight, but do not reuse one that has already completed.
+                    after = max(queries_before_call, self._queries.completed)
+                    view = await self._queries.run(self._refresh, after=after)
+                    if iteration.has_update(view):
+                        return iteration.take(view)
+            finally:
+                self._iterating = False
+                self._wakeup = None
+
+    def _continue_iteration(self, task: Hashable) -> _Iteration:
+        if task is None:
+            task = backend.current().current_task()
+        if self._iteration is None:
+            # The first view is due immediately, unless this task already has the state from `current`.
+            state = None
+            if self._last is not None and self._last_poller == task:
+                state = self._last.state
+            self._iteration = _Iteration(task, state)
+        self._iteration.task = task
+        return self._iteration
+
+    async def _wait_until_due(self, iteration: _Iteration) -> None:
+        """Wait for a notification, for a change found by another caller, or for the next regular poll."""
+        if self._last is None or self._changes or iteration.has_update(self._last):
             return
-        if self._followed.current is None:
-            await self.services.backoff.wait()
+        self._wakeup = backend.current().event()
+        follower = self._follower.current
+        if follower is None:
+            with move_on_after(self.services.backoff.remaining()):
+                await self._wakeup.wait()
         elif not self._timed_out:
+            # With short totem timeouts, poll often enough to detect a hang before the other nodes do.
+            interval = min(_POLL_INTERVAL, follower.failover.lost / 4)
             with contextlib.suppress(CsError):
-                await self._followed.current.wait(min(_INTERVAL, self.failover.lost / 4))
+                await follower.wait(interval, self._wakeup)
 
-    def _limits(self) -> tuple[float, float]:
-        """The seconds for an answer and for a decision about quorum: see `_INTERVAL` for short timeouts."""
-        if self._patience != PATIENCE or self._followed.current is None:
-            return self._patience, self._decision
-        patience = min(PATIENCE, self.failover.lost / 2)
-        return patience, patience * _DECISION_SHARE
+    def _wake_iterator(self) -> None:
+        if self._wakeup is not None:
+            self._wakeup.set()
+
+    # --- Queries ---
+
+    async def _refresh(self) -> QuorumView:
+        """Run one query, and turn its result and the recorded changes into a view."""
+        self._check_open()
+        view = self._view(await self._query())
+        if self._iteration is not None:
+            self._iteration.add(view)
+            if self._iteration.has_update(view):
+                self._wake_iterator()
+        self._last = view
+        self._changes.clear()
+        self._dropped = 0
+        self._interrupted = False
+        return view
+
+    def _timeouts(self) -> tuple[float, float]:
+        """Return the timeouts for the query and for a quorum decision. The defaults adapt to totem's."""
+        if self._timeout != DEFAULT_TIMEOUT or self._follower.current is None:
+            return self._timeout, self._decision_timeout
+        timeout = min(DEFAULT_TIMEOUT, self.failover.lost / 2)
+        return timeout, timeout * _DECISION_SHARE
 
     async def _query(self) -> ClusterStatus | CsError:
-        """The current status, or why it is unknown."""
-        self._asked_at = boottime()
-        patience, decision = self._limits()
-        with move_on_after(patience):
+        """Return the current status, or the error that prevented reading it."""
+        self._queried_at = boottime()
+        timeout, decision_timeout = self._timeouts()
+        with move_on_after(timeout):
             try:
-                return self._checked(await self._followed.call(partial(self._read_status, decision)))
+                status = await self._follower.call(partial(self._read_status, decision_timeout))
             except CsError as error:
                 self._check_open()
                 if isinstance(error, BadHandle):
-                    raise  # in another thread, or after a fork: the daemon is not to blame
-                self._note_loss(error)
-                await self._followed.drop(self._followed.current)
+                    raise  # Used from the wrong thread or after a fork, which is not a daemon failure.
+                self._record_loss(error)
+                await self._follower.drop(self._follower.current)
                 return error
+            self._record_response()
+            return self._distrust_stale_ring(status)
+
         self._check_open()
-        error = Timeout(f"corosync has not answered for {round(patience, 2):g} s: it hangs, or is stopped")
-        follower = self._followed.current
-        # Answers that never agreed may be the follower's fault. A new one starts from the current state.
+        error = Timeout(f"corosync did not respond within {round(timeout, 2):g} s; it is hung or stopped")
+        follower = self._follower.current
         if follower is None or follower.inconsistent:
-            self._note_loss(error)
-            await self._followed.drop(follower)
+            # Persistent inconsistency may be caused by the follower's own state, so start over.
+            self._record_loss(error)
+            await self._follower.drop(follower)
         else:
             self._timed_out = True
         return error
 
-    async def _read_status(self, decision: float, follower: Follower) -> ClusterStatus:
+    async def _read_status(self, decision_timeout: float, follower: Follower) -> ClusterStatus:
         while True:
             try:
-                await self._note_absence(follower)
-                status = await follower.read(decision)
+                await self._detect_stale_ring(follower)
+                status = await follower.read(decision_timeout)
                 break
             except TryAgain:
-                await sleep(_BUSY_PAUSE)
+                await sleep(_BUSY_RETRY_DELAY)
         if not self._connected:
-            self._connected, self._unreachable = True, None
+            self._connected = True
+            self._connection_error = None
             self._record(Connected())
         return status
 
-    async def _note_absence(self, follower: Follower) -> None:
-        """Doubt the current ring if corosync or the machine has slept for longer than the token timeout: the
-        others may have gone on, and corosync wakes up with its last decision."""
-        silent = current_time() - self._answered if self._timed_out else 0.0
-        if silent + suspended() - self._suspended > follower.failover.token:
-            known = await follower.read(0)
-            self._outdated = known.ring_id, current_time() + follower.failover.lost
-            self._note_answer()
+    async def _detect_stale_ring(self, follower: Follower) -> None:
+        """Mark the ring as stale if corosync hung, or the machine was suspended, beyond the token timeout.
 
-    def _note_answer(self) -> None:
-        self._timed_out, self._answered, self._suspended = False, current_time(), suspended()
+        The other nodes may have formed a new ring meanwhile, but corosync resumes with its old decision.
+        """
+        absence = suspended() - self._suspended_before
+        if self._timed_out:
+            absence += current_time() - self._responded_at
+        if absence > follower.failover.token:
+            status = await follower.read(0)
+            self._stale_ring = (status.ring_id, current_time() + follower.failover.lost)
+            self._record_response()
 
-    def _checked(self, status: ClusterStatus) -> ClusterStatus:
-        """The status. If its ring is in doubt, it says that quorum is being decided."""
-        self._note_answer()
-        if self._outdated is None:
+    def _distrust_stale_ring(self, status: ClusterStatus) -> ClusterStatus:
+        """Report a pending decision for as long as the status is about the stale ring."""
+        if self._stale_ring is None:
             return status
-        ring_id, until = self._outdated
+        ring_id, until = self._stale_ring
         if status.ring_id != ring_id or current_time() >= until:
-            self._outdated = None
+            self._stale_ring = None
             return status
         return replace(status, quorate=False, margin=None, being_decided=True)
 
-    def _note_loss(self, error: CsError) -> None:
-        self._connected = self._timed_out = False
-        if type(error) is not type(self._unreachable):
-            self._record(Lost(error))
-        self._unreachable = error
+    def _record_response(self) -> None:
+        self._timed_out = False
+        self._responded_at = current_time()
+        self._suspended_before = suspended()
 
-    # --- views ---
+    def _record_loss(self, error: CsError) -> None:
+        self._connected = False
+        self._timed_out = False
+        if type(error) is not type(self._connection_error):
+            self._record(Lost(error))
+        self._connection_error = error
+
+    # --- Views ---
 
     def _record(self, change: Change) -> None:
-        self._interrupted = self._interrupted or isinstance(change, Connected | QuorumChanged)
+        if isinstance(change, Connected | QuorumChanged):
+            self._interrupted = True
         self._changes.append(change)
         if len(self._changes) > CHANGE_LIMIT:
             self._changes.popleft()
             self._dropped += 1
+        self._wake_iterator()
 
-    def _view(self, answer: ClusterStatus | CsError) -> QuorumView:
-        reported, error = (None, answer) if isinstance(answer, CsError) else (answer, None)
-        if reported is not None and reported.being_decided:
-            error = BeingDecided(why_undecided(reported))
-        elif reported is not None and reported.quorum_type is QuorumType.FREE and self._require_provider:
-            error = NotExist(_NO_PROVIDER)
-        status, state = None if error else reported, QuorumState.UNKNOWN
-        if status is not None:
-            state = QuorumState.QUORATE if status.quorate else QuorumState.NOT_QUORATE
-        last = self._last
-        lasts = last is not None and last.state is state and not self._interrupted
-        since = last.since if last is not None and lasts else current_time()
+    def _view(self, result: ClusterStatus | CsError) -> QuorumView:
+        reported = None
+        status = None
+        error = None
+        if isinstance(result, CsError):
+            error = result
+        else:
+            reported = result
+            if reported.being_decided:
+                error = BeingDecided(why_undecided(reported))
+            elif reported.quorum_type is QuorumType.FREE and self._require_provider:
+                error = NotExist(_NO_PROVIDER)
+            else:
+                status = reported
+
+        if status is None:
+            state = QuorumState.UNKNOWN
+        elif status.quorate:
+            state = QuorumState.QUORATE
+        else:
+            state = QuorumState.NOT_QUORATE
+
+        if self._last is not None and self._last.state is state and not self._interrupted:
+            since = self._last.since
+        else:
+            since = current_time()
         changes = tuple(self._changes)
-        return QuorumView(state, since, status, changes, self._dropped, error, reported, self._asked_at)
-
-    def _taken(self, view: QuorumView) -> QuorumView:
-        self._changes.clear()
-        self._dropped = 0
-        self._interrupted = False
-        self._last = view
-        return view
+        return QuorumView(state, since, status, changes, self._dropped, error, reported, self._queried_at)
 
 
 def watch_quorum(
     address: str | os.PathLike[str] | None = None,
     *,
-    patience: float | None = PATIENCE,
+    patience: float | None = DEFAULT_TIMEOUT,
     require_provider: bool = True,
     server_uids: Collection[int] | None = None,
 ) -> QuorumWatcher:
-    """Watch quorum during the block, through restarts of the daemon.
+    """Create a watcher that tracks quorum, connecting on first use and reconnecting automatically.
 
     ```python
     async with watch_quorum() as watcher:
@@ -290,22 +447,26 @@ def watch_quorum(
                 await stop_services()
     ```
 
-    A view's `state` is current when the view is returned: the daemon was asked after the call. `view.changes`
-    is everything reported since the previous view. Nothing runs in between, so a program that has held a view
-    for a while asks again, with `await watcher.current()`, before it acts.
+    Every view comes from a query that started after it was requested, and `view.changes` lists everything
+    that happened since the previous view. Nothing runs between calls, so before acting on an old view, get a
+    new one with `await watcher.current()`.
 
-    `address` is where the services are: None for corosync on this machine, or an address with "{service}" in
-    it; see `votequorum_ipc.ipc.connect`. That also describes `server_uids`, the users whose server is
-    trusted; with any other server the state is UNKNOWN. It also is if the daemon takes longer than `patience`
-    seconds to answer, or most of that to decide about quorum after nodes were lost or have joined; `error` is
-    then `BeingDecided`. By default a program that waits for views hears of either within 3 s, and sooner
-    where totem's timeouts are short. None waits for ever.
+    Args:
+        address: None for the local corosync, or an address that contains "{service}"; see
+            `votequorum_ipc.ipc.connect`.
+        patience: The timeout of one query in seconds, or None for no timeout. The state is UNKNOWN if the
+            daemon does not respond in time. It is also UNKNOWN, with the error `BeingDecided`, if a quorum
+            decision stays pending for two thirds of this time. With the default, an iterating program learns
+            of either within 3 seconds, or sooner if totem's timeouts are short.
+        require_provider: Report UNKNOWN if the daemon has no quorum provider. Such a daemon always claims to
+            be quorate.
+        server_uids: The user IDs whose servers are trusted. With any other server, the state is UNKNOWN.
 
-    A daemon without a quorum provider always calls itself quorate; the state is then UNKNOWN, unless
-    `require_provider` is False. Raises `InvalidParam` for an invalid address or patience.
+    Raises:
+        InvalidParam: If `address` or `patience` is invalid.
     """
-    locate("votequorum", address)
-    patience = math.inf if patience is None else patience
-    if not patience > 0:
-        raise InvalidParam(f"patience is a positive number of seconds, or None: not {patience!r}")
-    return QuorumWatcher(address, server_uids, patience, require_provider, patience * _DECISION_SHARE)
+    locate("votequorum", address)  # validates the address
+    timeout = math.inf if patience is None else patience
+    if not timeout > 0:
+        raise InvalidParam(f"patience must be a positive number of seconds or None, got {patience!r}")
+    return QuorumWatcher(address, server_uids, timeout, require_provider, timeout * _DECISION_SHARE)

@@ -1,0 +1,294 @@
+"""One watcher serves many tasks or threads."""
+
+import asyncio
+import concurrent.futures
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from tests.real.config import Config, Node
+from tests.real.waiting import DEADLINE, eventually
+from tests.support import nothing_left
+from tests.ways import TASKS, every_way, fail_after, settled, task_group
+from votequorum_ipc import (
+    BadHandle,
+    Busy,
+    DeviceChanged,
+    ExpectedVotesChanged,
+    QuorumState,
+    Timeout,
+    Votequorum,
+    blocking,
+    watch_quorum,
+)
+from votequorum_ipc.ipc import backend
+from votequorum_ipc.node import watch
+from votequorum_ipc.node.follow import Follower
+from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
+
+with_tasks = every_way(without={"blocking": TASKS})
+
+
+@pytest.fixture
+def cluster():
+    """Nine nodes, which stay quorate with up to 17 expected votes."""
+    with simulated_cluster_in_thread(9) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def with_device():
+    with simulated_cluster_in_thread(2, device=DeviceConfig(votes=1)) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def no_polling(monkeypatch):
+    """Make sure that only a notification or another caller can wake the iterating task."""
+    wait = Follower.wait
+
+    async def wait_forever(self, seconds=None, interrupt=None):
+        await wait(self, 10 * DEADLINE, interrupt)
+
+    monkeypatch.setattr(Follower, "wait", wait_forever)
+
+
+class HeldQueries:
+    """Counts queries, and holds each one back between reading the status and returning it."""
+
+    def __init__(self, monkeypatch):
+        self.count = 0
+        self.reached = backend.current().event()
+        self.release = backend.current().event()
+        read = Follower.read
+
+        async def held(follower, *args):
+            self.count += 1
+            status = await read(follower, *args)
+            self.reached.set()
+            await self.release.wait()
+            return status
+
+        monkeypatch.setattr(Follower, "read", held)
+
+
+async def set_expected(cluster, votes):
+    async with Votequorum.initialize(address=cluster.address(1)) as votequorum:
+        await votequorum.setexpected(votes)
+
+
+async def append_current(watcher, views):
+    views.append(await watcher.current())
+
+
+def expected_votes_in(views):
+    changes = [change for view in views for change in view.changes]
+    return [change.expected_votes for change in changes if isinstance(change, ExpectedVotesChanged)]
+
+
+@with_tasks
+async def test_concurrent_callers_share_a_query_unless_it_started_before_their_call(cluster, monkeypatch):
+    early, late = [], []
+    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        queries = HeldQueries(monkeypatch)
+        async with task_group() as group:
+            for _ in range(50):
+                group.start(append_current, watcher, early)
+            await queries.reached.wait()
+            await set_expected(cluster, 10)
+            for _ in range(50):
+                group.start(append_current, watcher, late)
+            await settled()
+            queries.release.set()
+    assert [view.expected_votes for view in early] == [9] * 50
+    assert [view.expected_votes for view in late] == [10] * 50
+    assert queries.count == 2
+
+
+@with_tasks
+async def test_cancelling_the_caller_that_runs_the_query_does_not_affect_the_others(cluster, monkeypatch):
+    cancelled, views = [], []
+    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        queries = HeldQueries(monkeypatch)
+        with fail_after(DEADLINE):
+            async with task_group() as others:
+                async with task_group() as first:
+                    first.start(append_current, watcher, cancelled)
+                    await queries.reached.wait()
+                    for _ in range(5):
+                        others.start(append_current, watcher, views)
+                    await settled()
+                    first.cancel()
+                queries.release.set()
+    assert cancelled == []
+    assert [view.state for view in views] == [QuorumState.QUORATE] * 5
+
+
+@with_tasks
+async def test_the_iterating_task_gets_each_change_once_whoever_calls_current(cluster):
+    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        own = [await anext(watcher)]
+        others = []
+        for votes in (10, 11):
+            await set_expected(cluster, votes)
+            async with task_group() as group:
+                group.start(append_current, watcher, others)
+        own.append(await anext(watcher))
+        await set_expected(cluster, 12)
+        own.append(await watcher.current())
+        await set_expected(cluster, 13)
+        own.append(await anext(watcher))
+    assert expected_votes_in(others) == [10, 11]
+    assert [expected_votes_in([view]) for view in own] == [[], [10, 11], [12], [13]]
+
+
+@with_tasks
+async def test_another_caller_does_not_take_away_the_first_view(cluster):
+    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        async with task_group() as group:
+            group.start(watcher.current)
+        with fail_after(DEADLINE):
+            assert (await anext(watcher)).state is QuorumState.QUORATE
+
+
+@with_tasks
+async def test_a_change_without_a_notification_wakes_the_iterating_task(with_device, no_polling):
+    views = []
+
+    async def iterate():
+        views.append(await anext(watcher))
+
+    async with watch_quorum(with_device.address(1), patience=DEADLINE) as watcher:
+        await anext(watcher)
+        with fail_after(DEADLINE):
+            async with task_group() as group:
+                group.start(iterate)
+                await settled()
+                with_device.qdevice(1, False)
+                await watcher.current()
+    assert any(isinstance(change, DeviceChanged) for change in views[0].changes)
+
+
+@with_tasks
+async def test_the_changes_kept_for_the_iterating_task_are_bounded(cluster, monkeypatch):
+    monkeypatch.setattr(watch, "CHANGE_LIMIT", 4)
+    others = []
+    async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+        await anext(watcher)
+        for votes in range(10, 15):
+            await set_expected(cluster, votes)
+            async with task_group() as group:
+                group.start(append_current, watcher, others)
+        view = await anext(watcher)
+    changes = [change for other in others for change in other.changes]
+    assert (list(view.changes), view.dropped) == (changes[-4:], len(changes) - 4)
+
+
+def test_wait_for_does_not_make_the_iterating_task_see_a_change_twice(cluster):
+    async def main():
+        async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+            views = [await asyncio.wait_for(anext(watcher), DEADLINE)]
+            await set_expected(cluster, 10)
+            views.append(await watcher.current())
+            await set_expected(cluster, 11)
+            views.append(await asyncio.wait_for(anext(watcher), DEADLINE))
+        return views
+
+    assert expected_votes_in(asyncio.run(main())) == [10, 11]
+
+
+def test_an_async_watcher_that_is_in_use_rejects_another_loop(cluster):
+    async def main():
+        async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
+            await anext(watcher)
+            waiting = asyncio.create_task(anext(watcher))
+            await settled()
+            with pytest.raises(Busy, match="another event loop"):
+                await asyncio.to_thread(asyncio.run, watcher.current())
+            waiting.cancel()
+            await asyncio.wait([waiting])
+
+    asyncio.run(main())
+
+
+def test_threads_never_see_an_old_state_and_the_iterating_thread_misses_nothing(start_daemon, no_polling):
+    daemon = start_daemon(Config(nodes=(Node(1, votes=100),)))
+    values = list(range(101, 131))
+    written = 100
+
+    def poll():
+        while written < values[-1]:
+            minimum = written
+            assert watcher.current(timeout=DEADLINE).expected_votes >= minimum
+
+    def iterate():
+        views = [watcher.next_view(timeout=DEADLINE)]
+        started.set()
+        while views[-1].expected_votes != values[-1]:
+            views.append(watcher.next_view(timeout=DEADLINE))
+        return views
+
+    started = threading.Event()
+    with (
+        nothing_left(),
+        daemon.namespace(),
+        blocking.watch_quorum(patience=DEADLINE) as watcher,
+        blocking.Votequorum.initialize() as votequorum,
+        concurrent.futures.ThreadPoolExecutor(9) as pool,
+    ):
+        iterating = pool.submit(iterate)
+        assert started.wait(DEADLINE)
+        polling = [pool.submit(poll) for _ in range(8)]
+        try:
+            for votes in values:
+                votequorum.setexpected(votes)
+                eventually(lambda votes=votes: votequorum.getinfo().node_expected_votes == votes)
+                written = votes
+        finally:
+            written = values[-1]
+        for future in polling:
+            future.result()
+        assert expected_votes_in(iterating.result()) == values
+
+
+def test_a_timeout_covers_waiting_for_another_thread_and_closing_wakes_that_thread(shm_daemon):
+    with (
+        nothing_left(),
+        concurrent.futures.ThreadPoolExecutor(1) as pool,
+        blocking.watch_quorum(patience=None) as watcher,
+    ):
+        assert watcher.current().state is QuorumState.QUORATE
+        with shm_daemon.frozen():
+            started = watcher._watcher._queries.started
+            stuck = pool.submit(watcher.current)
+            eventually(lambda: watcher._watcher._queries.started > started)
+            with pytest.raises(Timeout):
+                watcher.current(timeout=0.05)
+            watcher.close()
+            with pytest.raises(BadHandle):
+                stuck.result(DEADLINE)
+
+
+GEVENT_PROGRAM = """
+import gevent.monkey; gevent.monkey.patch_all()
+import sys, gevent
+from votequorum_ipc import blocking
+
+with blocking.watch_quorum(sys.argv[1], patience=60) as watcher:
+    next(watcher)
+    iterating = gevent.spawn(next, watcher)
+    callers = [gevent.spawn(watcher.current) for _ in range(20)]
+    print({caller.get().state.name for caller in callers})
+    with blocking.Votequorum.initialize(address=sys.argv[1]) as votequorum:
+        votequorum.setexpected(10)
+    print(iterating.get().expected_votes)
+"""
+
+
+def test_greenlets_share_a_watcher(cluster):
+    pytest.importorskip("gevent")
+    command = [sys.executable, "-c", GEVENT_PROGRAM, cluster.address(1)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE, check=False)
+    assert (done.stdout, done.stderr) == ("{'QUORATE'}\n10\n", "")

@@ -1,0 +1,73 @@
+"""Lets concurrent callers share the result of one query, without a background task.
+
+Callers form a queue. The caller at the front runs the query, and hands its result to every caller that was
+already waiting when the query started. Callers that arrived later wait for the next query, so no result is
+older than the call that returns it. If the front caller is cancelled or fails, the next one takes over.
+
+No locks are needed: tasks only switch at an `await`, and so do threads that share a `RunLock`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Generic, TypeVar
+
+from ..ipc.backend import Event, checkpoint, current
+
+T = TypeVar("T")
+
+
+class _Caller:
+    def __init__(self, after: int) -> None:
+        self.after = after
+        """The caller only accepts the results of queries with a higher number."""
+        self.wakeup: Event = current().event()
+        """Set when an acceptable result is available, or the caller has reached the front of the queue."""
+
+
+class SharedQuery(Generic[T]):
+    """Runs at most one query at a time on behalf of any number of callers."""
+
+    def __init__(self) -> None:
+        self.started = 0
+        """The number of queries started so far. Queries are numbered from 1."""
+        self.completed = 0
+        """The number of the most recent query that produced a result."""
+        self._queue: dict[_Caller, None] = {}
+        self._result: T
+
+    async def run(self, query: Callable[[], Awaitable[T]], after: int) -> T:
+        """Return the latest result, after running a query or waiting for one if that result is too old.
+
+        Args:
+            query: Performs the query. If it raises, only the caller that ran it gets the exception.
+            after: The value of `started` at the earliest time that the result may describe.
+        """
+        if self.completed > after:
+            return self._result
+        caller = _Caller(after)
+        try:
+            self._queue[caller] = None
+            if self._front() is not caller:
+                await caller.wakeup.wait()
+            if self.completed <= after:
+                await self._run_query(query)
+            return self._result
+        finally:
+            self._queue.pop(caller, None)
+            front = self._front()
+            if front is not None:
+                front.wakeup.set()
+
+    def _front(self) -> _Caller | None:
+        return next(iter(self._queue), None)
+
+    async def _run_query(self, query: Callable[[], Awaitable[T]]) -> None:
+        await checkpoint()  # Let tasks that are ready to run join this query.
+        self.started += 1
+        self._result = await query()
+        self.completed = self.started
+        for caller in list(self._queue):
+            if caller.after < self.completed:
+                caller.wakeup.set()
+                del self._queue[caller]
