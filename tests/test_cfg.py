@@ -22,7 +22,6 @@ from votequorum_ipc import (
     Access,
     Busy,
     Cmap,
-    CsError,
     Exist,
     FailedOperation,
     InvalidParam,
@@ -158,7 +157,7 @@ async def test_a_reload_reads_the_file_and_a_bad_file_is_refused(start_daemon: S
         shown = node.run(["corosync-cmapctl", "quorum.expected_votes"], check=True).stdout
         assert shown == "quorum.expected_votes (u32) = 3\n"
         file.write_text("totem {\n")
-        with pytest.raises(CsError) as refused:
+        with pytest.raises(InvalidParam) as refused:
             await cfg.reload_config()
         # corosync-cfgtool does the same. The one of 3.1.9 prints the error but exits with 0.
         assert "Could not reload configuration" in node.run(["corosync-cfgtool", "-R"]).stderr

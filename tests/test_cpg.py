@@ -5,6 +5,7 @@ from __future__ import annotations
 import array
 import contextlib
 import os
+import random
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
@@ -182,7 +183,7 @@ async def test_messages_of_every_length_go_to_and_come_from_a_member_in_c(daemon
             assert isinstance(joined, CpgConfchg)
             (c,) = joined.joined
             for size in (2, WHOLE, WHOLE + 1, 2 * WHOLE):
-                message = b"!" + os.urandom(size - 2) + b"?"
+                message = b"!" + random.Random(size).randbytes(size - 2) + b"?"
                 await cpg.mcast(message)
                 assert await cpg.next_event() == CpgMessage("group", ME, message)
                 assert await cpg.next_event() == CpgMessage("group", c, message[::-1])
@@ -206,7 +207,7 @@ async def test_a_long_message_is_dropped_whole_when_its_sender_leaves_in_the_mid
 
 @every_way(without={"blocking": TASKS})
 async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(daemon: Daemon) -> None:
-    message = os.urandom(5 * WHOLE)
+    message = random.Random(0).randbytes(5 * WHOLE)
     joins = 0
     async with member() as cpg, task_group() as group:
         for _ in range(3):
@@ -324,7 +325,7 @@ async def test_leaving_the_block_reports_messages_that_the_daemon_has_not_read(s
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="last 2 messages"):  # noqa: PT012
         async with Cpg.initialize() as cpg:
-            await cpg.join(f"group-{os.urandom(4).hex()}")
+            await cpg.join("group")
             await cpg.mcast(b"delivered, but not read")
             eventually(lambda: cpg.connection.queued_events() == 2)
             stack.enter_context(socket_daemon.frozen())

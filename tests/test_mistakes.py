@@ -35,7 +35,7 @@ def test_a_client_that_is_called_says_how_to_open_it(cls: type) -> None:
 
 def test_a_connection_that_nobody_waited_for_says_what_is_missing() -> None:
     with contextlib.closing(Votequorum.initialize()) as connecting:
-        with pytest.raises(AttributeError, match=r"no getinfo yet: write `async with`"):
+        with pytest.raises(AttributeError, match=r"no attribute .getinfo.; did you forget `async with`"):
             connecting.getinfo()
         assert not hasattr(connecting, "getinfo")
 

@@ -1,12 +1,13 @@
 """Requests that were added in corosync 3 are never sent to corosync 2.x, which they would crash."""
 
 import re
+import struct
 from dataclasses import dataclass
 
 import pytest
 
 from tests.real.config import Config
-from votequorum_ipc import Cfg, Cmap, NotSupported, Quorum, Votequorum
+from votequorum_ipc import Cfg, Cmap, MessageError, NotSupported, Quorum, Votequorum
 
 VERSION_2_KEY = "runtime.totem.pg.mrp.srp.mtt_rx_token"
 """Set by `corosync_totem_stats_init` in corosync 2.4."""
@@ -55,6 +56,22 @@ async def test_only_requests_that_version_2_knows_are_sent(start_daemon):
         async with Quorum.initialize(model=0) as quorum, Cmap.initialize() as cmap:
             assert await quorum.getquorate()
             assert await cmap.get("totem.version") == 2
+
+
+async def test_the_reload_response_of_version_2_is_accepted_from_version_2_only(
+    start_daemon, shm_daemon, monkeypatch
+):
+    async def respond_with_id_15(*args, **kwargs):
+        return struct.pack("=i4xi4xi4x", 15, 24, 1)
+
+    async with Cfg.initialize() as cfg:
+        monkeypatch.setattr(cfg.connection, "request", respond_with_id_15)
+        with pytest.raises(MessageError, match=r"response\.id"):
+            await cfg.reload_config()
+    with start_daemon(PosingAsVersion2()).namespace():
+        async with Cfg.initialize() as cfg:
+            monkeypatch.setattr(cfg.connection, "request", respond_with_id_15)
+            await cfg.reload_config()
 
 
 async def test_another_daemon_at_the_same_address_is_not_mistaken_for_ours(start_daemon, shm_daemon):

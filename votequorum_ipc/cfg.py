@@ -249,6 +249,10 @@ class Cfg(Handle[ShutdownNotification]):
         """
         try:
             await self._call(Call(wire.RELOAD_CONFIG, wire.RELOAD_CONFIG_RESPONSE), deferred=True)
+        except MessageError as error:
+            # corosync 2.x reports success with a different response id.
+            if error.field != "reload_config response.id" or not await self._probe.is_version_2():
+                raise
         except InvalidParam as error:
             # Other errors mean that the reload never started, so the key would be left from an earlier one.
             reason = None
