@@ -71,7 +71,7 @@ def test_the_error_says_what_a_container_lacks(shm_daemon: Daemon, lacking: str)
 
 def test_in_a_rootless_container_the_error_names_the_user_of_the_host(shm_daemon: Daemon) -> None:
     done = shm_daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
-    assert f"refuses uid {USER}, gid {USER}, as which corosync sees this program" in done.stderr
+    assert f"refuses uid {USER}, gid {USER} (uid 0, gid 0 inside this user namespace)" in done.stderr
 
 
 FOUND_AND_GIVEN = """
