@@ -25,9 +25,6 @@ def restore_signals() -> None:
     unblock_signals()
 
 
-take_signals_back = restore_signals
-
-
 def reset_signal_handlers() -> None:
     """Restore the default disposition of every signal."""
     for signum in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
