@@ -118,8 +118,8 @@ man: $(VENV)/.installed
 	$(BIN)/python -m sphinx -c docs -b man -t man -d build/doctrees/man --fail-on-warning --keep-going --quiet . build/man
 
 bench: $(VENV)/.installed-bench deps
-	$(BIN)/python -m bench $(BENCH_ARGS)
-	$(BIN)/python -m bench.tracing
+	tools/with-namespaces $(BIN)/python -m bench $(BENCH_ARGS)
+	tools/with-namespaces $(BIN)/python -m bench.tracing
 
 format: $(VENV)/.installed
 	$(BIN)/ruff check --fix .
@@ -132,7 +132,7 @@ model-check: $(VENV)/.installed deps
 
 compat: $(VENV)/.installed deps
 	$(BIN)/python -m pytest --quiet tools/compat
-	$(BIN)/python -m tools.compat $(CELLS) --out docs/compatibility.md
+	$(BIN)/python -m tools.compat $(CELLS) $(COMPAT_ARGS) --out docs/compatibility.md
 
 deb: $(VENV)/.installed
 	$(BIN)/python -m tools.compat.package --out dist

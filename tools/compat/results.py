@@ -109,15 +109,17 @@ def stored(directory: Path) -> list[Outcome]:
 
 _HEAD = """# Compatibility
 
-This page lists the platforms on which the tests have run, and the commit that they ran on. The library requires 64-bit
-Linux and Python 3.11 or newer. `make compat CELLS=NAME`, as root on Debian 12, runs one row and updates this page.
+This page lists the platforms on which the tests have run, and the commit that they ran on. The library
+requires 64-bit Linux and Python 3.11 or newer. `make compat CELLS=NAME`, as root on Debian 12, runs one row
+and updates this page.
 
 | name | platform | user | Python | corosync, libqb | tests | passed | on retry | skipped | failed | commit |
 |---|---|---|---|---|---|--:|--:|--:|--:|---|
 """
 
-_LEGEND = """Failed tests are retried one at a time; "on retry" counts those that then passed. The test subsets are listed in
-`tools/compat/cells.py`. Platforms that are not in the table, including other kernels and musl, are untested.
+_LEGEND = """Failed tests are retried one at a time; "on retry" counts those that then passed.
+The test subsets are listed in `tools/compat/cells.py`. Platforms that are not in the table,
+including other kernels and musl, are untested.
 """
 
 
