@@ -15,6 +15,8 @@ from votequorum_ipc.cluster import (
     GetType,
     ModelGetType,
     NodeConfig,
+    QdeviceGetExtraInfo,
+    QdeviceSetExtraInfo,
     Request,
     Response,
     RuntimeValue,
@@ -24,6 +26,7 @@ from votequorum_ipc.cluster import (
     TieBreaker,
     TrackStart,
     TrackStop,
+    UnknownRequest,
 )
 from votequorum_ipc.errors import CsErrorCode, Library
 from votequorum_ipc.types import (
@@ -489,3 +492,8 @@ def test_the_other_options_publish_their_keys() -> None:
     assert breaker["ev_tracking_barrier"] == RuntimeValue(ValueType.UINT32, 2)
     device = runtime(cluster_of(2, device=DeviceConfig(votes=1)), 1)
     assert device["qdevice_can_operate"] == RuntimeValue(ValueType.UINT8, 1)
+
+
+@pytest.mark.parametrize("request_", [QdeviceGetExtraInfo(1), QdeviceSetExtraInfo(b"x"), UnknownRequest(99)])
+def test_requests_that_corosync_3_1_7_lacks_are_invalid(request_):
+    assert error(cluster_of(1), 1, request_) is CsErrorCode.INVALID_PARAM

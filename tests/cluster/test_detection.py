@@ -1,0 +1,161 @@
+"""Paused nodes and delayed failure detection in the model."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tests.cluster.bench import ask, info, live_device, quorate, sent_to, tracker
+from votequorum_ipc.cluster import (
+    Cluster,
+    ClusterConfig,
+    ConfigurationError,
+    DeviceConfig,
+    GetInfo,
+    Latency,
+    ServiceKind,
+    SetVotes,
+)
+from votequorum_ipc.errors import CsErrorCode
+from votequorum_ipc.strategies import happenings
+from votequorum_ipc.types import InfoFlags
+
+TOKEN = 3.65
+CONSENSUS = 4.38
+"""corosync's timeouts for three nodes, in seconds."""
+
+MOMENT = 0.001
+
+
+def three(detection_delay=True, latency=None, **options):
+    cluster = Cluster(ClusterConfig.of(3, **options), latency, detection_delay=detection_delay)
+    cluster.up(1, 2, 3)
+    cluster.settle()
+    return cluster
+
+
+def members(cluster):
+    return {nodeid: node.members for nodeid, node in cluster.nodes.items()}
+
+
+@pytest.mark.parametrize(("fault", "argument"), [("partition", {1}), ("kill", 1), ("pause", 1)])
+def test_a_failure_is_detected_after_the_token_and_consensus_timeouts(fault, argument):
+    cluster = three()
+    getattr(cluster, fault)(argument)
+    cluster.advance(TOKEN + CONSENSUS - MOMENT)
+    assert set(members(cluster).values()) == {(1, 2, 3)}
+    assert quorate(cluster) == set(cluster.nodes)
+    cluster.advance(MOMENT)
+    assert members(cluster)[2] == members(cluster)[3] == (2, 3)
+
+
+def test_settle_waits_for_the_configured_timeouts():
+    cluster = three(token=350)
+    cluster.partition({1})
+    cluster.settle()
+    assert (cluster.now, quorate(cluster)) == (2.2, {2, 3})
+
+
+def test_a_token_timeout_that_corosync_rejects_is_rejected():
+    with pytest.raises(ConfigurationError, match="token must be between 30 and"):
+        three(token=1)
+
+
+def test_a_clean_shutdown_is_noticed_immediately():
+    cluster = three()
+    cluster.leave(1)
+    assert members(cluster) == {2: (2, 3), 3: (2, 3)}
+
+
+def test_a_partition_shorter_than_the_token_timeout_goes_unnoticed():
+    cluster = three()
+    tracker(cluster, 1)
+    outputs = cluster.partition({1}) + cluster.advance(TOKEN - MOMENT) + cluster.heal() + cluster.advance(60)
+    assert outputs == []
+
+
+def test_a_partition_longer_than_the_token_timeout_causes_a_new_ring():
+    cluster = three()
+    before = cluster.node(1).ring_id
+    cluster.partition({1})
+    cluster.advance(TOKEN)
+    cluster.heal()
+    assert (cluster.node(1).ring_id.seq, cluster.node(1).members) == (before.seq + 4, (1, 2, 3))
+
+
+def test_a_multicast_waits_until_the_ring_works_again():
+    cluster = three()
+    cluster.kill(3)
+    assert ask(cluster, 1, SetVotes(1, 2)).error is CsErrorCode.OK
+    assert info(cluster, 2, of=1).node_votes == 1
+    cluster.settle()
+    assert info(cluster, 2, of=1).node_votes == 2
+
+
+def test_without_a_delay_the_others_drop_a_paused_node_immediately():
+    cluster = three(detection_delay=False)
+    cluster.pause(1)
+    cluster.advance(60)
+    assert members(cluster) == {1: (1, 2, 3), 2: (2, 3), 3: (2, 3)}
+    cluster.resume(1)
+    assert cluster.partitions() == [(1, 2, 3)]
+
+
+def test_a_paused_node_responds_when_it_resumes():
+    cluster = three()
+    conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
+    cluster.pause(1)
+    assert cluster.request(conn, GetInfo()) + cluster.advance(60) == []
+    (response,) = sent_to(conn, cluster.resume(1))
+    assert response.value.node_id == 1
+
+
+def test_an_isolated_node_that_resumes_reports_quorum_for_the_consensus_timeout():
+    cluster = three()
+    cluster.pause(1)
+    cluster.partition({1})
+    cluster.advance(60)
+    cluster.resume(1)
+    cluster.advance(CONSENSUS - MOMENT)
+    assert quorate(cluster) == {1, 2, 3}
+    cluster.advance(MOMENT)
+    assert quorate(cluster) == {2, 3}
+
+
+def test_a_device_timeout_that_expired_during_a_pause_fires_on_resume():
+    cluster = three(detection_delay=False, device=DeviceConfig(votes=1))
+    live_device(cluster, 1)
+    cluster.pause(1)
+    cluster.advance(60)
+    cluster.resume(1)
+    assert InfoFlags.QDEVICE_ALIVE not in info(cluster, 1).flags
+
+
+@pytest.mark.parametrize("stop", ["kill", "leave"])
+def test_a_restarted_node_is_no_longer_paused(stop):
+    cluster = three()
+    cluster.pause(1)
+    getattr(cluster, stop)(1)
+    cluster.up(1)
+    assert (cluster.is_paused(1), cluster.partitions()) == (False, [(1, 2, 3)])
+
+
+@given(
+    happenings(ClusterConfig.of(3), daemon_faults=True),
+    st.booleans(),
+    st.sampled_from([None, Latency(seed=1)]),
+)
+def test_after_any_faults_a_repaired_cluster_agrees_on_one_quorate_ring(schedule, detection_delay, latency):
+    cluster = three(detection_delay, latency)
+    for event in schedule:
+        if event.name not in ("set_busy", "deny_access"):
+            event.happen(cluster)
+    cluster.resume(1, 2, 3)
+    cluster.heal()
+    cluster.up(1, 2, 3)
+    cluster.settle()
+    assert cluster.partitions() == [(1, 2, 3)]
+    assert len({node.ring_id for node in cluster.nodes.values()}) == 1
+    assert [info(cluster, nodeid).total_votes for nodeid in (1, 2, 3)] == [3, 3, 3]
+    assert quorate(cluster) == {1, 2, 3}

@@ -1,0 +1,65 @@
+"""The programs of the guide to fuzzing an application against cluster faults do what the page says."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from tests.real.host import ROOT
+from tests.samples import pytest_on
+from votequorum_ipc.strategies import Happening
+
+PAGE = (ROOT / "docs" / "howto" / "fuzz-cluster-faults.md").read_text()
+NAIVE, FIX = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
+
+
+
+def seeded(program):
+    assert "@settings(" in program
+    return program.replace("@settings(", "@settings(derandomize=True, ")
+
+
+def load(program):
+    namespace = {}
+    exec(compile(program, "test_election.py", "exec"), namespace)
+    return namespace
+
+
+def leaders_under(program, steps):
+    schedule = tuple(Happening(name, (argument,)) for name, argument in steps)
+    return trio.run(load(program)["run_schedule"], schedule, clock=MockClock(autojump_threshold=0))
+
+
+def test_hypothesis_finds_and_shrinks_two_leaders():
+    with pytest.raises(AssertionError) as failure:
+        load(seeded(NAIVE))["test_at_most_one_leader"]()
+    report = "\n".join(failure.value.__notes__)
+    assert report.count("Happening(") == 1
+    assert re.search(r"Happening\((name=)?'pause', (arguments=)?\(1,\)\)", report)
+
+
+@pytest.mark.thorough
+def test_pytest_prints_what_the_page_shows(tmp_path):
+    output = " ".join(pytest_on(seeded(NAIVE), tmp_path).split())
+    for line in SHOWN_FAILURE.splitlines():
+        assert " ".join(line.removeprefix("E").split()) in output
+
+
+def test_the_fix_survives_the_counterexample():
+    assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
+
+
+def test_detecting_a_hang_is_not_enough_without_the_hold_off():
+    majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
+    without_hold_off = FIX.replace("> hold_off", "> 0")
+    assert leaders_under(NAIVE + without_hold_off, majority_restarts) == {1, 2}
+    assert leaders_under(NAIVE + FIX, majority_restarts) == {1}
+
+
+@pytest.mark.thorough
+def test_the_fix_passes_the_generated_schedules():
+    load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()

@@ -1,0 +1,127 @@
+"""Hung, busy and access-denying daemons, in the test's own loop and through the proxies."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from tests.testing.test_proxy import connected, each_place, quorate
+from votequorum_ipc import Access, Cmap, InfoFlags, Library, Timeout, TrackType, TryAgain, blocking
+from votequorum_ipc.strategies import Happening
+from votequorum_ipc.testing import (
+    DeviceConfig,
+    configuration,
+    simulated_cluster,
+    simulated_cluster_in_thread,
+)
+
+
+@each_place
+def test_the_faults_work_through_a_proxy(open_cluster):
+    with open_cluster(nodes=3, detection_delay=True) as cluster, connected(cluster, 1) as votequorum:
+        cluster.pause(1)
+        with pytest.raises(Timeout):
+            votequorum.getinfo(timeout=0.05)
+        cluster.resume(1)
+        assert votequorum.getinfo(timeout=30).quorate
+
+        cluster.set_busy(1)
+        with pytest.raises(TryAgain):
+            votequorum.getinfo(timeout=30)
+        with pytest.raises(TryAgain):
+            connected(cluster, 1)
+        assert quorate(cluster, 2)
+        cluster.set_busy(1, False)
+
+        cluster.deny_access(1)
+        with pytest.raises(Access):
+            connected(cluster, 1)
+        assert votequorum.getinfo(timeout=30).quorate
+        cluster.deny_access(1, False)
+
+        cluster.partition({1})
+        cluster.advance(8)
+        assert quorate(cluster, 1)
+        cluster.advance(0.03)
+        assert not quorate(cluster, 1)
+
+
+def test_a_reform_of_a_node_that_is_down_does_nothing_through_a_proxy():
+    with simulated_cluster_in_thread(nodes=3) as cluster:
+        cluster.kill(1)
+        assert Happening("reform", (1,)).happen(cluster) == []
+
+
+def test_the_runtime_totem_keys_follow_a_reload():
+    with (
+        simulated_cluster_in_thread(nodes=2, token=1000) as cluster,
+        blocking.Cmap.initialize(address=cluster.address(1)) as cmap,
+    ):
+        assert cmap.get("runtime.config.totem.consensus") == 1200
+        cluster.reload(configuration(3, {"token": 2000}))
+        assert cmap.get("runtime.config.totem.token") == 2650
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+async def test_a_paused_daemon_holds_back_events_and_new_clients(transport, autojump_clock):
+    async with (
+        simulated_cluster(nodes=2, transport=transport) as cluster,
+        Cmap.initialize(address=cluster.address(1)) as cmap,
+        trio.open_nursery() as nursery,
+    ):
+        await cmap.track_add("totem.token", TrackType.ADD)
+        cluster.pause(1)
+        cluster.reload(configuration(2, {"token": 2000}))
+        completed = set()
+
+        async def wait_for(name, call):
+            await call()
+            completed.add(name)
+
+        nursery.start_soon(wait_for, "event", cmap.next_event)
+        nursery.start_soon(wait_for, "client", cluster.connect)
+        await trio.sleep(60)
+        assert completed == set()
+        cluster.resume(1)
+    assert completed == {"event", "client"}
+
+
+async def test_killing_a_paused_daemon_fails_its_pending_calls():
+    async with simulated_cluster(nodes=2) as cluster, trio.open_nursery() as nursery:
+        votequorum = await cluster.connect(1)
+
+        async def call():
+            with pytest.raises(Library):
+                await votequorum.getinfo()
+
+        cluster.pause(1)
+        nursery.start_soon(call)
+        await wait_all_tasks_blocked()
+        cluster.kill(1)
+
+
+async def test_a_simulated_device_votes_again_after_a_pause():
+    async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1), detection_delay=True) as cluster:
+        cluster.qdevice(1)
+        cluster.pause(1)
+        cluster.advance(60)
+        cluster.resume(1)
+        info = await (await cluster.connect(1)).getinfo()
+        assert (info.total_votes, InfoFlags.QDEVICE_CAST_VOTE in info.flags) == (3, True)
+
+
+async def test_a_fault_applies_to_a_node_that_starts_later():
+    async with simulated_cluster(nodes=2) as cluster:
+        cluster.kill(1)
+        cluster.set_busy(1)
+        cluster.up(1)
+        with pytest.raises(TryAgain):
+            await cluster.connect(1)
+
+
+@pytest.mark.parametrize("method", ["pause", "resume", "set_busy", "deny_access"])
+async def test_an_unknown_node_is_rejected(method):
+    async with simulated_cluster(nodes=1) as cluster:
+        with pytest.raises(ValueError, match="no such node: 9"):
+            getattr(cluster, method)(9)
