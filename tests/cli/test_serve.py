@@ -27,8 +27,8 @@ from tests.real.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import RingId, Votequorum
 from votequorum_ipc.blocking import Cmap
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
-from votequorum_ipc.cli import serve
-from votequorum_ipc.cli.serve.words import Script
+from votequorum_ipc.cli.serve.console import Console
+from votequorum_ipc.cli.serve.display import Display
 from votequorum_ipc.testing import simulated_cluster
 
 if TYPE_CHECKING:
@@ -265,17 +265,17 @@ async def test_a_device_that_another_client_withdraws_can_be_started_again(
 
 
 NONSENSE = {
-    "fly 1": "'fly' is not a known word; type help to see them",
-    "up": "which nodes?",
-    "up 9": "there is no node 9; there are 1, 2, 3",
-    "down one": "'one' is not the number of a node",
+    "fly 1": "unknown command 'fly'; type help for a list",
+    "up": "missing node ids",
+    "up 9": "no such node: 9; the nodes are 1, 2, 3",
+    "down one": "invalid node id: 'one'",
     "split 1": "split takes PARTITION:NODE",
-    "split a:1": "'a' is not the number of a partition",
+    "split a:1": "invalid partition number: 'a'",
     "join 0": "join takes two or more partitions",
-    "join 0 5": "there is no partition 5",
+    "join 0 5": "no such partition: 5",
     "qdevice maybe 1": "qdevice takes on or off",
-    "qdevice on": "which nodes?",
-    "\x1b[31m": "'\\x1b[31m' is not a known word",
+    "qdevice on": "missing node ids",
+    "\x1b[31m": "unknown command '\\x1b[31m'",
 }
 
 
@@ -326,12 +326,12 @@ def test_changes_made_by_clients_are_shown(tmp_path: Path, prefix: str) -> None:
 
 
 async def test_a_change_right_after_another_is_shown_too(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(serve, "_SHOW_SECONDS", 0.3)
+    monkeypatch.setattr("votequorum_ipc.cli.serve.display._MIN_REFRESH_INTERVAL", 0.3)
     screen = Screen()
     async with simulated_cluster(nodes=3) as cluster, trio.open_nursery() as nursery:
         nursery.start_soon(cluster.keep_time)
-        display = serve._Display(cluster, Script(cluster), cast("LineInput", screen))
-        nursery.start_soon(display.follow)
+        display = Display(cluster, Console(cluster), cast("LineInput", screen))
+        nursery.start_soon(display.watch)
         for nodeid in (2, 3):
             await trio.testing.wait_all_tasks_blocked()
             cluster.kill(nodeid)
@@ -415,7 +415,7 @@ def test_a_terminal_has_completion_and_the_history_of_earlier_runs(tmp_path: Pat
 )
 async def test_a_word_is_completed_by_what_may_follow(before: list[str], words: set[str]) -> None:
     async with simulated_cluster(nodes=3) as cluster:
-        found = Script(cluster).completions(before)
+        found = Console(cluster).completions(before)
     assert words <= {*found}
     assert bool(words) is bool(found)
 
@@ -539,7 +539,7 @@ def test_a_configuration_file_without_a_provider_gets_a_warning(tmp_path: Path, 
     ("arguments", "complaint"),
     [
         (("--nodes", "0"), "0 is not in the range"),
-        (("--nodes", "3", "--node", "4"), "--node 4: the cluster has 1, 2, 3"),
+        (("--nodes", "3", "--node", "4"), "--node 4: no such node; the nodes are 1, 2, 3"),
         (("--config", "/no/such/file"), "does not exist"),
         (("--nodes", "3", "--config", "FILE"), "--config cannot be combined"),
         (("--device", "1", "--config", "FILE"), "--config cannot be combined"),

@@ -1,7 +1,7 @@
-"""`votequorum-ipc serve`: a simulated cluster in the foreground, for any client of corosync's quorum API.
+"""`votequorum-ipc serve`: run a simulated cluster in the foreground.
 
-Strategy: one node has corosync's own addresses, unless there is a prefix, and the others have addresses of
-their own. Commands on standard input change the cluster (`words`), and the nodes are shown after each.
+One node listens on corosync's own addresses, unless a prefix is given, and every other node on separate ones.
+Commands on stdin change the cluster (see `console`), and the state of the nodes is printed after each one.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ import trio
 
 from ..._util.printing import pluralize
 from ...cluster import (
-    Cluster,
     ClusterConfig,
     ConfigurationError,
     DeviceConfig,
@@ -30,43 +29,42 @@ from ...cluster import (
     effective_rules,
 )
 from ...cluster.corosync_conf import CorosyncConf, parse_corosync_conf
-from ...cluster.requests import node_info
 from ...daemon.admission import AccessRule
 from ...daemon.simulation import Simulation, open_simulation
 from ...errors import CsError
-from ...types import TransportName
+from ...types import PROCESSOR_COUNT_MAX, TransportName
 from ..common import printable, run, until_interrupted
+from .console import Console, Exit
+from .display import Display
+from .display import node_text as node_text
 from .line_input import LineInput, open_line_input
-from .words import Exit, Script
 
-_OTHERS_PREFIX: Final = "vqsim"
-"""The prefix for the addresses of the other nodes, if no other one is given."""
+_DEFAULT_NODES: Final = 3
+
+_DEFAULT_PREFIX: Final = "vqsim"
+"""The address prefix of the nodes that do not use corosync's addresses."""
 
 
 @click.command("serve")
 @click.option(
-    "--nodes", type=click.IntRange(1, 384), help="Number of nodes, with one vote each; 3 by default."
+    "--nodes",
+    type=click.IntRange(1, PROCESSOR_COUNT_MAX),
+    help=f"Number of nodes, with one vote each (default: {_DEFAULT_NODES}).",
 )
 @click.option(
     "--config",
     "file",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="A corosync.conf: its node list, quorum options and cluster name.",
+    help="Read the node list, quorum options and cluster name from this corosync.conf.",
 )
 @click.option(
     "--device", "device_votes", type=click.IntRange(1), help="Allow a quorum device with this many votes."
 )
-@click.option(
-    "--ipc", type=click.Choice(get_args(TransportName)), help="The clients' transport; shm by default."
-)
-@click.option("--node", type=int, help="The node with corosync's own names; the first by default.")
-@click.option(
-    "--prefix", help="Use names with this prefix instead of corosync's, for several clusters side by side."
-)
-@click.option(
-    "--immediate", is_flag=True, help="Deliver multicasts at once; in corosync they take milliseconds."
-)
-@click.option("--seed", type=int, default=0, help="The seed for the multicasts' delays; 0 by default.")
+@click.option("--ipc", type=click.Choice(get_args(TransportName)), help="IPC transport (default: shm).")
+@click.option("--node", type=int, help="Node that uses corosync's socket names (default: the first).")
+@click.option("--prefix", help="Prefix all socket names, so that several clusters can run concurrently.")
+@click.option("--immediate", is_flag=True, help="Deliver multicasts immediately, without simulated latency.")
+@click.option("--seed", type=int, default=0, help="Random seed for the multicast latency (default: 0).")
 def command(
     nodes: int | None,
     file: Path | None,
@@ -77,51 +75,59 @@ def command(
     immediate: bool,
     seed: int,
 ) -> None:
-    """Run a simulated cluster until exit, Ctrl-C or SIGTERM, to develop against without corosync.
+    """Run a simulated cluster, for development without corosync.
 
-    Any client of votequorum, quorum, cmap, cfg and cpg can use it, including corosync's own programs. Words
-    on standard input change the cluster: type help. At the end of the input the cluster goes on, except at a
-    terminal.
+    Any client of votequorum, quorum, cmap, cfg or cpg can connect, including corosync's own tools. Commands
+    on standard input change the cluster; type help for a list. The cluster runs until the exit command,
+    Ctrl-C or SIGTERM. End of input stops it only at a terminal.
+
+    Exit status: 0 after a normal shutdown, 1 if the cluster cannot start.
     """
     if file is not None and (nodes is not None or device_votes is not None):
         raise click.UsageError("--config cannot be combined with --nodes or --device")
-    conf = _conf(file, nodes or 3, device_votes)
-    local = conf.cluster.nodeids[0] if node is None else node
-    if local not in conf.cluster.nodeids:
-        known = ", ".join(map(str, conf.cluster.nodeids))
-        raise click.UsageError(f"--node {local}: the cluster has {known}")
+    conf = _load_conf(file, nodes or _DEFAULT_NODES, device_votes)
+    nodeids = conf.cluster.nodeids
+    if node is None:
+        node = nodeids[0]
+    if node not in nodeids:
+        raise click.UsageError(f"--node {node}: no such node; the nodes are {', '.join(map(str, nodeids))}")
     transport: TransportName = ipc or conf.ipc_type or "shm"
     latency = None if immediate else Latency(seed=seed)
-    # Each node has several sockets, so the usual limit of 1024 descriptors is too low.
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    run(partial(serve, conf, transport, local, prefix, latency, file), as_json=False)
+    # Each node has five listening sockets, so a large cluster exceeds the usual soft limit of 1024.
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    run(partial(serve, conf, transport, node, prefix, latency, file), as_json=False)
 
 
-def _conf(file: Path | None, nodes: int, device_votes: int | None) -> CorosyncConf:
-    """Return the requested configuration. It is a usage error if corosync would not start with it."""
+def _load_conf(file: Path | None, nodes: int, device_votes: int | None) -> CorosyncConf:
+    """Read or generate the configuration and print its warnings. An invalid one is a usage error."""
     try:
-        if file is None:
-            device = None if device_votes is None else DeviceConfig(votes=device_votes)
-            conf = CorosyncConf(configuration(nodes, {"device": device}), None)
-        else:
+        if file is not None:
             conf = parse_corosync_conf(file.read_bytes())
+        elif device_votes is not None:
+            conf = CorosyncConf(configuration(nodes, {"device": DeviceConfig(votes=device_votes)}), None)
+        else:
+            conf = CorosyncConf(configuration(nodes), None)
         rules = effective_rules(conf.cluster)
     except (ConfigurationError, OSError) as error:
         raise click.UsageError(f"{file or '--nodes'}: {printable(str(error))}") from None
-    warnings = [*conf.warnings, *rules.warnings]
-    votes = sum(node.votes for node in conf.cluster.nodes)
-    more = (conf.cluster.device and conf.cluster.device.votes) or 0
-    if more and more >= votes:
-        warnings.append(
-            f"the quorum device has {more} of {votes + more} votes, so the nodes have no quorum without it: "
-            "give it fewer votes than the nodes have"
-        )
-    for warning in warnings:
+    for warning in (*conf.warnings, *rules.warnings, *_device_warnings(conf.cluster)):
         click.echo(f"warning: {printable(warning)}", err=True)
     if conf.ignored:
         click.echo(f"not simulated: {', '.join(map(printable, conf.ignored))}", err=True)
     return conf
+
+
+def _device_warnings(config: ClusterConfig) -> list[str]:
+    if config.device is None or not config.device.votes:
+        return []
+    node_votes = sum(node.votes for node in config.nodes)
+    if config.device.votes < node_votes:
+        return []
+    return [
+        f"the quorum device has {config.device.votes} of {node_votes + config.device.votes} votes, so the "
+        "nodes have no quorum without it: give it fewer votes than the nodes have"
+    ]
 
 
 async def serve(
@@ -132,113 +138,80 @@ async def serve(
     latency: Latency | None,
     file: Path | None = None,
 ) -> None:
-    """Serve until the cluster is ended. Raises `Busy` if the addresses are in use."""
+    """Run the cluster until it is stopped. Raises `Busy` if an address is in use."""
 
     def address(nodeid: int) -> str | None:
-        if nodeid == local:
-            return None if prefix is None else f"@{prefix}-{{service}}"
-        return f"@{prefix or _OTHERS_PREFIX}-{nodeid}-{{service}}"
+        if nodeid != local:
+            return f"@{prefix or _DEFAULT_PREFIX}-{nodeid}-{{service}}"
+        if prefix is not None:
+            return f"@{prefix}-{{service}}"
+        return None
 
     access = AccessRule.of(
-        _ids(conf.uids, lambda name: pwd.getpwnam(name).pw_uid),
-        _ids(conf.gids, lambda name: grp.getgrnam(name).gr_gid),
+        _resolve_ids(conf.uids, "user", lambda name: pwd.getpwnam(name).pw_uid),
+        _resolve_ids(conf.gids, "group", lambda name: grp.getgrnam(name).gr_gid),
     )
     async with open_simulation(
         conf.cluster, address=address, transport=transport, access=access, latency=latency
     ) as cluster:
         cluster.up(*conf.cluster.nodeids)
-        kind = "; multicasts are immediate" if latency is None else ""
-        nodes = pluralize(len(conf.cluster.nodes), "node")
-        click.echo(f"serving {nodes} over {transport}{kind}; type help to see what you can do")
+        summary = f"serving {pluralize(len(conf.cluster.nodes), 'node')} over {transport}"
+        if latency is None:
+            summary += "; multicasts are immediate"
+        click.echo(f"{summary}; type help to see what you can do")
         for nodeid in conf.cluster.nodeids:
-            where = "corosync's own names" if address(nodeid) is None else f"--address '{address(nodeid)}'"
-            click.echo(f"node {nodeid}: {where}")
-        await until_interrupted(partial(_obey, cluster, file))
+            if address(nodeid) is None:
+                click.echo(f"node {nodeid}: corosync's own names")
+            else:
+                click.echo(f"node {nodeid}: --address '{address(nodeid)}'")
+        await until_interrupted(partial(_run_console, cluster, file))
 
 
-def _ids(names: Iterable[str], look_up: Callable[[str], int]) -> list[int]:
+def _resolve_ids(names: Iterable[str], kind: str, look_up: Callable[[str], int]) -> list[int]:
+    """Convert the user or group names of a uidgid section to ids, skipping unknown ones with a warning."""
     ids = []
     for name in names:
+        if name.isdecimal():
+            ids.append(int(name))
+            continue
         try:
-            ids.append(int(name) if name.isdecimal() else look_up(name))
+            ids.append(look_up(name))
         except KeyError:
-            click.echo(f"warning: uidgid: there is no {printable(name)!r} here", err=True)
+            click.echo(f"warning: uidgid: unknown {kind} {printable(name)!r}", err=True)
     return ids
 
 
-class _Display:
-    """Shows the nodes after each command, and whenever something else changes them."""
-
-    def __init__(self, cluster: Simulation, script: Script, lines: LineInput) -> None:
-        self._cluster = cluster
-        self._script = script
-        self._lines = lines
-        self._shown: list[str] = []
-        self.lock = trio.Lock()
-        """Held while a command is carried out, so that its result is shown only once."""
-
-    async def show(self, *, only_changes: bool = False) -> None:
-        """Wait until nothing is under way, then show the nodes. The caller holds the lock."""
-        await self._cluster.settled()
-        found = [
-            f"node {nodeid}  partition {partition}  {node_text(self._cluster.model, nodeid)}"
-            for nodeid, partition in self._script.partitions.items()
-        ]
-        if found != self._shown or not only_changes:
-            self._shown = found
-            self._lines.show(found)
-
-    async def follow(self) -> None:
-        """Show changes that no command caused, but a client, a timer, or a device that stopped voting."""
-        while True:
-            await self._cluster.happened()
-            # Pause before the look, and not after it: changes during the pause would be missed.
-            await trio.sleep(_SHOW_SECONDS)
-            async with self.lock:
-                await self.show(only_changes=True)
+def _read_config(file: Path) -> ClusterConfig:
+    return parse_corosync_conf(file.read_bytes()).cluster
 
 
-_SHOW_SECONDS: Final = 0.1
-"""The shortest time in seconds between two displays of changes that no command caused."""
-
-
-async def _obey(cluster: Simulation, file: Path | None) -> None:
-    """Carry out the commands on standard input. At a terminal, the end of the input ends the cluster."""
-    read_config: Callable[[], ClusterConfig] | None = None
+async def _run_console(cluster: Simulation, file: Path | None) -> None:
+    """Keep the cluster's time running and the display current while executing the commands on stdin."""
+    read_config = None
     if file is not None:
-        # corosync-cfgtool -R and other clients of cfg can reload the file, too.
-        read_config = cluster.read_config = lambda: parse_corosync_conf(file.read_bytes()).cluster
-    script = Script(cluster, read_config)
-    with open_line_input(script.completions) as lines:
-        display = _Display(cluster, script, lines)
+        read_config = partial(_read_config, file)
+        cluster.read_config = read_config  # Used when a cfg client such as corosync-cfgtool -R reloads.
+    console = Console(cluster, read_config)
+    with open_line_input(console.completions) as line_input:
+        display = Display(cluster, console, line_input)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cluster.keep_time)
             async with display.lock:
                 await display.show()
-            nursery.start_soon(display.follow)
+            nursery.start_soon(display.watch)
             with contextlib.suppress(Exit):
-                while line := await lines.next_line():
-                    try:
-                        async with display.lock:
-                            if script.run(line):
-                                await display.show()
-                    except (ValueError, CsError) as error:
-                        click.echo(f"error: {printable(str(error))}", err=True)
-                if not sys.stdin.isatty():
-                    await trio.sleep_forever()  # The cluster runs on, and changes are shown.
+                await _execute_commands(console, display, line_input)
             nursery.cancel_scope.cancel()
 
 
-def node_text(cluster: Cluster, nodeid: int) -> str:
-    """Return the quorum, votes, ring and members that a node sees, or "down"."""
-    node = cluster.nodes.get(nodeid)
-    if node is None:
-        return "down"
-    ring = f"ring {node.ring_id}  members {' '.join(map(str, node.members))}"
-    if not cluster.config.provider:
-        return f"unknown: no quorum provider  {ring}"
-    info = node_info(node.votequorum, node.votequorum.db.us)
-    quorate = "quorate" if node.quorate else "NOT QUORATE"
-    votes = f"votes {info.total_votes}/{info.node_expected_votes}, quorum {info.quorum}"
-    waits = "  waits for all nodes" if node.votequorum.wait_for_all_status and not node.quorate else ""
-    return f"{quorate:11}  {votes}  {ring}{waits}"
+async def _execute_commands(console: Console, display: Display, line_input: LineInput) -> None:
+    while line := await line_input.next_line():
+        try:
+            async with display.lock:
+                if console.run(line):
+                    await display.show()
+        except (ValueError, CsError) as error:
+            click.echo(f"error: {printable(str(error))}", err=True)
+    if not sys.stdin.isatty():
+        # A script or a service manager has closed stdin. Keep serving.
+        await trio.sleep_forever()

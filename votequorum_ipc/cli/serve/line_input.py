@@ -1,7 +1,7 @@
-"""Reads lines: with editing, history and completion at a terminal, and plainly elsewhere.
+"""Line input from stdin, with editing, history and completion at a terminal.
 
-Strategy: a thread waits for a line, because reading cannot be cancelled. So the terminal's state is restored
-at the end, whether or not the thread is done.
+A blocking read cannot be cancelled, so it runs in a thread that is abandoned on cancellation. The terminal
+settings are restored on exit even if that thread is still reading.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ import sys
 import termios
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final
+from types import ModuleType
+from typing import Final
 
 import click
 import trio
@@ -21,26 +22,31 @@ PROMPT: Final = "> "
 _HISTORY_LENGTH: Final = 1000
 _CLEAR_LINE: Final = "\r\x1b[K"
 
-Complete = Callable[[Sequence[str]], Sequence[str]]
-"""A function that takes the words before the one being typed, and returns the words that may come next."""
+Completer = Callable[[Sequence[str]], Sequence[str]]
+"""Takes the words before the cursor's word, and returns the words that can follow."""
 
 
 class LineInput:
-    def __init__(self, editor: Any) -> None:
-        """Not public: use `open_line_input`. `editor` is the module readline, at a terminal that has it."""
-        self._editor = editor
-        self._reads = False
+    """Reads lines from stdin. Use `open_line_input` to create one.
+
+    Args:
+        readline: The `readline` module, or None to read without line editing.
+    """
+
+    def __init__(self, readline: ModuleType | None) -> None:
+        self._readline = readline
+        self._is_reading = False
 
     async def next_line(self) -> str:
-        """Return the next line with its newline, or "" at the end of the input."""
-        self._reads = True
+        """Return the next line including its newline, or "" at end of file."""
+        self._is_reading = True
         try:
             return await trio.to_thread.run_sync(self._read, abandon_on_cancel=True)
         finally:
-            self._reads = False
+            self._is_reading = False
 
     def _read(self) -> str:
-        if self._editor is None:
+        if self._readline is None:
             return sys.stdin.readline()
         try:
             return input(PROMPT) + "\n"
@@ -48,51 +54,55 @@ class LineInput:
             return ""
 
     def show(self, lines: Sequence[str]) -> None:
-        """Print lines above the line being typed."""
-        typing = self._reads and self._editor is not None
-        if typing:
+        """Print lines above the line that the user is typing."""
+        text = "\n".join(lines)
+        if self._is_reading and self._readline is not None:
             sys.stdout.write(_CLEAR_LINE)
-        click.echo("\n".join(lines))
-        if typing:
-            sys.stdout.write(PROMPT + self._editor.get_line_buffer())
+            click.echo(text)
+            sys.stdout.write(PROMPT + self._readline.get_line_buffer())
+        else:
+            click.echo(text)
         sys.stdout.flush()
 
 
 @contextlib.contextmanager
-def open_line_input(complete: Complete) -> Iterator[LineInput]:
-    """Give access to the lines of standard input during the block."""
+def open_line_input(complete: Completer) -> Iterator[LineInput]:
+    """Set up line input for the duration of a `with` block."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         yield LineInput(None)
         return
     try:
+        # Importing readline can write escape sequences to stdout, so only do it at a terminal.
         import readline
-    except ImportError:  # This Python was built without it.
+    except ImportError:  # Python was built without it.
         yield LineInput(None)
         return
 
-    def completion(text: str, number: int) -> str | None:
+    def completer(text: str, index: int) -> str | None:
         before = readline.get_line_buffer()[: readline.get_begidx()].split()
-        found = [word for word in complete(before) if word.startswith(text)]
-        return found[number] + " " if number < len(found) else None
+        matches = [word for word in complete(before) if word.startswith(text)]
+        if index >= len(matches):
+            return None
+        return matches[index] + " "
 
-    before = termios.tcgetattr(sys.stdin)
-    readline.set_completer(completion)
+    terminal_settings = termios.tcgetattr(sys.stdin)
+    readline.set_completer(completer)
     readline.set_completer_delims(" ,:")
     readline.parse_and_bind("tab: complete")
-    # A user without a home directory, as in containers, has no history.
+    # History is optional: in a container, the user may have no home directory.
     with contextlib.suppress(OSError, RuntimeError):
-        readline.read_history_file(_history())
+        readline.read_history_file(_history_path())
     try:
         yield LineInput(readline)
     finally:
         readline.set_history_length(_HISTORY_LENGTH)
         with contextlib.suppress(OSError, RuntimeError):
-            _history().parent.mkdir(parents=True, exist_ok=True)
-            readline.write_history_file(_history())
-        termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
+            _history_path().parent.mkdir(parents=True, exist_ok=True)
+            readline.write_history_file(_history_path())
+        termios.tcsetattr(sys.stdin, termios.TCSADRAIN, terminal_settings)
 
 
-def _history() -> Path:
-    """Return the file for the history of commands. Raises `RuntimeError` without a home directory."""
-    state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
-    return Path(state) / "votequorum-ipc" / "serve_history"
+def _history_path() -> Path:
+    """Return the path of the history file. Raises `RuntimeError` if there is no home directory."""
+    state_home = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
+    return Path(state_home) / "votequorum-ipc" / "serve_history"
