@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
-import select
 import selectors
 import struct
 from collections.abc import Callable, Coroutine, Iterator
@@ -25,6 +24,7 @@ from tests.real.waiting import eventually
 from tests.ways import task_group
 from votequorum_ipc.ipc import Connection, blocking_backend, connect
 from votequorum_ipc.ipc.backend import checkpoint, current, current_time, move_on_after, sleep
+from votequorum_ipc.ipc.polling import new_poller
 from votequorum_ipc.wire import message_id
 
 MINUTE = 60.0
@@ -76,10 +76,9 @@ class JumpingLoop(asyncio.SelectorEventLoop):
 class JumpingPoll:
     """`select.poll` on a clock that jumps."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, *args: Any) -> None:
         self._clock = clock
-        self._poll = select.poll()
-        self.register = self._poll.register
+        self._poll = new_poller(*args)
 
     def poll(self, milliseconds: float | None) -> list[tuple[int, int]]:
         ready = self._poll.poll(None if milliseconds is None else 0)
@@ -98,10 +97,11 @@ def run_asyncio(main: Main, _: pytest.MonkeyPatch, __: Clock) -> None:
 
 
 def run_blocking(main: Main, monkeypatch: pytest.MonkeyPatch, clock: Clock) -> None:
-    monkeypatch.setattr(blocking_backend, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(
+        blocking_backend, "time", SimpleNamespace(monotonic=lambda: clock.now, sleep=clock.jump)
+    )
     monkeypatch.setattr(blocking_backend.BlockingBackend, "current_time", staticmethod(lambda: clock.now))
-    poll = SimpleNamespace(poll=lambda: JumpingPoll(clock), POLLIN=select.POLLIN, POLLOUT=select.POLLOUT)
-    monkeypatch.setattr(blocking_backend, "select", poll)
+    monkeypatch.setattr(blocking_backend, "new_poller", lambda *args: JumpingPoll(clock, *args))
     blocking_backend.run_blocking(main())
 
 

@@ -152,10 +152,6 @@ class Handle(Generic[EventT]):
         deadline = _Deadline(timeout)
         has_dispatched = False
         while self._fetch_event_to_dispatch(wait, deadline, has_dispatched):
-            if self._handle._finalized:
-                return
-            if has_dispatched:
-                deadline.check()
             try:
                 event, callback = self._handle._ready.popleft()
             except IndexError:
@@ -177,12 +173,18 @@ class Handle(Generic[EventT]):
             raise TryAgain("no event is pending")
 
     def _fetch_event_to_dispatch(self, wait: bool, deadline: _Deadline, has_dispatched: bool) -> bool:
+        """Return whether `dispatch` should continue with the next event."""
         try:
-            return deadline.run(self._handle._fetch_event_to_dispatch(wait=wait), self._lock)
+            has_event = deadline.run(self._handle._fetch_event_to_dispatch(wait=wait), self._lock)
         except BadHandle:
             if has_dispatched and self._handle._finalized:
                 return False  # another thread finalized the handle between two events
             raise
+        if not has_event or self._handle._finalized:
+            return False
+        if has_dispatched:
+            deadline.check()
+        return True
 
     def fileno(self) -> int:
         """Return a file descriptor that is readable while an event is pending, like `votequorum_fd_get`.
