@@ -472,7 +472,7 @@ def test_a_failed_system_call_is_the_end_with_its_reason() -> None:
     it.wire.failure = OSError(5, "Input/output error")
     it.answers()
     assert isinstance(call.error, Library)
-    assert "Input/output error; connect again" in str(call.error)
+    assert "Input/output error; reconnect" in str(call.error)
 
 
 def test_an_exception_from_a_signal_handler_ends_the_connection_and_propagates() -> None:
