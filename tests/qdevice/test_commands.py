@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 import trio
+import trio.testing
 
-from tests.real.waiting import eventually_async
+from tests.real.waiting import eventually, eventually_async
 from votequorum_ipc import RingId
 from votequorum_ipc.qdevice import Command, Commands, Outcome, View
 
@@ -106,6 +107,21 @@ async def test_a_cancelled_command_is_gone_when_the_cancellation_completes(tmp_p
         await eventually_async(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text())
         nursery.cancel_scope.cancel()
     assert not alive(int((tmp_path / "pid").read_text()))
+
+
+async def test_a_success_that_is_noticed_only_after_a_blocked_loop_is_checked_again(
+    mock_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
+    async def block_until_the_command_has_exited() -> None:
+        eventually((tmp_path / "once").exists)
+        eventually(command._session._process.poll)
+        mock_clock.jump(40)
+
+    command = Command(f"mkdir {tmp_path}/once", timeout=30)  # It succeeds only the first time.
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(block_until_the_command_has_exited)
+        outcome = await command.run(view(1000))
+    assert outcome.detail == "exit status 1"
 
 
 async def test_a_command_gets_at_most_half_of_the_time_that_is_left() -> None:

@@ -8,8 +8,10 @@ from functools import partial
 from typing import Final
 
 from .._process.session import Outcome, SessionCommand
+from ..ipc.backend import current_time
 from ..ipc.tasks import run_concurrently
 from .device import View
+from .schedule import MAX_VOTE_AGE
 
 _TIME_FRACTION: Final = 0.5
 """The fraction of `View.time_left` that a command may use. The rest is reserved for killing it."""
@@ -33,13 +35,20 @@ class Command:
         self._session = SessionCommand(text, shell=shell)
 
     async def run(self, view: View) -> Outcome:
-        """Run the command once. The timeout is limited to half of `view.time_left`.
+        """Run the command. The timeout is limited to half of `view.time_left`.
 
         On timeout or cancellation, every process that the command started is terminated. If the command exits
         on its own, daemons that it started in new sessions keep running.
+
+        If the event loop was blocked until well past the timeout, a success may be outdated, so the command
+        is run again.
         """
-        timeout = min(self._timeout, _TIME_FRACTION * view.time_left)
-        return await self._session.run(timeout, _environment(view))
+        while True:
+            timeout = min(self._timeout, _TIME_FRACTION * view.time_left)
+            stale_at = current_time() + timeout + MAX_VOTE_AGE
+            outcome = await self._session.run(timeout, _environment(view))
+            if not outcome.succeeded or current_time() <= stale_at or view.time_left <= 0:
+                return outcome
 
 
 class Commands:
