@@ -56,7 +56,7 @@ QUICK_TESTS := tests/wire tests/ring tests/blocking tests/test_cfg.py tests/test
 
 # These use most of each dependency in the least time.
 LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connection.py tests/ring/test_buffer.py \
-	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_words.py tests/daemon/test_server.py \
+	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_console.py tests/daemon/test_server.py \
 	tests/test_retry.py
 
 .PHONY: demo test tests quick lowest live-picture soak system-calls age-of-truth campaigns mutants lint pages bench format clean deps \
