@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Draw docs/live.svg, the picture of `monitor --live`: make live-picture.
+"""Generate docs/live.svg, the screenshot of `monitor --live`. Run it with `make live-picture`.
 
-The program and the demo's cluster are the real ones. Only the clock is set by hand, so that the picture shows
-some hours of a day.
+This runs the real application against the demo cluster. Only the clock is simulated, so that the screenshot
+covers several hours.
 """
 
 from __future__ import annotations
@@ -25,22 +25,23 @@ MORNING = 1_795_161_600.0
 """2026-11-20 08:00:00 UTC."""
 
 DAY = (40, 45, 5, 11, 8, 30)
-"""Minutes before the next scene of the demo."""
+"""The minutes that pass before each step of the demo."""
 
-_PATIENCE = 1200.0
+_TIMEOUT = 1200.0
 
 
 async def picture(cluster: SimulatedClusterProxy) -> str:
-    """The screen after part of the day."""
-    seconds, played = 0.0, scenes(cluster)
+    """Play part of the demo, and return a screenshot as SVG."""
+    seconds = 0.0
+    played = scenes(cluster)
     clock = ScreenClock(lambda: MORNING + seconds, lambda: seconds)
-    app = LiveApp(None, timeout=_PATIENCE, clock=clock)
+    app = LiveApp(None, timeout=_TIMEOUT, clock=clock)
 
     async def pass_time(span: float) -> None:
         nonlocal seconds
         until = seconds + span
         while seconds < until:
-            seconds = min(seconds + _PATIENCE, until)
+            seconds = min(seconds + _TIMEOUT, until)
             overview = await observer.read()
             app.update_view(replace(overview.view, asked_at=seconds))
         app.update_links(overview.links, overview.statistics)
@@ -53,7 +54,7 @@ async def picture(cluster: SimulatedClusterProxy) -> str:
         for minutes in DAY:
             await pass_time(minutes * 60)
             next(played)
-            await asyncio.sleep(1.5)  # what it shows follows the cluster
+            await asyncio.sleep(1.5)  # let the simulated cluster settle
             await pass_time(2)
         await pass_time(60)
         await pilot.press("t", "down")
@@ -62,7 +63,6 @@ async def picture(cluster: SimulatedClusterProxy) -> str:
 
 
 def main(argv: list[str]) -> None:
-    """Write the picture."""
     os.environ["TZ"] = "UTC"
     time.tzset()
     with demo_cluster() as cluster:

@@ -12,7 +12,7 @@ tests:
         alertname: QuorumLost
         exp_alerts:
           - exp_labels: {severity: critical, job: c, instance: a}
-            exp_annotations: {summary: a has no quorum, description: votequorum-ipc status on that node says why.}
+            exp_annotations: {summary: a has no quorum, description: Run votequorum-ipc status on that node for the reason.}
   - name: unknown is not lost
     interval: 15s
     input_series:
@@ -26,7 +26,7 @@ tests:
           - exp_labels: {severity: critical, job: c, instance: a, collector: corosync}
             exp_annotations:
               summary: quorum is unknown on a
-              description: corosync does not run there, hangs, does not admit the exporter, or cannot decide.
+              description: corosync is not running, is hung, denies access to the exporter, or cannot decide quorum.
   - name: an ordinary failover, and nodes that cannot agree on a membership
     interval: 15s
     input_series:
@@ -38,8 +38,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: c, instance: b}
             exp_annotations:
-              summary: not all nodes of b's cluster hear each other
-              description: "One membership follows another, and whatever uses groups waits. votequorum-ipc links on each node names the broken path."
+              summary: not all nodes of b's cluster can reach each other
+              description: "The membership keeps changing, and programs that use cpg are blocked. Run votequorum-ipc links on each node to find the broken path."
   - name: an exporter that has gone
     interval: 15s
     input_series:
@@ -52,8 +52,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
-              summary: the exporter on a does not answer
-              description: It does not run, it cannot be reached, or its file is gone.
+              summary: the exporter on a is not responding
+              description: It is not running, it is unreachable, or its textfile is missing.
   - name: a file whose exporter was killed
     interval: 1m
     input_series:
@@ -66,8 +66,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
-              summary: what a says about quorum is old
-              description: The exporter that wrote its file was killed, or the clocks differ.
+              summary: quorum metrics from a are stale
+              description: The exporter that wrote the textfile was killed, or the clocks are out of sync.
   - name: no margin, except on a cluster of one node
     interval: 15s
     input_series:
@@ -82,7 +82,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
-              summary: the next failure takes quorum from a
+              summary: a would lose quorum on the next failure
               description: A node is missing, or the quorum device does not vote.
   - name: a node that is missing for longer than a restart takes
     interval: 1m
@@ -112,7 +112,7 @@ tests:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
               summary: the quorum device does not vote on a
-              description: &device Its daemon does not run or hangs, or it votes for no node.
+              description: &device Its daemon is stopped or hung, or it votes for no node.
           - exp_labels: {severity: warning, job: d, instance: g}
             exp_annotations: {summary: the quorum device does not vote on g, description: *device}
   - name: a link of a member is down, and so are those of a node that has left
@@ -144,7 +144,7 @@ tests:
           - exp_labels: {severity: warning, job: c, instance: a, node_id: "2", node: b, link: "0"}
             exp_annotations:
               summary: link 0 from a to b carries heartbeats, but no data
-              description: "Its MTU is probably too small: see votequorum-ipc links on that node."
+              description: "Its MTU is probably too small. Run votequorum-ipc links on that node."
   - name: three nodes that leave, each with a token
     interval: 1m
     input_series:
@@ -165,14 +165,14 @@ tests:
         alertname: CorosyncLinkFlapping
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a, node_id: "2", node: b, link: "1"}
-            exp_annotations: {summary: link 1 from a to b goes up and down}
+            exp_annotations: {summary: link 1 from a to b is flapping}
       - eval_time: 16m
         alertname: CorosyncTokenLost
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
-              summary: a loses the token again and again
-              description: "More often than nodes have left: packets are lost, or corosync is not scheduled in time."
+              summary: a loses the token repeatedly
+              description: "There are more token losses than node failures. Packets are being lost, or corosync is not scheduled in time."
   - name: one node's configuration differs; another cluster's may
     interval: 1m
     input_series:
@@ -197,14 +197,14 @@ tests:
           - exp_labels: {severity: warning, job: d}
             exp_annotations:
               summary: nodes of d expect different numbers of votes
-              description: They need different numbers of votes for quorum. votequorum-ipc setexpected sets one for all members.
+              description: Their quorum thresholds differ. Run votequorum-ipc setexpected to set the same value on all members.
       - eval_time: 15m
         alertname: CorosyncConfigurationWarning
         exp_alerts:
           - exp_labels: {severity: warning, job: d, instance: e, warning: unlisted_member}
             exp_annotations:
               summary: unlisted_member on e
-              description: votequorum-ipc health on that node says more.
+              description: Run votequorum-ipc health on that node for details.
   - interval: 30s
     input_series:
       - series: 'ha_cluster_corosync_node_member{job="c", instance="one", node_id="1", node="one", local="true"}'
@@ -228,5 +228,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: one, node_id: "2", node: two, link: "0", self: "1"}
             exp_annotations:
-              summary: "one hears two on link 0, but not the other way round"
-              description: "A node knows its own links only; this compares both ends."
+              summary: "one receives from two on link 0, but not vice versa"
+              description: "The two ends of the link report different states."

@@ -1,15 +1,15 @@
-"""How old "quorate" can be: the time from a cut in the network to the moment each side notices.
+"""Measures how stale "quorate" can be: the time from a network partition until each side detects it.
 
   python -m tools.age_of_truth --cuts 50 --out build/age-of-truth
 
-Strategy: start a real cluster in network namespaces and cut one node off at random moments. One client on
-each node tracks quorum and calls `getinfo` every 10 ms. All clients run in one process and read one clock, so
-times on different nodes can be compared. The number that matters is the overlap: how long the cut-off node
-still says QUORATE after the others have announced a quorate partition without it.
+The tool starts a real cluster in network namespaces and isolates one node at random times; each isolation is
+called a cut. A client on each node tracks quorum and calls `getinfo` every 10 ms. All clients run in one
+process and share a clock, so times on different nodes are comparable. The key result is the overlap: how long
+the isolated node still reports QUORATE after the others have announced a quorate partition without it.
 
-series    the plans: a cluster's configuration, and how to cut it
-witness   what one client on one node sees, with times
-cutting   cut, wait until both sides have noticed, heal, repeat
-figures   the numbers of a series, their summary, and the JSON that keeps them
-drawing   one line for each cut
+series    the cluster configurations, and how to partition them
+witness   the timestamped observations of one client
+cutting   the measurement loop
+figures   the results, their summary and their JSON format
+drawing   the plot
 """

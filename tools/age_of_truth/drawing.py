@@ -1,4 +1,6 @@
-"""One line for each cut, from one side's announcement to the other's: red while both sides say QUORATE.
+"""Plots one line per partition, between the times at which the two sides detected it.
+
+A line is red if both sides reported QUORATE in between.
 
 matplotlib is in the `bench` extra, so it is imported only for drawing.
 """
@@ -52,18 +54,18 @@ def _panel(axes: Any, series: Series) -> None:
     cuts = sorted(series.cuts, key=lambda cut: cut.overlap)
     others = [cut.others_announced for cut in cuts]
     axes.hlines(
-        range(len(cuts)), others, [_stopped(cut) for cut in cuts], colors=[_colour(cut) for cut in cuts]
+        range(len(cuts)), others, [_stopped(cut) for cut in cuts], colors=[_color(cut) for cut in cuts]
     )
     axes.axvline(
         series.bound, color=_BOUND, linestyle="--", linewidth=1, label="token + consensus after the cut"
     )
-    axes.scatter(others, range(len(cuts)), s=9, color=_INK, label="the others say: quorate without the node")
-    for colour, label in (
-        (_BOTH, "the cut-off node stops saying QUORATE: after the others, both said it"),
-        (_NEITHER, "the cut-off node stops saying QUORATE: before the others"),
+    axes.scatter(others, range(len(cuts)), s=9, color=_INK, label="others report quorum without the node")
+    for color, label in (
+        (_BOTH, "isolated node loses quorum later (both sides were quorate)"),
+        (_NEITHER, "isolated node loses quorum first"),
     ):
-        rows = [row for row, cut in enumerate(cuts) if _colour(cut) == colour]
-        axes.scatter([_stopped(cuts[row]) for row in rows], rows, s=9, color=colour, marker="D", label=label)
+        rows = [row for row, cut in enumerate(cuts) if _color(cut) == color]
+        axes.scatter([_stopped(cuts[row]) for row in rows], rows, s=9, color=color, marker="D", label=label)
     axes.set_title(series.title, loc="left", fontsize=10, weight="bold")
     axes.set_xlabel("seconds after the cut")
     axes.set_ylabel(f"{len(cuts)} cuts")
@@ -75,5 +77,5 @@ def _stopped(cut: Cut) -> float:
     return cut.others_announced + cut.overlap
 
 
-def _colour(cut: Cut) -> str:
+def _color(cut: Cut) -> str:
     return _BOTH if cut.overlap > 0 else _NEITHER

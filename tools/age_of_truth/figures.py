@@ -1,7 +1,7 @@
-"""The numbers of each cut, the JSON file that keeps them, and the summary for the document.
+"""The measurement results, their JSON format, and their Markdown summary.
 
-All times are seconds since the cut. The summary uses nearest-rank percentiles, so each figure is a measured
-one.
+All times are seconds since the cut. The summary uses nearest-rank percentiles, so every figure is a value
+that was actually measured.
 """
 
 from __future__ import annotations
@@ -9,37 +9,37 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, astuple, dataclass
 from pathlib import Path
 from typing import Final
 
 
 @dataclass(frozen=True)
 class Cut:
-    """One cut, in seconds since it was made."""
+    """The timings of one partition, in seconds since it began."""
 
     node: int
-    """The node that was cut off."""
+    """The isolated node."""
     took: float
-    """How long the command that cut took; time 0 is when it ended."""
+    """The duration of the command that isolated the node. Time 0 is when that command finished."""
     others_announced: float
     """When the first of the others announced a quorate partition without the node."""
     others_answered: float
     """When the first `getinfo` on one of the others no longer counted the node's vote."""
     announced: float
-    """When the cut-off node announced that it is not quorate."""
+    """When the isolated node announced that it is not quorate."""
     last_quorate_answer: float
-    """When the cut-off node last answered `getinfo` with QUORATE."""
+    """When `getinfo` on the isolated node last returned QUORATE."""
 
     @property
     def overlap(self) -> float:
-        """How long both sides said QUORATE; negative if the cut-off node stopped first."""
+        """How long both sides reported QUORATE; negative if the isolated node stopped first."""
         return max(self.announced, self.last_quorate_answer) - self.others_announced
 
 
 @dataclass(frozen=True)
 class Series:
-    """Cuts of one cluster."""
+    """The results for one cluster configuration."""
 
     title: str
     totem: Mapping[str, int]
@@ -65,14 +65,14 @@ ROWS: Final[Mapping[str, Callable[[Cut], float]]] = {
 class Spread:
     """Minimum, median, 90th percentile and maximum."""
 
-    least: float
+    minimum: float
     median: float
     p90: float
-    most: float
+    maximum: float
 
     @classmethod
     def of(cls, values: Sequence[float]) -> Spread:
-        """Takes at least one value."""
+        """Summarize a non-empty sequence."""
         ranked = sorted(values)
         return cls(ranked[0], _percentile(ranked, 50), _percentile(ranked, 90), ranked[-1])
 
@@ -82,7 +82,7 @@ def _percentile(ranked: Sequence[float], percent: int) -> float:
 
 
 def table(series: Series) -> str:
-    """The summary of a series in Markdown, in seconds."""
+    """Return a Markdown summary of a series."""
     lines = [
         f"{series.title}: {len(series.cuts)} cuts, token {series.totem['token']} ms, "
         f"consensus {series.totem['consensus']} ms, hold {series.totem['hold']} ms",
@@ -92,26 +92,25 @@ def table(series: Series) -> str:
     ]
     for name, value in ROWS.items():
         spread = Spread.of([value(cut) for cut in series.cuts])
-        lines.append(
-            f"| {name} | {spread.least:.3f} | {spread.median:.3f} | {spread.p90:.3f} | {spread.most:.3f} |"
-        )
+        cells = [f"{seconds:.3f}" for seconds in astuple(spread)]
+        lines.append(f"| {name} | {' | '.join(cells)} |")
     both = sum(cut.overlap > 0 for cut in series.cuts)
-    said = f"In {both} of {len(series.cuts)} cuts the cut-off node was the last to notice."
-    return "\n".join([*lines, "", said])
+    conclusion = f"In {both} of {len(series.cuts)} cuts the cut-off node was the last to notice."
+    return "\n".join([*lines, "", conclusion])
 
 
 def read(file: Path) -> dict[str, Series]:
-    """The series in a file, by name; empty if the file does not exist yet."""
+    """Return the series in a file by name, or an empty dictionary if the file does not exist."""
     if not file.exists():
         return {}
     return {
-        name: Series(kept["title"], kept["totem"], tuple(Cut(**cut) for cut in kept["cuts"]))
-        for name, kept in json.loads(file.read_text()).items()
+        name: Series(data["title"], data["totem"], tuple(Cut(**cut) for cut in data["cuts"]))
+        for name, data in json.loads(file.read_text()).items()
     }
 
 
 def write(file: Path, series: Mapping[str, Series]) -> None:
-    """Write series to a file, rounded to microseconds, one line per cut."""
+    """Write series to a file, rounded to 0.1 ms, one line per cut."""
     parts = []
     for name, one in series.items():
         cuts = ",\n".join(f"    {json.dumps(_rounded(cut))}" for cut in one.cuts)

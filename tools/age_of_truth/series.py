@@ -1,4 +1,4 @@
-"""The plans: each entry of `PLANS` is a cluster's configuration, and the nodes that may be cut off."""
+"""The series to measure. Each entry of `PLANS` is a cluster configuration and the nodes to isolate."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.real.cluster import three_nodes
 from tests.real.config import Config, Device, Node
 
 _DEFAULT: Final = {"token": 3000, "token_coefficient": 650}
-"""corosync 3.1's defaults. The tests' configuration has shorter ones, so these must be given explicitly."""
+"""corosync 3.1's defaults. They must be given explicitly, because the test configuration overrides them."""
 
 _SHORT: Final = {"token": 800, "token_coefficient": 0}
 
@@ -22,13 +22,13 @@ class Plan:
     title: str
     config: Config
     cut_off: tuple[int, ...]
-    """The nodes to cut off in turn."""
-    favoured: int | None = None
-    """The node that the quorum device votes for when nodes lose each other; None without a device."""
+    """The nodes to isolate, in rotation."""
+    favored: int | None = None
+    """The node that the quorum device votes for during a partition; None without a device."""
     deaf: bool = False
-    """The cut-off node no longer receives, but what it sends still arrives."""
+    """Whether the partition is one-way: the isolated node can send but not receive."""
     paused: float = 0.0
-    """Seconds for which corosync on the cut-off node is paused, from the cut on."""
+    """Seconds for which corosync on the isolated node is stopped when the partition begins."""
 
 
 PLANS: Final[Mapping[str, Plan]] = {
@@ -42,7 +42,7 @@ PLANS: Final[Mapping[str, Plan]] = {
         "two nodes and a quorum device, short timeouts",
         Config(nodes=(Node(1), Node(2)), device=Device(), totem=_SHORT),
         cut_off=(2,),
-        favoured=1,
+        favored=1,
     ),
     "deaf": Plan(
         "three nodes, one receives nothing but still sends, short timeouts",

@@ -1,8 +1,8 @@
-"""What a client on each node sees of a cut, with times.
+"""Records timestamped observations on each node.
 
-Strategy: up to three tasks per node. One takes the announcements of the quorum service, one calls
-votequorum's `getinfo` repeatedly, and in a cluster with a quorum device one votes for it. They share a
-process with the witnesses of the other nodes, so that they all read the same `time.monotonic`.
+Each node has up to three tasks: one receives quorum notifications, one polls votequorum's `getinfo`, and one
+acts as the quorum device if the cluster has one. All nodes' tasks run in one process, so they read the same
+`time.monotonic` clock.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from tests.real.daemon import Daemon
 from votequorum_ipc import InfoFlags, MessageError, NodelistNotification, Quorum, TryAgain, Votequorum
 from votequorum_ipc.types import QuorumV1Notification, RingId
 
-ASK_EVERY: Final = 0.01
-"""Seconds between two requests: the precision of the answers' times."""
+GETINFO_INTERVAL: Final = 0.01
+"""Seconds between `getinfo` calls, which limits the precision of the results."""
 
-DEVICE: Final = "favours-one-node"
-_POLL_EVERY: Final = 2.0
+DEVICE: Final = "favors-one-node"
+_DEVICE_POLL_INTERVAL: Final = 2.0
 """Seconds between two polls by the device; corosync allows 10."""
 
 
@@ -38,7 +38,7 @@ class Announcement:
 
 @dataclass(frozen=True)
 class Answer:
-    """An answer to `getinfo`. The daemon gave it between `asked` and `at`."""
+    """A `getinfo` response, which the daemon generated between `asked` and `at`."""
 
     asked: float
     at: float
@@ -47,7 +47,7 @@ class Answer:
 
 
 class Witness:
-    """What was seen on one node since the last `forget`."""
+    """The observations on one node since the last `clear`."""
 
     def __init__(self, nodeid: int, quorum: Quorum, votequorum: Votequorum) -> None:
         self.nodeid = nodeid
@@ -56,32 +56,32 @@ class Witness:
         self._quorum = quorum
         self._votequorum = votequorum
 
-    def forget(self) -> None:
-        """Drop everything seen so far."""
+    def clear(self) -> None:
+        """Discard all observations."""
         self.announcements.clear()
         self.answers.clear()
 
     async def listen(self) -> None:
-        """Take announcements forever."""
+        """Record notifications until cancelled."""
         await self._quorum.trackstart()
         async for event in self._quorum.events():
             if isinstance(event, QuorumV1Notification):
                 self.announcements.append(Announcement(time.monotonic(), event.quorate, event.members))
 
-    async def ask(self) -> None:
-        """Call `getinfo` forever. A refusal by a busy daemon is no answer."""
+    async def poll(self) -> None:
+        """Record `getinfo` responses until cancelled, ignoring `TryAgain`."""
         while True:
             asked = time.monotonic()
             with contextlib.suppress(TryAgain):
                 info = await self._votequorum.getinfo()
                 quorate = InfoFlags.QUORATE in info.flags
                 self.answers.append(Answer(asked, time.monotonic(), quorate, info.total_votes))
-            await trio.sleep(ASK_EVERY)
+            await trio.sleep(GETINFO_INTERVAL)
 
 
 @contextlib.asynccontextmanager
 async def witness(daemon: Daemon) -> AsyncIterator[Witness]:
-    """A client on a node, with both of its tasks."""
+    """Observe a node for the duration of the block."""
     async with contextlib.AsyncExitStack() as stack:
         with daemon.namespace():
             quorum = await stack.enter_async_context(await Quorum.initialize())
@@ -89,16 +89,14 @@ async def witness(daemon: Daemon) -> AsyncIterator[Witness]:
         seen = Witness(daemon.nodeid, quorum, votequorum)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(seen.listen)
-            nursery.start_soon(seen.ask)
+            nursery.start_soon(seen.poll)
             yield seen
             nursery.cancel_scope.cancel()
 
 
 @contextlib.asynccontextmanager
-async def device(daemon: Daemon, *, favoured: bool, nodes: int) -> AsyncIterator[None]:
-    """A quorum device on a node: it votes while all nodes are present, and otherwise only if it is the
-    favoured one.
-    """
+async def device(daemon: Daemon, *, favored: bool, nodes: int) -> AsyncIterator[None]:
+    """Run a quorum device that votes if all nodes are present, or if its node is the favored one."""
     with daemon.namespace():
         handle = await Votequorum.initialize()
     async with handle, trio.open_nursery() as nursery:
@@ -108,7 +106,7 @@ async def device(daemon: Daemon, *, favoured: bool, nodes: int) -> AsyncIterator
 
         async def poll() -> None:
             members, ring_id = ring[-1].members, ring[-1].ring_id
-            await _poll(handle, cast_vote=favoured or len(members) == nodes, ring_id=ring_id)
+            await _poll(handle, cast_vote=favored or len(members) == nodes, ring_id=ring_id)
 
         async def follow() -> None:
             async for event in handle.events():
@@ -118,7 +116,7 @@ async def device(daemon: Daemon, *, favoured: bool, nodes: int) -> AsyncIterator
 
         async def stay_alive() -> None:
             while True:
-                await trio.sleep(_POLL_EVERY)
+                await trio.sleep(_DEVICE_POLL_INTERVAL)
                 await poll()
 
         nursery.start_soon(follow)
@@ -128,6 +126,6 @@ async def device(daemon: Daemon, *, favoured: bool, nodes: int) -> AsyncIterator
 
 
 async def _poll(handle: Votequorum, *, cast_vote: bool, ring_id: RingId) -> None:
-    # MessageError: the ring is outdated, and the event with the new one is on its way.
+    # MessageError means that the ring ID is outdated. The notification with the new one will follow.
     with contextlib.suppress(MessageError, TryAgain):
         await handle.qdevice_poll(DEVICE, cast_vote, ring_id)

@@ -1,7 +1,7 @@
-"""`python -m tools.monitoring.alerting`: the alerts that a real Prometheus fires while a real cluster fails.
+"""`python -m tools.monitoring.alerting`: test the alert rules with a real Prometheus and a real cluster.
 
-Strategy: three corosyncs with two links each, an exporter beside each, and a Prometheus with the rules as
-they are. First nothing may fire for some minutes. Then each failure has to cause its alert, on its node.
+The cluster has three nodes, each with two links and an exporter. No alert may fire during the first few
+minutes. After that, each injected failure must trigger the expected alert on the expected node.
 """
 
 from __future__ import annotations
@@ -23,26 +23,26 @@ from tests.real.cluster import Cluster, cluster
 from tests.real.config import PATIENT_TOTEM, Config, Node
 
 PORT: Final = 9664
-PATIENCE: Final = 600.0
-"""Seconds until an alert must have fired; the rules wait for up to five minutes."""
+ALERT_TIMEOUT: Final = 600.0
+"""Seconds within which an alert must fire. The rules have delays of up to five minutes."""
 
 _SCRAPE_SECONDS: Final = 10
-"""Prometheus waits no longer than that, and an exporter whose corosync hangs answers after five seconds."""
+"""The scrape interval and timeout. It must exceed the exporter's own timeout of five seconds."""
 
 Alert = tuple[str, str]
-"""An alert's name, and the instance that it is about."""
+"""An alert's name and its `instance` label."""
 
 
 class Trial:
-    """The cluster, its exporters, and what Prometheus says."""
+    """A cluster with its exporters and a Prometheus server."""
 
     def __init__(self, nodes: Cluster, directory: Path, stack: contextlib.ExitStack) -> None:
         self.nodes = nodes
         self.exporters: dict[int, contextlib.ExitStack] = {}
         for node in nodes:
             self.exporters[node.nodeid] = stack.enter_context(contextlib.ExitStack())
-            where = exporter("--listen", self.instance(node.nodeid), prefix=node.host.command([]))
-            self.exporters[node.nodeid].enter_context(where)
+            running = exporter("--listen", self.instance(node.nodeid), host=node.host)
+            self.exporters[node.nodeid].enter_context(running)
         self._host = nodes[1].host
         targets = map(self.instance, nodes.nodes)
         self._server: Prometheus = stack.enter_context(
@@ -50,28 +50,28 @@ class Trial:
         )
 
     def instance(self, nodeid: int) -> str:
-        """What Prometheus calls a node."""
+        """Return a node's `instance` label."""
         address = next(node.address for node in self.nodes[nodeid].config.nodes if node.nodeid == nodeid)
         return f"{address}:{PORT}"
 
     def firing(self) -> set[Alert]:
-        """The alerts that fire now."""
+        """Return the alerts that are currently firing."""
         with self._host.namespace():
             found = self._server.query('ALERTS{alertstate="firing"}')
         return {(one["metric"]["alertname"], one["metric"].get("instance", "")) for one in found}
 
     def wait_for(self, name: str, nodeid: int) -> None:
-        """Wait until an alert fires, and say after how long."""
+        """Wait until an alert fires, and print how long that took."""
         since = time.monotonic()
         while (name, self.instance(nodeid)) not in self.firing():
-            if time.monotonic() - since > PATIENCE:
-                raise click.ClickException(f"{name} does not fire on node {nodeid}, but {self.firing()}")
+            if time.monotonic() - since > ALERT_TIMEOUT:
+                raise click.ClickException(f"{name} did not fire on node {nodeid}; firing: {self.firing()}")
             time.sleep(1)
         click.echo(f"  {name} on node {nodeid}, after {time.monotonic() - since:.0f} s")
 
 
-def _no_data(nodes: Cluster) -> None:
-    """Node 2's second link takes only packets that are too small for knet's data."""
+def _shrink_mtu(nodes: Cluster) -> None:
+    """Make the MTU of node 2's second link too small for knet's data packets."""
     address = f"{Node(2).second_address}/24"
     for line in (
         f"address del {address} dev eth0",
@@ -83,19 +83,19 @@ def _no_data(nodes: Cluster) -> None:
 
 
 FAILURES: Final[tuple[tuple[str, Callable[[Trial], None], str, int], ...]] = (
-    ("a link without data", lambda trial: _no_data(trial.nodes), "CorosyncLinkWithoutData", 2),
+    ("a link without data", lambda trial: _shrink_mtu(trial.nodes), "CorosyncLinkWithoutData", 2),
     ("an exporter dies", lambda trial: trial.exporters[2].close(), "QuorumExporterDown", 2),
     ("corosync hangs", lambda trial: trial.nodes[3].signal(signal.SIGSTOP), "QuorumUnknown", 3),
     ("quorum is lost", lambda trial: trial.nodes[2].kill(), "QuorumLost", 1),
     ("corosync is killed", lambda trial: trial.nodes[1].kill(), "QuorumUnknown", 1),
 )
-"""What happens, how, the alert for it, and the node that the alert is about."""
+"""The description of each failure, how to inject it, the expected alert, and the affected node."""
 
 
 @click.command()
-@click.option("--minutes", default=5.0, show_default=True, help="How long nothing may fire at first.")
+@click.option("--minutes", default=5.0, show_default=True, help="Duration of the healthy phase.")
 def main(minutes: float) -> None:
-    """Watch a healthy cluster, then let it fail in every way that has an alert."""
+    """Check that a healthy cluster triggers no alerts, then inject failures that must trigger them."""
     installation.put_on_path()
     if reason := requirements.missing():
         raise click.ClickException(reason)
@@ -107,10 +107,10 @@ def main(minutes: float) -> None:
         end = time.monotonic() + 60 * minutes
         while time.monotonic() < end:
             time.sleep(1)
-            with contextlib.suppress(OSError):  # it has just been started
+            with contextlib.suppress(OSError):  # Prometheus may still be starting
                 if firing := trial.firing():
-                    raise click.ClickException(f"on a healthy cluster: {firing}")
-        click.echo(f"a healthy cluster: nothing for {minutes:g} minutes")
+                    raise click.ClickException(f"alerts fired on a healthy cluster: {firing}")
+        click.echo(f"healthy cluster: no alerts for {minutes:g} minutes")
         for what, fail, alert, nodeid in FAILURES:
             click.echo(what)
             fail(trial)

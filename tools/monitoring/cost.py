@@ -1,8 +1,7 @@
-"""The cost of a scrape: `python -m tools.monitoring.cost 3 16` measures it on simulated clusters of these
-sizes.
+"""`python -m tools.monitoring.cost 3 16`: measure the cost of a scrape for the given cluster sizes.
 
-The cluster runs in another process. The figure is the exporter's own CPU time, the minimum over several
-rounds.
+The simulated cluster runs in another process, so the result is the exporter's own CPU time. It is the minimum
+over several rounds.
 """
 
 from __future__ import annotations
@@ -22,8 +21,8 @@ _ROUNDS = 10
 _SCRAPES = 50
 
 
-def measured(nodes: int) -> tuple[float, int]:
-    """Milliseconds of CPU for a scrape, and its length in bytes."""
+def measure(nodes: int) -> tuple[float, int]:
+    """Return the CPU time of a scrape in milliseconds, and the size of the response in bytes."""
     with simulated_cluster_in_process(nodes=nodes) as cluster:
         return trio.run(_scrape, cluster.address(1))
 
@@ -46,7 +45,7 @@ async def _scrape(address: str) -> tuple[float, int]:
 def main() -> None:
     """Print a line for each size."""
     for nodes in map(int, sys.argv[1:] or ["3", "16"]):
-        milliseconds, size = measured(nodes)
+        milliseconds, size = measure(nodes)
         load = os.getloadavg()[0]
         print(f"{nodes:3} nodes: {milliseconds:.1f} ms of CPU, {size} bytes; load {load:.1f}")
 

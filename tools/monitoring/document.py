@@ -1,4 +1,4 @@
-"""The table in docs/reference/metrics.md: `python -m tools.monitoring.document` writes it from the code."""
+"""`python -m tools.monitoring.document`: regenerate the table in docs/reference/metrics.md."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ _TABLE: Final = re.compile(r"(<!-- metrics -->\n)(.*?)(<!-- /metrics -->)", re.D
 _ALERT: Final = re.compile(r"- alert: (\w+)\n(?: +#.*\n)* +expr: (.*)")
 
 NAME: Final = re.compile(r"\bha_cluster_\w+")
-"""A metric in an expression."""
+"""Matches a metric name in a PromQL expression."""
 
 
 def alerts() -> dict[str, set[str]]:
-    """Each alert, and the metrics in its expression."""
+    """Return the metrics that each alert uses."""
     return {name: set(NAME.findall(expression)) for name, expression in _ALERT.findall(ALERTS)}
 
 
 def table() -> str:
-    """The table, in Markdown."""
+    """Return the Markdown table of all metrics."""
     lines = ["| metric | type | labels | meaning | alerts |", "|---|---|---|---|---|"]
     lines += [_row(metric) for metric in METRICS]
     return "\n".join(lines) + "\n"
@@ -36,7 +36,7 @@ def _row(metric: Metric) -> str:
 
 
 def document() -> str:
-    """The document with an up-to-date table."""
+    """Return the page with its table regenerated."""
     text = DOCUMENT.read_text(encoding="utf-8")
     return _TABLE.sub(lambda found: f"{found[1]}{table()}{found[3]}", text, count=1)
 

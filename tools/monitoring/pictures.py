@@ -1,7 +1,7 @@
-"""The picture in docs/monitoring.md, drawn by `python -m tools.monitoring.pictures`: a simulated day.
+"""`python -m tools.monitoring.pictures`: draw the simulated day that docs/monitoring.md shows.
 
-Strategy: `day` makes the day. A real Prometheus evaluates the expressions of the dashboard and of the alerts
-over it. matplotlib, from the extra `bench`, draws each panel where Grafana would put it.
+`tests.exporter.day` generates the samples. A real Prometheus evaluates the dashboard's and the alerts'
+expressions over them, and matplotlib (from the `bench` extra) draws each panel in Grafana's layout.
 """
 
 from __future__ import annotations
@@ -46,13 +46,13 @@ _STYLE: Final[Any] = {
 }
 
 Series = Sequence[tuple[str, Mapping[float, float]]]
-"""Names, each with its values by the hour."""
+"""Labeled time series, each mapping hours since midnight to values."""
 Query = Callable[[str], list[Any]]
 
 
 @contextlib.contextmanager
 def prometheus_with(text: str) -> Iterator[Query]:
-    """A Prometheus with the data of this OpenMetrics text; yields a function that queries the whole day."""
+    """Run Prometheus on OpenMetrics data, and yield a function that queries the whole day."""
     with tempfile.TemporaryDirectory() as directory, socket.create_server(("127.0.0.1", 0)) as free:
         port: int = free.getsockname()[1]
         free.close()
@@ -65,31 +65,31 @@ def prometheus_with(text: str) -> Iterator[Query]:
         argv += ["--storage.tsdb.retention.time=100y", f"--web.listen-address=127.0.0.1:{port}"]
         with subprocess.Popen([*argv, "--log.level=error"], cwd=here) as process:
             try:
-                yield _asking(port)
+                yield _connect(port)
             finally:
                 process.terminate()
 
 
-def _asking(port: int) -> Query:
-    def ask(expression: str) -> list[Any]:
+def _connect(port: int) -> Query:
+    def run_query(expression: str) -> list[Any]:
         end = day.BEGIN + (day.STEPS - 1) * day.STEP
         query = {"query": expression, "start": day.BEGIN, "end": end, "step": day.STEP}
         url = f"http://127.0.0.1:{port}/api/v1/query_range?{urllib.parse.urlencode(query)}"
-        with urllib.request.urlopen(url, timeout=30) as answer:
-            found: list[Any] = json.load(answer)["data"]["result"]
+        with urllib.request.urlopen(url, timeout=30) as response:
+            found: list[Any] = json.load(response)["data"]["result"]
         return found
 
     def ready() -> bool:
         with contextlib.suppress(OSError):
-            return bool(ask("ha_cluster_scrape_success"))
+            return bool(run_query("ha_cluster_scrape_success"))
         return False
 
     eventually(ready, otherwise="Prometheus answers")
-    return ask
+    return run_query
 
 
 def series_of(query: Query, expression: str) -> Series:
-    """The values of an expression over the day."""
+    """Evaluate a dashboard expression over the day."""
     expression = expression.replace("$job", ".*").replace("$__rate_interval", f"{4 * day.STEP}s")
     return [(_label(each["metric"]), _by_hour(each["values"])) for each in query(expression)]
 
@@ -101,11 +101,13 @@ def _by_hour(values: Sequence[Sequence[Any]]) -> dict[float, float]:
 def _label(metric: Mapping[str, str]) -> str:
     parts = [metric[key] for key in ("instance", "type", "state", "node") if metric.get(key)]
     link = metric.get("link")
-    return " ".join(parts) + (f" link {link}" if link is not None else "")
+    if link is not None:
+        parts.append(f"link {link}")
+    return " ".join(parts)
 
 
 def alerts_of(query: Query) -> Series:
-    """Each alert, with 0 for the times at which its expression holds on some node."""
+    """Return a series per alert, with the value 0 whenever its expression matches any node."""
     found = []
     for name, expression in _RULE.findall(ALERTS):
         times: dict[float, float] = {}
@@ -115,11 +117,11 @@ def alerts_of(query: Query) -> Series:
     return found
 
 
-# --- drawing ---
+# --- Drawing ---
 
 
 def draw(query: Query, file: Path) -> None:
-    """Write the picture."""
+    """Write the dashboard and the alerts to an image file."""
     import matplotlib as mpl
 
     mpl.use("Agg")
@@ -142,14 +144,14 @@ def draw(query: Query, file: Path) -> None:
 
 
 _ROW: Final = 2.2
-"""Inches."""
+"""The height of a row of panels, in inches."""
 
 _COLUMNS: Final = 24
 """The width of Grafana's grid."""
 
 
 def _axes(figure: Any, kind: str, row: int, rows: int, x: int, width: int) -> Any:
-    """The place where Grafana has the panel, with room for its labels."""
+    """Create axes at the panel's position in Grafana's grid, leaving space for labels."""
     left = 3.2 if kind == "state-timeline" else 0.9
     bottom = 1 - (row + 1) / rows
     return figure.add_axes(
@@ -167,19 +169,20 @@ def _lines(axes: Any, series: Series) -> None:
     for name, values in series:
         axes.plot(*_changes(values), drawstyle="steps-post", linewidth=1, label=name)
     axes.set_ylim(bottom=0)
-    if 0 < len(series) <= _MOST_NAMES:
+    if 0 < len(series) <= _MAX_LEGEND_ENTRIES:
         axes.legend(loc="upper left", fontsize=6, frameon=False, ncols=3)
 
 
-_MOST_NAMES: Final = 9
+_MAX_LEGEND_ENTRIES: Final = 9
 
 
 def _changes(values: Mapping[float, float]) -> tuple[list[float], list[float]]:
-    """The points of a line without those inside a constant level; a gap where there is no sample."""
-    hours, found = [*values], [*values.values()]
+    """Return the points to plot, omitting the interior of constant runs and inserting NaN for gaps."""
+    hours = list(values)
+    found = list(values.values())
     kept: list[tuple[float, float]] = []
     for number, (hour, value) in enumerate(zip(hours, found, strict=True)):
-        gap = number and hour - hours[number - 1] > 1.5 * day.STEP / 3600
+        gap = number > 0 and hour - hours[number - 1] > 1.5 * day.STEP / 3600
         if gap:
             kept.append((hours[number - 1], float("nan")))
         last = number + 1 == len(found)
@@ -189,18 +192,18 @@ def _changes(values: Mapping[float, float]) -> tuple[list[float], list[float]]:
 
 
 def _states(axes: Any, series: Series) -> None:
-    """A bar for each series: green where it is not 0, red where it is 0, empty where it is unknown."""
+    """Draw a bar per series: green for nonzero values, red for zero, and blank for missing samples."""
     step = day.STEP / 3600
     for row, (_, values) in enumerate(series):
-        for colour, wanted in ((_GOOD, True), (_BAD, False)):
+        for color, wanted in ((_GOOD, True), (_BAD, False)):
             hours = [hour for hour, value in values.items() if bool(value) is wanted]
-            axes.broken_barh(_runs(hours, step), (row - 0.4, 0.8), color=colour)
+            axes.broken_barh(_runs(hours, step), (row - 0.4, 0.8), color=color)
     axes.set_yticks(range(len(series)), [name for name, _ in series], fontsize=6)
     axes.set_ylim(len(series) - 0.5, -0.5)
 
 
 def _runs(hours: Sequence[float], step: float) -> list[tuple[float, float]]:
-    """Start and length of each run of hours without a gap."""
+    """Return the start and length of each contiguous run of hours."""
     runs: list[tuple[float, float]] = []
     for hour in sorted(hours):
         if runs and hour - sum(runs[-1]) < step / 2:
@@ -218,8 +221,8 @@ _PANELS: Final[Mapping[str, Callable[[Any, Series], None]]] = {
 
 
 def main() -> None:
-    """Draw the picture again."""
-    assert shutil.which("prometheus"), "Debian's package prometheus is not installed"
+    """Regenerate the image."""
+    assert shutil.which("prometheus"), "prometheus is not installed"
     with prometheus_with(trio.run(day.told)) as query:
         draw(query, PICTURE)
 

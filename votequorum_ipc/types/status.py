@@ -92,7 +92,7 @@ class ConfiguredNode:
 class Margin:
     """The further simultaneous failures that a partition would survive.
 
-    `str()` gives a summary such as "survives the loss of any one node, but of no two". For a partition
+    `str()` gives a summary such as "survives the loss of any one node, but not of two". For a partition
     without quorum, `quorate` is False and the other fields have their default values.
     """
 
@@ -136,7 +136,7 @@ class Margin:
             survived = f"{self.nodes} nodes"
             one_more = str(self.nodes + 1)
         if self.strict:
-            return f"survives the loss of any {survived}, but of no {one_more}"
+            return f"survives the loss of any {survived}, but not of {one_more}"
         fatal = _join_names(self.fatal, names, "and")
         return f"survives the loss of any {survived}, but not of {fatal} together"
 
