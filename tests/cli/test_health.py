@@ -12,7 +12,9 @@ import trio
 from click.testing import CliRunner
 
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Node
+from tests.real.config import Config, Device, Node
+from tests.real.cref import CS_OK, CVotequorum
+from tests.real.waiting import eventually
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.health import FIGURES, HealthState, judged
 from votequorum_ipc.cli.health.ranges import allows
@@ -26,7 +28,8 @@ from votequorum_ipc.testing import (
     simulated_cluster,
 )
 
-from .command import Result, votequorum_ipc, without_daemon
+from . import quorumtool
+from .command import Result, status, votequorum_ipc, without_daemon
 
 
 async def health(cluster: SimulatedCluster, *arguments: str) -> Result:
@@ -149,6 +152,18 @@ async def test_depending_on_the_device_is_a_warning(nodes: int, device_votes: in
     assert result.returncode == 1
     assert result.stdout.count(problem) == 1
     assert " margin=0;1:;;0 " in result.stdout
+
+
+def test_a_single_real_node_that_needs_its_device_is_a_warning(start_daemon: StartDaemon) -> None:
+    daemon = start_daemon(Config(device=Device(votes=1, timeout=100_000)))
+    with daemon.namespace(), CVotequorum() as votequorum:
+        ring = status(daemon)["ring_id"]
+        assert votequorum.qdevice_register(b"dev") == CS_OK
+        assert votequorum.qdevice_poll(b"dev", 1, (ring["nodeid"], ring["seq"])) == CS_OK
+        eventually(lambda: quorumtool.figures(daemon)["quorate"])
+        result = votequorum_ipc(daemon, "health")
+    assert result.returncode == 1
+    assert "quorate with 2 of 2 votes; quorum depends on the quorum device |" in result.stdout
 
 
 async def test_a_single_node_that_does_not_need_its_device_is_ok() -> None:

@@ -6,7 +6,7 @@ import textwrap
 import tracemalloc
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from votequorum_ipc.dissect.extracted import MAX_BYTES
@@ -143,7 +143,6 @@ def test_the_output_of_gdb_is_read(command, paste):
     assert [found.data for found in pasted(text)] == [votequorum.SETVOTES.encode(votes=3, nodeid=0xAB)]
 
 
-@settings(derandomize=True)
 @given(st.binary(min_size=1, max_size=40) | st.text("0123abc .|", min_size=1, max_size=40).map(str.encode))
 def test_collapsed_xxd_is_read_even_if_its_text_column_looks_like_hex(data):
     assert [found.data for found in pasted(collapsed(xxd(data)))] == [data]
@@ -253,7 +252,6 @@ def test_repeated_lines_cost_no_more_memory_than_a_long_text():
     assert sum(len(each.data) for each in found) < MAX_BYTES
 
 
-@settings(derandomize=True)
 @given(st.text(alphabet=st.sampled_from("0189abcfx*:|>… \\'\"\n\t,b=()sendrecv"), max_size=200) | st.text())
 def test_any_text_can_be_read(text):
     with contextlib.suppress(MessageError):

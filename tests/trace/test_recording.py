@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.conftest import cannot
@@ -167,7 +167,6 @@ def test_it_may_be_compressed_whatever_its_name_is(tmp_path):
     assert [each.text for each in read(path)] == ["text"]
 
 
-@settings(derandomize=True)
 @given(st.data(), st.sampled_from([bytes, gzip.compress]))
 def test_damage_is_at_worst_an_error(tmp_path_factory, data, compressed):
     client = Client(TOOL, "votequorum")

@@ -122,6 +122,8 @@ def _program_name() -> str:
     """Return a way to run this program that works in the user's shell, even outside the virtualenv."""
     if shutil.which("votequorum-ipc"):
         return "votequorum-ipc"
+    if getattr(sys, "frozen", False):  # built with PyInstaller
+        return shlex.quote(sys.argv[0])
     python = Path(sys.executable)
     if python.is_relative_to(Path.cwd()):
         python = python.relative_to(Path.cwd())
