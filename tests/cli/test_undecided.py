@@ -37,18 +37,18 @@ def test_if_two_of_three_nodes_do_not_hear_each_other_every_command_says_so_at_o
         # Between two memberships with node 2, node 1 may be alone for a moment, which is a decision.
         several = all(re.search(r"\d+ memberships", told[each].stdout) for each in ("links", "health"))
         several = several and "corosync_undecided_memberships" in told["exporter --once"].stdout
-        several = several and "does not hear node3" in told["status"].stdout
+        several = several and "cannot reach node3" in told["status"].stdout
         return told if several and {each: told[each].returncode for each in told} == codes else None
 
     told = eventually(asked)
     assert told
     for command in ("links", "health"):
-        assert "does not hear node3" in told[command].stdout
+        assert "cannot reach node3" in told[command].stdout
     metrics = dict(line.rsplit(" ", 1) for line in told["exporter --once"].stdout.splitlines())
     assert float(metrics["ha_cluster_corosync_undecided_memberships"]) > 1
     assert float(metrics["ha_cluster_corosync_last_decision"]) == 1
     assert "ha_cluster_corosync_quorate" not in metrics
-    pair = re.compile("node[13] .*node[13] do not hear each other")
+    pair = re.compile("node[13] .*node[13] cannot reach each other")
     eventually(lambda: any(map(pair.search, status(cluster[2])["remarks"])))
 
 

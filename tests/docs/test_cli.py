@@ -24,7 +24,7 @@ from votequorum_ipc.cli.monitor import hook, notice_text
 from votequorum_ipc.node.json_values import overview_json
 from votequorum_ipc.node.links import Statistics
 from votequorum_ipc.node.margin import margin
-from votequorum_ipc.node.notices import News, change_notice
+from votequorum_ipc.node.notices import NoticeTracker, change_notice
 from votequorum_ipc.node.overview import Overview
 from votequorum_ipc.types import (
     Change,
@@ -212,7 +212,7 @@ def test_the_tables_of_keys_and_events_are_complete(shm_daemon: Daemon) -> None:
 
 def test_the_variables_of_commands_are_the_documented_ones() -> None:
     changes = [change_notice(change, NAMES).line() for change in CHANGES]
-    [link] = (each.line() for each in News().of_links(LINKS))
+    [link] = (each.line() for each in NoticeTracker().of_links(LINKS))
     told = {"time": "", "state": "", "reason": "", "node_id": 1, "members": [1], "dropped": 0, "text": ""}
     found = {name for change in [*changes, link] for name in hook._variables({**told, "change": change})}
     rows = first_column("| variable |", TEXT)

@@ -12,7 +12,7 @@ from votequorum_ipc import run_while_quorate, watch_quorum
 from votequorum_ipc.blocking import Cfg, Votequorum
 from votequorum_ipc.cluster import ClusterConfig, NodeConfig
 from votequorum_ipc.ipc.backend import sleep
-from votequorum_ipc.node.notices import News
+from votequorum_ipc.node.notices import NoticeTracker
 from votequorum_ipc.testing import DeviceConfig, SimulatedClusterProxy, simulated_cluster_in_thread
 
 TITLE = "\x1b]0;mine\x07"
@@ -48,7 +48,7 @@ def test_the_reason_for_killing_a_node(
 async def test_the_cause_of_a_state(cluster: SimulatedClusterProxy) -> None:
     cluster.kill(2, 3)
     async with watch_quorum(cluster.address(1)) as watcher:
-        notices = [*News().of_view(await watcher.current())]
+        notices = [*NoticeTracker().of_view(await watcher.current())]
     assert f"two{SHOWN}, three are missing" in notices[-1].cause
 
 

@@ -17,7 +17,7 @@ from typing import Final
 
 from ..errors import MessageError
 from ..ring.memory import WORD
-from ..ring.semaphore import place_of_value
+from ..ring.semaphore import value_offset
 from ..wire.fields import struct_format
 from ..wire.parts import offset_of
 from ..wire.setup import CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_HEADER, CHUNK_RECLAIMED, RING_HEADER
@@ -84,7 +84,7 @@ class WatchedRing:
 
     def unread_count(self) -> int:
         """Return the number of messages that the consumer has not read."""
-        return self._read_int(_SEMAPHORE_OFFSET + place_of_value())
+        return self._read_int(_SEMAPHORE_OFFSET + value_offset())
 
     def is_flow_controlled(self) -> bool:
         """Return whether corosync has told the client to stop sending requests."""

@@ -139,4 +139,4 @@ def notice_text(notice: Notice) -> str:
     if notice.overview is not None:
         return status_text(notice.overview) + "\n"
     now = time.strftime("%Y-%m-%d %H:%M:%S ")
-    return rendered([Text.assemble((now, "dim"), (notice.text, STYLES[notice.gravity]))])
+    return rendered([Text.assemble((now, "dim"), (notice.text, STYLES[notice.severity]))])

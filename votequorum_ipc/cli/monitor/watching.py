@@ -14,7 +14,7 @@ import trio
 
 from ...errors import Access, Security
 from ...node.json_values import overview_json
-from ...node.notices import News, Notice
+from ...node.notices import Notice, NoticeTracker
 from ...node.overview import Observer, Overview
 from ...node.watch import watch_quorum
 from ...types import QuorumState, QuorumType, QuorumView
@@ -39,7 +39,7 @@ class Watching:
         watcher = watch_quorum(address, patience=timeout, require_provider=False)
         self._observer = Observer(watcher=watcher)
         self._on_notice = on_notice
-        self._news = News()
+        self._news = NoticeTracker()
         self._watcher_lock = trio.Lock()
         self._wait_scope = trio.CancelScope()
         self._view: QuorumView | None = None
