@@ -62,6 +62,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
 
 
 @pytest.mark.parametrize("lacking", LACKING)
+@pytest.mark.real_root
 def test_the_error_says_what_a_container_lacks(shm_daemon: Daemon, lacking: str) -> None:
     command, advice = LACKING[lacking]
     done = shm_daemon.run([*command, "status"], env=ENVIRONMENT)
@@ -69,6 +70,7 @@ def test_the_error_says_what_a_container_lacks(shm_daemon: Daemon, lacking: str)
     assert advice in done.stderr
 
 
+@pytest.mark.real_root
 def test_in_a_rootless_container_the_error_names_the_user_of_the_host(shm_daemon: Daemon) -> None:
     done = shm_daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
     assert f"refuses uid {USER}, gid {USER} (uid 0, gid 0 inside this user namespace)" in done.stderr
@@ -88,12 +90,14 @@ for where in ([], ["--address", "@{service}"]):
 
 
 @pytest.mark.parametrize("wrapper", [POD, NO_PROC], ids=["own pids", "no proc"])
+@pytest.mark.real_root
 def test_the_pid_namespace_and_proc_need_not_be_shared(daemon: Daemon, wrapper: Sequence[str]) -> None:
     done = daemon.run([*wrapper, sys.executable, "-c", FOUND_AND_GIVEN], env=ENVIRONMENT)
     assert (done.stdout.count("\nexit 0\n"), done.stderr) == (2, "")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
+@pytest.mark.real_root
 def test_a_rootless_container_works_for_a_user_that_corosync_accepts(
     start_daemon: StartDaemon, transport: str
 ) -> None:

@@ -390,7 +390,7 @@ async def test_a_datagram_of_an_impossible_size_ends_only_its_own_connection(
     liar.close()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may send with another user's credentials")
+@pytest.mark.real_root
 async def test_datagrams_of_another_user_are_dropped_and_do_not_delay_the_client(
     sockets: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -17,7 +17,6 @@ NAIVE, FIX = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
 SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
 
 
-
 def seeded(program):
     assert "@settings(" in program
     return program.replace("@settings(", "@settings(derandomize=True, ")

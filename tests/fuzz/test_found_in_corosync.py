@@ -138,6 +138,7 @@ print(attack("@{service}", truncated_file.STEPS))
     ],
     ids=["listed in uidgid", "not listed"],
 )
+@pytest.mark.real_root
 def test_it_takes_a_user_that_the_daemon_accepts(
     start_daemon: StartDaemon, uids: tuple[int, ...], seen: str
 ) -> None:

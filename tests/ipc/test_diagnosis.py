@@ -98,6 +98,7 @@ def test_a_dead_daemon_is_not_called_hidden() -> None:
         assert not tells(diagnosis.shared_memory_missing(ours, "/x"), "/dev/shm")
 
 
+@pytest.mark.real_root
 def test_in_a_user_namespace_the_advice_names_the_user_that_corosync_sees(daemon: Daemon) -> None:
     said = ask(daemon, before=IN_A_USER_NAMESPACE, arguments=f"server_uids={{{NOBODY}}}")
     assert tells(said, "Access", "uid 65534, gid 65534", "uid 0, gid 0", "uid: 65534")

@@ -173,6 +173,7 @@ REFUSAL = CONNECTION_RESPONSE.encode(
     [{}, {"server_uids": {0}}, {"address": "@votequorum", "server_uids": {0}}],
     ids=["default", "server_uids", "address"],
 )
+@pytest.mark.real_root
 async def test_a_root_program_that_answers_for_another_users_listener_is_not_trusted(
     host: Host, arguments: dict[str, Any]
 ) -> None:
@@ -195,6 +196,7 @@ async def test_a_root_program_that_answers_for_another_users_listener_is_not_tru
 
 
 @pytest.mark.usefixtures("real_corosync")
+@pytest.mark.real_root
 async def test_the_creator_of_a_socket_that_the_caller_gives_does_not_matter() -> None:
     with as_nobody():
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)

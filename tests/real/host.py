@@ -140,7 +140,7 @@ class Host:
         flag = "/run/etc/libqb/force-filesystem-sockets"
         own = shlex.quote(str(self.directory))
         commands = [
-            "cp -a /etc /run/etc",
+            "{ cp -dR /etc /run/etc 2>/dev/null || true; }",  # Without real root, some files are unreadable.
             f"install -D /dev/null {flag}",
             "mount --bind /run/etc /etc",
             f"mkdir /run/own && mount --bind {own} /run/own",

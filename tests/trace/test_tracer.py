@@ -109,6 +109,7 @@ def test_files_that_are_no_rings_end_in_a_line(damage):
             assert len(tracer) == 0
 
 
+@pytest.mark.real_root
 def test_nobody_can_make_up_what_another_user_says():
     if os.geteuid():
         cannot("only root can give a directory to another user")

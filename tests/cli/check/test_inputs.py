@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import tempfile
 from pathlib import Path
@@ -13,8 +12,8 @@ from tests.check.configurations import conf, run, write
 from tests.cli.command import AS_NOBODY, ENVIRONMENT
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may become another user")
 @pytest.mark.parametrize("words", [("check",), ("check", "--from")])
+@pytest.mark.real_root
 def test_a_file_of_another_user_cannot_be_read(words: tuple[str, ...]) -> None:
     with tempfile.TemporaryDirectory() as directory:
         Path(directory).chmod(0o755)
