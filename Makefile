@@ -120,6 +120,7 @@ man: $(VENV)/.installed
 bench: $(VENV)/.installed-bench deps
 	tools/with-namespaces $(BIN)/python -m bench $(BENCH_ARGS)
 	tools/with-namespaces $(BIN)/python -m bench.tracing
+	tools/with-namespaces $(BIN)/python -m bench.watcher
 
 format: $(VENV)/.installed
 	$(BIN)/ruff check --fix .

@@ -169,8 +169,8 @@ class Client:
             finally:
                 # Changes that came before the end and were not taken yet belong to the history.
                 with contextlib.suppress(CsError):
-                    if watcher._follower is not None:
-                        watcher._follower.drain()
+                    if watcher._follower.current is not None:
+                        watcher._follower.current.drain()
                 for change in watcher._changes:
                     self._watched(history, change, None)
                 self._report_watched(history, "closed")
