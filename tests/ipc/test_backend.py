@@ -282,7 +282,7 @@ def by_hand(coroutine: Coroutine[Any, Any, Any]) -> None:
 
 
 def test_without_a_loop_the_error_names_the_three_ways_to_wait() -> None:
-    with pytest.raises(RuntimeError, match=r"trio\.run or asyncio\.run.*votequorum_ipc\.blocking"):
+    with pytest.raises(RuntimeError, match=r"trio\.run.. or asyncio\.run.*votequorum_ipc\.blocking"):
         by_hand(Votequorum.initialize(address="@nobody"))
 
 
@@ -386,7 +386,7 @@ def test_the_blocking_runner_refuses_what_only_a_loop_can_provide() -> None:
     async def wrong() -> None:
         await asyncio.sleep(0)
 
-    with pytest.raises(RuntimeError, match="only an event loop can provide"):
+    with pytest.raises(RuntimeError, match="requires an event loop"):
         blocking_backend.run_blocking(wrong())
 
 

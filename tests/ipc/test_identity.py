@@ -74,7 +74,7 @@ async def test_another_users_server_on_corosyncs_name_is_not_trusted(
 ) -> None:
     with nothing_left(), pytest.raises(Security) as caught:
         await ask()
-    pid = re.search(r"uid 65534 \(nobody\), pid (\d+), answers on the abstract socket", str(caught.value))
+    pid = re.search(r"abstract socket .* \(pid (\d+)\) runs as uid 65534 \(nobody\)", str(caught.value))
     assert pid
     assert Path(f"/proc/{pid[1]}").stat().st_uid == NOBODY
     assert "server_uids={65534}" in str(caught.value)
