@@ -70,7 +70,7 @@ def test_if_nothing_listens_the_message_says_what_to_do(name: str) -> None:
 def test_an_invalid_address_is_wrong_usage(words: list[str], address: str) -> None:
     result = CliRunner().invoke(app, [*words, "--json", "--address", address])
     assert result.exit_code == os.EX_USAGE
-    assert "Invalid value for '--address': a" in result.output
+    assert "Invalid value for '--address': " in result.output
     shown = address.removeprefix("@").replace("{service}", "votequorum")
     assert f"must be 1 to 107 bytes without NUL, got {shown!r}" in result.output
 

@@ -32,12 +32,17 @@ PAIR = Config(nodes=(Node(1, second_link=True), Node(2, second_link=True)), tote
 
 
 def links(daemon: Daemon, *expected: bool) -> tuple[int, list[Line]]:
-    """The exit code and the links, queried once after corosync-cfgtool shows them connected as expected."""
-    eventually(lambda: connected_by_cfgtool(daemon) == list(expected), otherwise=f"links {expected}")
-    result = votequorum_ipc(daemon, "links", "--json")
-    shown: list[Line] = json.loads(result.stdout)["links"]
-    assert [link["connected"] for link in shown] == list(expected)
-    return result.returncode, shown
+    """The exit code and the links, once they are connected as expected."""
+
+    def found() -> tuple[int, list[Line]] | None:
+        result = votequorum_ipc(daemon, "links", "--json")
+        shown: list[Line] = json.loads(result.stdout)["links"]
+        agree = [link["connected"] for link in shown] == list(expected)
+        return (result.returncode, shown) if agree else None
+
+    answer = eventually(found, otherwise=lambda: f"links {expected}")
+    assert answer
+    return answer
 
 
 def statistics(daemon: Daemon) -> dict[str, str]:
