@@ -116,12 +116,12 @@ async def test_a_lock_needs_no_new_connection_while_it_is_held(
 ) -> None:
     """As where /dev/shm is full. A reload lets it look at the configuration again."""
     monkeypatch.setattr(FailoverTimes, "total", 2.0)
-    async with aclosing(LockPermit("full", stop_within=0.1)) as permit, await Cfg.initialize() as cfg:
+    async with aclosing(LockPermit("full", stop_within=0.1)) as permit:
         while (await permit.next_permission()).deadline is None:
             pass
         for client in (Cmap, Cpg, Quorum, Votequorum):
             monkeypatch.setattr(client, "initialize", None)
-        await cfg.reload_config()
+        shm_daemon.run(["corosync-cfgtool", "-R"], check=True)
         for _ in range(3):
             assert (await permit.next_permission()).deadline is not None
         assert permit._group.current

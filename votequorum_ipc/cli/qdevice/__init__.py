@@ -2,11 +2,23 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING, Final
+
 import click
 
 from ..common import Subcommands
 
+if TYPE_CHECKING:
+    # Never executed. PyInstaller and similar tools find the subcommands through this import.
+    from . import run, status, unregister  # noqa: F401
 
-@click.group("qdevice", cls=Subcommands, package=__package__, names=("run", "status", "unregister"))
+_COMMANDS: Final = {
+    "run": "Cast a vote for as long as your commands succeed.",
+    "status": "Show this node's quorum device and its last vote.",
+    "unregister": "Unregister this node's quorum device and withdraw its vote.",
+}
+
+
+@click.group("qdevice", cls=Subcommands, package=__package__, summaries=_COMMANDS)
 def command() -> None:
     """Run or manage a quorum device: an extra vote that is cast while your commands succeed."""
