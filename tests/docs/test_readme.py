@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 import subprocess
 import sys
@@ -11,12 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.real.config import Config, Device
 from tests.real.daemon import Daemon
 from tests.real.host import ROOT, Host
+from tests.real.waiting import eventually
 from tests.samples import program_on, pytest_on
+from votequorum_ipc.blocking import Votequorum
 
 TEXT = (ROOT / "README.md").read_text()
-CLIENT, MESSAGE, PROPERTY = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
+CLIENT, DEVICE, _, PROPERTY = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
 
 DOCUMENTS = sorted(
     document
@@ -25,30 +27,31 @@ DOCUMENTS = sorted(
 )
 
 
-def test_the_client_prints_votes_and_events(shm_daemon: Daemon) -> None:
-    command = shm_daemon.host.command([sys.executable, "-u", "-c", CLIENT])
+def test_the_quickstart_runs_on_a_real_node_without_the_simulator(shm_daemon: Daemon) -> None:
+    program = CLIENT.replace("address=cluster.address(1)", "")
+    command = shm_daemon.host.command([sys.executable, "-u", "-c", program])
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout
         try:
-            assert process.stdout.readline() == "1 votes, and 1 are a quorum\n"
-            events = [process.stdout.readline().partition("(")[0] for _ in range(2)]
+            lines = [process.stdout.readline() for _ in range(2)]
         finally:
             process.kill()
-    assert events == ["NodelistNotification", "QuorumNotification"]
+    assert lines == ["1 votes, quorum is 1\n", "quorate: True\n"]
 
 
-def test_without_corosync_the_client_says_what_to_do(real_corosync: None, tmp_path: Path) -> None:
-    with contextlib.closing(Host(tmp_path)) as host:
-        done = program_on(host, CLIENT)
-    assert re.search(
-        r"Start it( \(systemctl start corosync\)|; or, .* serve\)$)", done.stderr.splitlines()[-1]
-    )
+def test_the_device_casts_its_vote(start_daemon) -> None:
+    daemon = start_daemon(Config(device=Device(votes=1)))
+    with subprocess.Popen(daemon.host.command([sys.executable, "-c", DEVICE])) as process:
+        try:
+            with daemon.namespace(), Votequorum.initialize() as vq:
+                eventually(lambda: vq.getinfo().total_votes == 2)
+                assert vq.getinfo().qdevice_name == "prefer-node-1"
+        finally:
+            process.kill()
 
 
-def test_the_message_is_shown_field_by_field(tmp_path: Path) -> None:
-    done = subprocess.run([sys.executable, "-c", MESSAGE], capture_output=True, text=True, check=True)
-    assert re.search("0010  01 00 00 00 +nodeid = 1\n", done.stdout)
-    assert done.stdout.endswith("getinfo request getinfo_request(nodeid=1)\n")
+def test_without_corosync_the_error_says_what_to_do(host: Host) -> None:
+    program = "from votequorum_ipc.blocking import Votequorum; Votequorum.initialize()"
+    assert re.search("systemctl start corosync|votequorum-ipc serve", program_on(host, program).stderr)
 
 
 QUICKLY = """from hypothesis import Phase, settings
@@ -60,7 +63,7 @@ settings.load_profile("quick")
 
 def test_the_property_test_finds_the_planted_bug(tmp_path: Path) -> None:
     said = pytest_on(QUICKLY + PROPERTY, tmp_path)
-    assert "answer=Frame('quorum', 'getquorate response', {'error': 0, 'quorate': 1})" in said
+    assert "response=Frame('quorum', 'getquorate response', {'error': 0, 'quorate': 1})" in said
 
 
 def links(document: Path) -> Iterator[str]:

@@ -12,6 +12,7 @@ import pytest
 from tests.real.host import ROOT
 
 PAGES = [
+    ROOT / "README.md",
     *(ROOT / "docs" / "tutorial").glob("*.md"),
     *(ROOT / "docs" / "howto").glob("*.md"),
     ROOT / "docs" / "reference" / "c-api.md",

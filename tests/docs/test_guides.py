@@ -1,0 +1,15 @@
+"""The guides for contributors name only files that exist."""
+
+import re
+
+import pytest
+
+from tests import ROOT
+
+
+@pytest.mark.parametrize("name", ["docs/architecture.md", "CONTRIBUTING.md"])
+def test_every_file_that_a_guide_names_exists(name):
+    named = set(re.findall(r"`((?:[\w.]+/)+[\w.]*|\w+\.(?:py|md|toml))`", (ROOT / name).read_text()))
+    assert named
+    missing = {path for path in named if not (ROOT / path).exists()}
+    assert {path for path in missing if not (ROOT / "votequorum_ipc" / path).exists()} == set()
