@@ -63,7 +63,9 @@ settings.load_profile("quick")
 
 def test_the_property_test_finds_the_planted_bug(tmp_path: Path) -> None:
     said = pytest_on(QUICKLY + PROPERTY, tmp_path)
-    assert "response=Frame('quorum', 'getquorate response', {'error': 0, 'quorate': 1})" in said
+    assert "response=Frame('quorum','getquorateresponse',{'error':0,'quorate':1}" in re.sub(
+        r"^E|\s", "", said, flags=re.M
+    )
 
 
 def links(document: Path) -> Iterator[str]:
