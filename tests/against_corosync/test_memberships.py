@@ -261,7 +261,9 @@ async def test_the_device_keeps_its_node_quorate_when_the_others_are_cut_off(
             await eventually_async(lambda: _quorate(cluster) == [1, 2, 3])
             cluster.partition([1], [2, 3])
             await cluster.until_agreed()
-            await eventually_async(lambda: _quorate(cluster) == [1])
+            # A node has no status while its decision is pending. Wait for the decisions, whatever they are.
+            await eventually_async(lambda: None not in cluster.statuses().values())
+            assert _quorate(cluster) == [1]
             nursery.cancel_scope.cancel()
         await handle.qdevice_unregister("device")
 

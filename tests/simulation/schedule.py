@@ -12,14 +12,18 @@ from __future__ import annotations
 import contextlib
 import gc
 import random
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from typing import TypeVar
 
 import trio
-from trio._core import _run
 from trio.testing import MockClock
 
 T = TypeVar("T")
+
+# trio has no public way to seed its scheduler. These are the hooks that pytest-trio uses.
+_run = sys.modules.get("trio._core._run")
+CAN_SEED_SCHEDULER = hasattr(_run, "_r") and hasattr(_run, "_ALLOW_DETERMINISTIC_SCHEDULING")
 
 
 def run(program: Callable[[MockClock], Awaitable[T]], seed: int) -> T:

@@ -11,6 +11,9 @@ import pytest
 from .__main__ import summary
 from .defects import DEFECTS
 from .history import run
+from .schedule import CAN_SEED_SCHEDULER
+
+pytestmark = pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler")
 
 FIRST = 7_000_000
 """The first of many seeds of which no history breaks a claim."""

@@ -68,6 +68,11 @@ class Rules:
         return getattr(self.config, key)
 
     @property
+    def node_count(self) -> int:
+        """The number of configured nodes."""
+        return len(self.config.nodes)
+
+    @property
     def auto_tie_breaker(self) -> bool:
         """Whether a tie breaker is enabled."""
         return self.tie_breaker is not TieBreaker.NONE
@@ -260,7 +265,7 @@ def _compute_device_votes(rules: Rules) -> None:
         return
     if rules.expected_votes:
         raise _missing_device_votes("quorum.expected_votes is set")
-    if len(rules.config.nodes) != rules.nodelist_votes:
+    if rules.node_count != rules.nodelist_votes:
         raise _missing_device_votes("not all nodes votes 1")  # corosync's wording
     rules.device_votes = rules.nodelist_votes - 1
     rules.nodelist_votes += rules.device_votes

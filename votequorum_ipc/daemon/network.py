@@ -82,6 +82,10 @@ class SimulatedNetwork:
             qualities[end] = replace(self.quality(*end), **changes)
         self.qualities = qualities
 
+    def disconnected(self) -> set[tuple[int, int]]:
+        """Return (node, peer) for each pair of nodes with at least one disconnected link."""
+        return {(nodeid, peer) for (nodeid, peer, _), link in self.qualities.items() if not link.connected}
+
     def partition(self, groups: Collection[Collection[int]]) -> None:
         """Partition the network into these groups. Nodes that are not listed form one more group."""
         self._partitions = tuple(frozenset(group) for group in groups)
@@ -109,8 +113,8 @@ class SimulatedNetwork:
     def _unreachable_pairs(self, config: ClusterConfig) -> set[frozenset[int]]:
         nodes = {node.nodeid: node for node in config.nodes}
         pairs = set()
-        for (nodeid, peer, _), quality in self.qualities.items():
-            if quality.connected or nodeid not in nodes or peer not in nodes:
+        for nodeid, peer in self.disconnected():
+            if nodeid not in nodes or peer not in nodes:
                 continue
             if not self._has_working_link(nodes[nodeid], nodes[peer]):
                 pairs.add(frozenset((nodeid, peer)))

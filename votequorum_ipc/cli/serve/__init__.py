@@ -81,7 +81,7 @@ def command(
     on standard input change the cluster; type help for a list. The cluster runs until the exit command,
     Ctrl-C or SIGTERM. End of input stops it only at a terminal.
 
-    Exit status: 0 after a normal shutdown, 1 if the cluster cannot start.
+    Exit status: 0 after a normal shutdown, 1 if the services cannot listen on their addresses.
     """
     if file is not None and (nodes is not None or device_votes is not None):
         raise click.UsageError("--config cannot be combined with --nodes or --device")
