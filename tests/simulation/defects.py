@@ -149,7 +149,7 @@ def _late_vote() -> Iterator[None]:
 
     async def cast(self: Any, vote: bool, view: Any = None) -> None:
         await self._votequorum.dispatch(DispatchFlags.ALL)
-        await self._poll(vote, self._schedule.question(trio.current_time()))
+        await self._poll(vote, self._schedule.current_round(trio.current_time()))
 
     async def changed(_: Any) -> None:
         await trio.sleep_forever()
