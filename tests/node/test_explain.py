@@ -65,7 +65,7 @@ async def test_the_half_without_the_tie_breaker_is_told_so() -> None:
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
         cluster.partition({1, 2}, {3, 4})
         assert await why(cluster, 1) == ""
-        assert "breaks ties" in await why(cluster, 3)
+        assert "tie-breaker node" in await why(cluster, 3)
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ class FailoverTimes(NamedTuple):
                 return value / 1000
             return default
 
-        # The defaults are from corosync.conf(5) and votequorum(5). A simulated cluster may lack these keys.
+        # The defaults are from corosync.conf(5) and votequorum(5).
         token = seconds(_TOKEN, seconds(_CONFIGURED_TOKEN, 3.0))
         consensus = seconds(_CONSENSUS, 1.2 * token)
         if MODEL not in found:
