@@ -104,6 +104,11 @@ PLANS = {
         conf(2, "two_node: 1"),
         ["stop corosync on node 3", "install the new file (but without two_node)", RELOAD],
     ),
+    "through an invalid configuration": (
+        conf(2, "last_man_standing: 1", "auto_tie_breaker: 1"),
+        conf(4, "last_man_standing: 1", "auto_tie_breaker: 1"),
+        FULL_STOP,
+    ),
     "new device": (conf(2), conf(2, *DEVICE), [RELOAD, "start corosync-qdevice"]),
     "no device": (conf(2, *DEVICE), conf(2), ["stop corosync-qdevice", RELOAD]),
     "device host": (

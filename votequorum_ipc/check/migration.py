@@ -21,7 +21,7 @@ from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ..cluster import ClusterConfig, NodeConfig
+from ..cluster import ClusterConfig, ConfigurationError, NodeConfig
 from ..cluster.config import QUORUM_OPTIONS
 from ..cluster.corosync_conf import CorosyncConf
 from .descriptions import format_nodeids
@@ -109,8 +109,13 @@ class _Planner:
 
     def plan(self) -> Plan:
         if reason := self._reason_for_full_stop():
-            # Every change takes effect on a full restart, so nothing is left unchecked.
-            return Plan(self._full_stop(reason))
+            return self._full_stop(reason)
+        try:
+            return self._live_plan()
+        except ConfigurationError as error:
+            return self._full_stop(f"votequorum rejects an intermediate configuration ({error.reason})")
+
+    def _live_plan(self) -> Plan:
         device_changes = bool(self._keys(Method.RESTART_DEVICE))
         if device_changes and self._old.device is not None:
             self._stop_device()
@@ -140,17 +145,16 @@ class _Planner:
             return "all links change, and no link number is free for a temporary link"
         return None
 
-    def _full_stop(self, reason: str) -> tuple[Step, ...]:
+    def _full_stop(self, reason: str) -> Plan:
+        """Return a plan that restarts the whole cluster. This applies every change, classified or not."""
         stop = "stop corosync on all nodes"
         if self._old.device is not None:
             stop += ", along with corosync-qdevice"
         start = "install the new file and start corosync on all nodes"
         if self._new.device is not None:
             start += ", followed by corosync-qdevice"
-        return (
-            Step(f"{stop}: {reason}", NO_QUORUM),
-            Step(start, _tolerated(self._new, wait_for_all=True)),
-        )
+        steps = (Step(f"{stop}: {reason}", NO_QUORUM), Step(start, _tolerated(self._new, wait_for_all=True)))
+        return Plan(steps)
 
     def _add_step(self, text: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
         self._steps.append(Step(text, _tolerated(self._current, absent, device_runs=device_runs)))
