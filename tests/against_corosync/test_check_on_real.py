@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
@@ -93,13 +94,16 @@ class Stage:
                 # until the device polls for its new ring, a node waits
                 with suppress(CsError):
                     self._vote(nodeid)
-        quorate = self.quorate()
+        statuses = self.real.statuses()
+        for side in step.sides:
+            # Until they notice a split, all nodes are still quorate in the old membership.
+            if any(
+                not statuses[nodeid] or statuses[nodeid].members != side.members for nodeid in side.members
+            ):
+                return False
+        quorate = {nodeid for nodeid, status in statuses.items() if status and status.quorate}
         sides = all(bool(quorate.intersection(side.members)) == bool(side.quorate) for side in step.sides)
         return sides if self.sides_only else quorate == step.quorate
-
-    def quorate(self) -> set[int]:
-        """The real nodes that are quorate."""
-        return {nodeid for nodeid, one in self.real.statuses().items() if one is not None and one.quorate}
 
     def _wait_for_windows(self, step: StoryStep) -> None:
         """After a window in a quorate partition, its nodes expect only the votes that are present."""
@@ -119,9 +123,9 @@ class Stage:
             with self.real[nodeid].namespace():
                 self.handles[nodeid] = self.devices.enter_context(Votequorum.initialize())
             self.handles[nodeid].qdevice_register(DEVICE)
-        status = self.real[nodeid].status()
-        assert status is not None
-        self.handles[nodeid].qdevice_poll(DEVICE, True, RingId(*status.ring_id))
+        # A node answers no queries while it waits for the device to poll for a new ring, so read its log.
+        rings = re.findall(r"A new membership \((\w+)\.(\w+)\)", self.real[nodeid].log_text())
+        self.handles[nodeid].qdevice_poll(DEVICE, True, RingId(*(int(part, 16) for part in rings[-1])))
 
 
 SLOW = "lms of corosync-qnetd"
@@ -164,4 +168,5 @@ def test_a_split_brain_that_the_check_finds_is_real(case: Case, stage: Stage) ->
         stage.real.partition(*((nodeid,) for nodeid in case.config.nodeids))
     for step in steps:
         stage.follow(step)
-    assert len([side for side in steps[-1].sides if side.quorate]) == 2
+    statuses = stage.real.statuses().values()
+    assert len({status.members for status in statuses if status and status.quorate}) == 2

@@ -14,7 +14,7 @@ from tests.real.config import Config, Device, Node
 from tests.real.daemon import Daemon
 from tests.real.host import Host
 from tests.real.waiting import DEADLINE
-from votequorum_ipc import Cmap, CsError, Library, Quorum, TrackFlags, Votequorum, cluster_status
+from votequorum_ipc import Cmap, Cpg, CsError, Library, Quorum, TrackFlags, Votequorum, cluster_status
 from votequorum_ipc.node.explain import why_not_quorate
 from votequorum_ipc.testing import configuration, simulated_cluster
 
@@ -76,12 +76,12 @@ async def outcome(call: Any) -> str:
     return "OK"
 
 
-async def until_seen(expected: dict[str, Any], device: bool) -> dict[str, Any]:
-    """A real daemon's report once the cluster has the reload; after the deadline, its last report."""
-    with trio.move_on_after(DEADLINE / 5):
-        while (found := await look(device)) != expected:
-            await trio.sleep(0.05)
-    return found
+async def flush_totem() -> None:
+    """Wait until the messages that a reload has sent are delivered: totem delivers this join after them."""
+    with trio.fail_after(DEADLINE):
+        async with await Cpg.initialize() as cpg:
+            await cpg.join("barrier")
+            await cpg.next_event()
 
 
 def load(daemon: Daemon, config: Config) -> None:
@@ -106,7 +106,8 @@ async def test_a_reload_has_the_same_effect_as_in_corosync(
         for number, config in enumerate(configs):
             if number:
                 load(daemon, config)
-            assert await until_seen(expected[number], device) == expected[number], f"after {number} reloads"
+            await flush_totem()
+            assert await look(device) == expected[number], f"after {number} reloads"
 
 
 async def test_a_node_whose_id_a_reload_has_changed_is_told_to_restart_corosync(

@@ -62,6 +62,10 @@ def test_different_keys_are_reported_but_not_shown() -> None:
     assert list(map(str, differences(files))) == ["totem.key: hidden in a; hidden in b"]
 
 
+def memberships_formed(daemon) -> int:
+    return daemon.log_text().count("A new membership")
+
+
 @pytest.mark.thorough
 @pytest.mark.timeout(240)
 def test_a_real_cluster_stops_while_only_some_members_know_a_running_node(
@@ -72,12 +76,15 @@ def test_a_real_cluster_stops_while_only_some_members_know_a_running_node(
     real.discard()
     for nodeid in (2, 3):
         real[nodeid].config = replace(everybody, nodes=everybody.nodes[:3])
-    for node in real:
-        node.start()
-    eventually(
-        lambda: not any(status and status.quorate for status in real.statuses().values()),
-        otherwise=real.describe,
-    )
+    for nodeid in (1, 2, 3):
+        real[nodeid].start()
+    for nodeid in (1, 2, 3):
+        real[nodeid].wait_ready()
+    real.wait_agreed()
+    before = memberships_formed(real[2])
+    real[4].start()
+    # A node that joins normally causes one membership change. Here they never end.
+    eventually(lambda: memberships_formed(real[2]) >= before + 8, within=120, otherwise=real.describe)
     for nodeid in (2, 3):
         real[nodeid].discard()
         real[nodeid].config = everybody
