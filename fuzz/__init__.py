@@ -1,13 +1,10 @@
-"""Fuzzing from a checkout: `python -m fuzz`. README.md takes a newcomer through it.
+"""The fuzzer that runs from a checkout, as `python -m fuzz`. Start with README.md.
 
-target     what a target is, and how targets are found
-targets/   the properties
-runner     runs a target against the clock
-failures   stores failures and replays them
-campaigns  checks that runs against corosync still find the known causes
-reproduce  the main function of a finding's reproducer
-findings/  what fuzzing found in corosync, with reproducers
+- `target` defines what a target is, and `targets/` contains them.
+- `runner` runs a target for a given time, and `failures` stores and replays what it finds.
+- `findings/` has the bugs found in corosync, with reproducers. `reproduce` is their `main` function.
+- `campaigns` and `planted/` check that fuzzing still finds known bugs.
 
-`votequorum_ipc.fuzzing` has the hostile clients and servers. It and `reproduce` need only the library, and
-neither hypothesis nor the command line's packages.
+The hostile clients and servers are in `votequorum_ipc.fuzzing`. Reproducers need only the library, without
+hypothesis or click.
 """

@@ -1,7 +1,4 @@
-"""`python -m fuzz [TARGET]`: run a fuzz target for a while, or replay a failure that it has stored.
-
-Strategy: everything is in the modules beside this one. Here are options, a line of progress, and exit codes.
-"""
+"""`python -m fuzz [TARGET]`: run a fuzz target, or replay a stored failure."""
 
 from __future__ import annotations
 
@@ -16,10 +13,12 @@ from pathlib import Path
 from shutil import which
 from typing import TYPE_CHECKING, Final
 
+from votequorum_ipc._util.printing import pluralize
+
 try:
     import click
 except ImportError:
-    sys.exit("fuzzing needs click: pip install -e '.[test]' in the checkout")
+    sys.exit("fuzzing needs click; run pip install -e '.[test]' in the checkout")
 
 if TYPE_CHECKING:
     from .failures import Replay
@@ -28,17 +27,16 @@ if TYPE_CHECKING:
 
 FAILED: Final = 1
 USAGE: Final = 64
-"""EX_USAGE of sysexits.h, as in `votequorum-ipc`."""
+"""EX_USAGE from sysexits.h, as in `votequorum-ipc`."""
 
 INTERRUPTED: Final = 130
-"""128 and the number of SIGINT, as a shell has it."""
+"""128 + SIGINT, as in a shell."""
 
 _WARNING: Final = """\
-attacking the daemon at {}: clients send it invalid messages, damage the memory that they share with it, and
-leave in the middle. This can end the daemon, or stop it for a while,
-and with it every program that needs it."""
+attacking the daemon at {}: clients send it invalid messages, corrupt shared memory and disconnect
+abruptly. This can crash or hang the daemon, and every program that depends on it."""
 
-_NEEDED: Final = ("hypothesis", "pytest", "rich")
+_REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -46,28 +44,28 @@ _NEEDED: Final = ("hypothesis", "pytest", "rich")
 @click.option(
     "--minutes",
     type=click.FloatRange(0, min_open=True),
-    help="How long to run, starting and shrinking included. By default 1, or as long as --cases takes.",
+    help="Time limit, including start-up and shrinking. The default is 1, or no limit with --cases.",
 )
-@click.option("--cases", type=click.IntRange(1), help="End after this many cases.")
-@click.option("--seed", type=int, help="Begin with this seed, which a run prints.")
+@click.option("--cases", type=click.IntRange(1), help="Stop after this many cases.")
+@click.option("--seed", type=int, help="The random seed. Every run prints its seed.")
 @click.option(
     "--guided",
     is_flag=True,
-    help="Keep cases that reach new code, and change them: of the corosync that tools/sanitized-corosync "
-    "built, or with atheris of this library, for codec and ring.",
+    help="Use coverage guidance. The corosync targets need an instrumented daemon in COROSYNC (see "
+    "fuzz/README.md); codec and ring need atheris.",
 )
 @click.option(
     "--address",
-    help="Instead of TARGET: the daemon to attack, which may end by it, such as '@mine-{service}'.",
+    help="Attack the daemon at this address, such as '@mine-{service}', instead of a TARGET. It may crash.",
 )
-@click.option("--replay", metavar="FAILURE", help="Check a stored failure again, by its name.")
-@click.option("--times", type=click.IntRange(1), default=5, show_default=True, help="How often to replay it.")
+@click.option("--replay", metavar="FAILURE", help="Replay the stored failure with this name.")
+@click.option("--times", type=click.IntRange(1), default=5, show_default=True, help="Number of replays.")
 @click.option(
     "--corpus",
     type=click.Path(path_type=Path, file_okay=False),
     default=Path(".fuzz"),
     show_default=True,
-    help="Where examples and failures are kept.",
+    help="The directory for examples and failures.",
 )
 def command(
     name: str | None,
@@ -80,72 +78,82 @@ def command(
     times: int,
     corpus: Path,
 ) -> None:
-    """Run the fuzz target TARGET, or the one in the file TARGET (my_target.py). Without it, list the targets.
+    """Run TARGET, which is the name of a fuzz target or a Python file. Without TARGET, list the targets.
 
-    Exit codes: 0 nothing failed, 1 something did, 64 wrong usage or nothing to run, 130 interrupted.
+    Exit status: 0 no failures, 1 failures found, 64 usage error or missing requirement, 130 interrupted.
     """
-    if missing := [package for package in _NEEDED if find_spec(package) is None]:
+    if missing := [package for package in _REQUIRED_PACKAGES if find_spec(package) is None]:
         raise click.UsageError(
-            f"fuzzing needs {', '.join(missing)}: pip install -e '.[test]' in the checkout"
+            f"fuzzing needs {', '.join(missing)}; run pip install -e '.[test]' in the checkout"
         )
-    from .guided import STEERED, steered
+    # These imports need the packages that were just checked.
+    from .guided import ATHERIS_TARGETS, atheris_command
     from .target import NoTarget, find_target, find_targets
 
     if (name is None) == (address is None):
         if name is not None:
-            raise click.UsageError("name a target or an address, not both")
+            raise click.UsageError("TARGET and --address are mutually exclusive")
         _list(find_targets())
         return
-    if guided and name in STEERED:
-        os.execv(sys.executable, steered(name, minutes or 1.0, corpus))
+    if guided and name in ATHERIS_TARGETS:
+        os.execv(sys.executable, atheris_command(name, minutes or 1.0, corpus))
     try:
-        target = _target_at(address) if address else find_target(name or "")
+        if address:
+            target = _target_at(address)
+        else:
+            target = find_target(name or "")
     except NoTarget as problem:
         raise click.UsageError(str(problem)) from None
     if target.needs_corosync and (reason := _why_no_corosync()):
-        raise click.UsageError(
-            f"{reason}\n{name} tests a real corosync: run tools/install-test-deps, as root"
-        )
+        raise click.UsageError(f"{reason}\n{name} needs a real corosync; run tools/install-test-deps as root")
     if address:
         click.echo(_WARNING.format(address), err=True)
     if replay is not None:
         _replay(target, replay, times, corpus)
-    else:
-        minutes = minutes or (1.0 if cases is None else math.inf)
-        seed = secrets.randbits(32) if seed is None else seed
-        _run(target, minutes, cases, seed, corpus, guided)
+        return
+    _run(target, minutes, cases, seed, corpus, guided)
 
 
 def _target_at(address: str) -> Target:
-    from .targets.hostile_client import target_at  # takes a second, and few need it
+    from .targets.hostile_client import target_at
 
     return target_at(address)
 
 
 def _list(targets: dict[str, Target]) -> None:
     for target in targets.values():
-        property_ = " ".join(target.property.strip().split("\n\n")[0].split())
-        click.echo(f"{target.name}\n    {property_}")
+        first_paragraph = target.property.strip().split("\n\n")[0]
+        summary = " ".join(first_paragraph.split())
+        click.echo(f"{target.name}\n    {summary}")
 
 
 def _why_no_corosync() -> str | None:
     from tests.real.requirements import missing
 
     if not which("strace"):
-        return "strace is not installed, which shows the signals that end a daemon"
+        return "strace is not installed; it is needed to record the signal that kills a daemon"
     return missing()
 
 
-def _run(target: Target, minutes: float, cases: int | None, seed: int, corpus: Path, guided: bool) -> None:
+def _run(
+    target: Target, minutes: float | None, cases: int | None, seed: int | None, corpus: Path, guided: bool
+) -> None:
     from rich.console import Console
 
-    from .runner import NotCounting, fuzz
+    from .runner import NoCoverage, fuzz
 
+    if minutes is None:
+        minutes = 1.0 if cases is None else math.inf
+    if seed is None:
+        seed = secrets.randbits(32)
     console = Console(stderr=True)
-    bounds = [f"{minutes:g} minutes"] if minutes < math.inf else []
-    bounds += [f"{cases} cases"] if cases else []
+    bounds = []
+    if minutes < math.inf:
+        bounds.append(f"{minutes:g} minutes")
+    if cases:
+        bounds.append(f"{cases} cases")
     console.print(f"{target.name}, seed {seed}, {' or '.join(bounds)}")
-    with console.status("starting") as status, _explained(NotCounting):
+    with console.status("starting") as status, _as_usage_error(NoCoverage):
         report = fuzz(
             target,
             minutes=minutes,
@@ -153,30 +161,35 @@ def _run(target: Target, minutes: float, cases: int | None, seed: int, corpus: P
             directory=corpus,
             first_seed=seed,
             guided=guided,
-            progress=lambda report: status.update(_line(report)),
+            progress=lambda report: status.update(_progress_line(report)),
         )
-    click.echo(_line(report))
+    click.echo(_progress_line(report))
     if report.summary:
         click.echo(report.summary)
     for failure in report.failures:
         click.echo(f"failed: {corpus / target.name / 'failures' / failure}.py")
     if report.interrupted:
         click.echo("interrupted")
-    sys.exit(FAILED if report.failures else INTERRUPTED if report.interrupted else 0)
+    if report.failures:
+        sys.exit(FAILED)
+    if report.interrupted:
+        sys.exit(INTERRUPTED)
+    sys.exit(0)
 
 
 @contextlib.contextmanager
-def _explained(*kinds: type[Exception]) -> Iterator[None]:
+def _as_usage_error(*kinds: type[Exception]) -> Iterator[None]:
     try:
         yield
     except kinds as problem:
         raise click.UsageError(str(problem)) from None
 
 
-def _line(report: Report) -> str:
-    number = len(report.failures)
-    failures = f", {number} failure{'s' * (number > 1)}" if number else ""
-    return f"{report.target}: {report.cases} cases in {report.seconds:.0f} s, {report.rate:.0f}/s{failures}"
+def _progress_line(report: Report) -> str:
+    line = f"{report.target}: {report.cases} cases in {report.seconds:.0f} s, {report.rate:.0f}/s"
+    if report.failures:
+        line += f", {pluralize(len(report.failures), 'failure')}"
+    return line
 
 
 def _replay(target: Target, failure: str, times: int, corpus: Path) -> None:
@@ -197,11 +210,13 @@ def _replay(target: Target, failure: str, times: int, corpus: Path) -> None:
 
 
 def _when_saved(outcome: Replay) -> str:
-    return f" (when it was saved, it failed {outcome.saved})" if outcome.saved.times else ""
+    if not outcome.saved.times:
+        return ""
+    return f" (when it was saved, it failed {outcome.saved})"
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command. Exits as `command` says."""
+    """Run the command, with this project's exit status for usage errors."""
     try:
         command.main(arguments, prog_name="python -m fuzz", standalone_mode=False)
     except click.UsageError as error:

@@ -1,7 +1,7 @@
-"""`python -m fuzz.campaigns [TARGET ...]`: whether fuzzing corosync still finds what it has found before.
+"""`python -m fuzz.campaigns [TARGET ...]`: check that fuzzing corosync still finds the known bugs.
 
-Strategy: a campaign runs one target a few times at once. Each run has its own seed and daemon, and begins
-without what earlier runs have learnt. The campaign ends when everything is found, or when its time is over.
+A campaign is several concurrent runs of one target. Each run has its own seed and daemon, and starts with an
+empty corpus. The campaign stops when every bug has been found, or at its time limit.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from .runner import Report, fuzz
 from .target import find_target
 
 CAMPAIGNS: Final = {"corosync-shm": "shm", "corosync-socket": "socket"}
-"""The targets, each with its transport."""
+"""The transport of each target."""
 
 RUNS: Final = 4
-"""A run waits for corosync most of its time, and may learn a cause too broadly, which hides another."""
+"""Runs mostly wait for corosync, and a single run can exclude one bug so broadly that it hides another."""
 
 
 def find_again(name: str, minutes: float, seed: int) -> set[str]:
-    """Run a campaign, and print what it finds when. Returns what it has not found."""
+    """Run a campaign, print each finding with its time, and return the names of those not found."""
     known = findings(CAMPAIGNS[name])
     missing = {finding for finding, module in known.items() if "sanitizers" not in module.OUTCOME}
     click.echo(f"{name}, seeds {seed} to {seed + RUNS - 1}")
@@ -57,45 +57,51 @@ def find_again(name: str, minutes: float, seed: int) -> set[str]:
 
 @contextlib.contextmanager
 def _run(name: str, minutes: float, seed: int) -> Iterator[Connection]:
-    """A process that runs a target. Gives where it tells of each failure, and ends it."""
+    """Run a target in a child process, and yield the pipe on which it reports failures."""
     context = multiprocessing.get_context("spawn")
-    found, theirs = context.Pipe(duplex=False)
-    with tempfile.TemporaryDirectory(prefix="fuzz-campaign-", ignore_cleanup_errors=True) as directory, found:
-        process = context.Process(target=_tell_failures, args=(name, minutes, seed, directory, theirs))
+    receiver, sender = context.Pipe(duplex=False)
+    with (
+        tempfile.TemporaryDirectory(prefix="fuzz-campaign-", ignore_cleanup_errors=True) as directory,
+        receiver,
+    ):
+        process = context.Process(target=_report_failures, args=(name, minutes, seed, directory, sender))
         process.start()
-        theirs.close()
+        sender.close()
         try:
-            yield found
+            yield receiver
         finally:
-            # Its daemons end with it.
+            # The child's daemons exit when it does.
             process.terminate()
             process.join()
 
 
-def _tell_failures(name: str, minutes: float, seed: int, directory: str, listener: Connection) -> None:
-    """Run a target, with all its files in that directory, and tell of each failure what it looks like."""
+def _report_failures(name: str, minutes: float, seed: int, directory: str, pipe: Connection) -> None:
+    """Run a target in `directory`. For each failure, send the names of the findings that it resembles."""
     tempfile.tempdir = directory
-    told: set[str] = set()
+    reported: set[str] = set()
 
-    def tell(report: Report) -> None:
-        for failure in {*report.failures} - told:
-            told.add(failure)
+    def send_new_failures(report: Report) -> None:
+        for failure in set(report.failures) - reported:
+            reported.add(failure)
             text = path_of(name, failure, Path(directory)).read_text()
-            listener.send(text.partition("looks like: ")[2].partition("\n")[0])
+            pipe.send(text.partition("looks like: ")[2].partition("\n")[0])
 
-    with contextlib.suppress(BrokenPipeError):  # the campaign was killed
-        fuzz(find_target(name), minutes=minutes, directory=Path(directory), first_seed=seed, progress=tell)
+    target = find_target(name)
+    with contextlib.suppress(BrokenPipeError):  # The parent was killed.
+        fuzz(target, minutes=minutes, directory=Path(directory), first_seed=seed, progress=send_new_failures)
 
 
 @click.command()
 @click.argument("names", metavar="[TARGET]...", nargs=-1, type=click.Choice([*CAMPAIGNS]))
-@click.option("--minutes", type=float, default=20.0, show_default=True, help="The most for each campaign.")
-@click.option("--seed", type=int, help="Begin with this seed, and those after it.")
+@click.option("--minutes", type=float, default=20.0, show_default=True, help="Time limit per campaign.")
+@click.option("--seed", type=int, help="The seed of the first run. The others use consecutive seeds.")
 def main(names: tuple[str, ...], minutes: float, seed: int | None) -> None:
-    """Run the campaigns against corosync afresh. Exit code 1 means that one has not found something again."""
-    seed = secrets.randbits(32) if seed is None else seed
+    """Run the campaigns against corosync. Exit with status 1 if a known bug is not found."""
+    if seed is None:
+        seed = secrets.randbits(32)
     missing = [find_again(name, minutes, seed) for name in names or CAMPAIGNS]
-    sys.exit(any(missing))
+    if any(missing):
+        sys.exit(1)
 
 
 if __name__ == "__main__":

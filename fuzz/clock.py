@@ -1,8 +1,8 @@
-"""The time that a run has, and the time that one case has.
+"""Time limits for a whole run and for a single case.
 
-Strategy: a run checks its deadline between two cases. Something may take longer: a daemon that hangs, a
-search for a shorter case, a step of a state machine. An alarm interrupts it `GRACE` seconds after the
-deadline. The same alarm ends a single case that takes longer than `HANGING`.
+A run checks its deadline between cases, but a hung daemon, shrinking or a state machine step can overrun it.
+SIGALRM therefore interrupts the run `GRACE` seconds after the deadline. The same timer enforces
+`CASE_TIMEOUT`.
 """
 
 from __future__ import annotations
@@ -18,48 +18,47 @@ from typing import Final
 GRACE: Final = 1.0
 """Seconds between the deadline and the alarm."""
 
-HANGING: Final = 60.0
-"""Seconds after which a case counts as failed because it does not end."""
+CASE_TIMEOUT: Final = 60.0
+"""Seconds after which a case fails as hung."""
 
 
 class Hangs(AssertionError):
-    """A case did not end."""
+    """A case exceeded its timeout."""
 
 
 class OutOfTime(BaseException):
-    """The run's time is over. It is not an `Exception`, so nothing takes it for a failing case."""
+    """The run's deadline has passed. This is not an `Exception`, so it cannot be mistaken for a failure."""
 
 
 class Deadline:
-    """When a run ends."""
+    """The deadline of a run, `seconds` from now."""
 
     def __init__(self, seconds: float = math.inf) -> None:
-        """The time begins now."""
         self.until = time.monotonic() + seconds
-        self.rang = False
+        self.interrupted = False
         """Whether the alarm has interrupted the run."""
         self._case_until = math.inf
         self._case_seconds = 0.0
 
     @property
     def over(self) -> bool:
-        """Whether the time is up."""
+        """Whether the deadline has passed."""
         return time.monotonic() >= self.until
 
     @contextlib.contextmanager
     def enforced(self) -> Iterator[None]:
-        """Raise `OutOfTime` in this block unless it ends in time."""
-        before = signal.signal(signal.SIGALRM, self._ring)
+        """Raise `OutOfTime` inside the block if it overruns the deadline."""
+        previous_handler = signal.signal(signal.SIGALRM, self._on_alarm)
         self._arm()
         try:
             yield
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
-            signal.signal(signal.SIGALRM, before)
+            signal.signal(signal.SIGALRM, previous_handler)
 
     @contextlib.contextmanager
     def case(self, seconds: float) -> Iterator[None]:
-        """Raise `Hangs` if this block takes longer. Use it inside `enforced`."""
+        """Raise `Hangs` inside the block after `seconds`. This must be nested in `enforced`."""
         self._case_seconds = seconds
         self._case_until = time.monotonic() + seconds
         self._arm()
@@ -70,19 +69,21 @@ class Deadline:
             self._arm()
 
     def _arm(self) -> None:
-        if self.rang:
+        if self.interrupted:
             return
-        next_ = min(self.until + GRACE, self._case_until)
-        # 0 switches the alarm off.
-        seconds = max(next_ - time.monotonic(), 1e-6) if next_ < math.inf else 0
-        signal.setitimer(signal.ITIMER_REAL, seconds)
+        next_alarm = min(self.until + GRACE, self._case_until)
+        if next_alarm == math.inf:
+            signal.setitimer(signal.ITIMER_REAL, 0)
+        else:
+            # A delay of 0 would disable the timer.
+            signal.setitimer(signal.ITIMER_REAL, max(next_alarm - time.monotonic(), 1e-6))
 
-    def _ring(self, number: int, frame: FrameType | None) -> None:
-        if self.rang or time.monotonic() < self._case_until:
-            self.rang = True
-            # Code that takes it for something else, such as a finalizer, is interrupted again.
-            signal.setitimer(signal.ITIMER_REAL, HANGING)
+    def _on_alarm(self, number: int, frame: FrameType | None) -> None:
+        if self.interrupted or time.monotonic() < self._case_until:
+            self.interrupted = True
+            # Rearm the timer in case the exception is swallowed, for example in a finalizer.
+            signal.setitimer(signal.ITIMER_REAL, CASE_TIMEOUT)
             raise OutOfTime
         self._case_until = math.inf
         self._arm()
-        raise Hangs(f"not done after {self._case_seconds} seconds")
+        raise Hangs(f"timed out after {self._case_seconds} seconds")

@@ -1,7 +1,7 @@
-"""The embedded daemon in a separate process, so that its end is seen from outside.
+"""Run the embedded daemon in a separate process, so that a crash can be observed.
 
-Run as `python -m fuzz.embedded shm|socket`: prints the address of its one node, and lives until its standard
-input ends.
+`python -m fuzz.embedded shm|socket` prints the address of its single node, and runs until its standard input
+is closed.
 """
 
 from __future__ import annotations
@@ -18,13 +18,14 @@ import trio
 
 from tests.real import leftovers
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
+from votequorum_ipc.fuzzing.processes import process_state
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import TransportName
 
 ROOT = Path(__file__).resolve().parents[1]
 
-REST: Final = 5.0
-"""Seconds in which a daemon finishes everything that it was sent."""
+IDLE_TIMEOUT: Final = 5.0
+"""Seconds that the daemon may take to process all pending input."""
 
 
 class Embedded:
@@ -39,32 +40,29 @@ class Embedded:
 
     @property
     def alive(self) -> bool:
-        """Whether the process lives."""
+        """Whether the process is running."""
         return self.process.poll() is None
 
     def descriptors(self) -> int:
-        """How many descriptors it has open."""
+        """Return the number of open file descriptors."""
         return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
 
-    def wait_until_it_waits(self) -> None:
-        """Until the process sleeps, which it does only where it waits for something to come."""
-        until = time.monotonic() + REST
-        while self.alive and self._state() != "S":
-            assert time.monotonic() < until, f"the embedded daemon has not rested for {REST} s"
+    def wait_until_idle(self) -> None:
+        """Wait until the process sleeps, which it does only when it is waiting for input."""
+        until = time.monotonic() + IDLE_TIMEOUT
+        while self.alive and process_state(self.process.pid) != "S":
+            assert time.monotonic() < until, f"the embedded daemon is still busy after {IDLE_TIMEOUT} s"
             time.sleep(0)
 
-    def _state(self) -> str:
-        return Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()[0]
-
     def log_tail(self) -> str:
-        """What it has said last, to end a message with."""
+        """Return the daemon's state and the end of its log, as a suffix for an error message."""
         state = "alive" if self.alive else f"dead ({self.process.returncode})"
-        return f"; the embedded daemon is {state} and says:\n{self.log.read_text()[-3000:]}"
+        return f"; the embedded daemon is {state}; its log ends with:\n{self.log.read_text()[-3000:]}"
 
 
 @contextlib.contextmanager
 def embedded(transport: str, directory: Path) -> Iterator[Embedded]:
-    """A running embedded daemon; its standard error goes to a file in `directory`."""
+    """Run an embedded daemon during the block. Its standard error goes to a file in `directory`."""
     log = directory / "embedded.log"
     with log.open("w") as errors:
         process = subprocess.Popen(
@@ -84,7 +82,7 @@ def embedded(transport: str, directory: Path) -> Iterator[Embedded]:
 
 
 async def main(transport: TransportName, stdin: TextIO) -> None:
-    """Run the daemon until `stdin` ends."""
+    """Run the daemon until `stdin` is closed."""
     config = ClusterConfig.of(1, device=DeviceConfig(votes=1))
     async with simulated_cluster(config=config, transport=transport) as cluster:
         print(cluster.address(1), flush=True)

@@ -1,11 +1,10 @@
-"""Stored failures: written as small Python files, and replayed.
+"""Store failures as small Python files, and replay them.
 
-Strategy: a file says what went wrong and how often the case failed when it was saved, and holds the case. A
-replay checks exactly that case, each time in a new session. A failure that depends on timing does not
-happen every time, so a replay counts.
+A file contains the error, the case, and how often the case failed when it was saved. A replay runs exactly
+that case several times, each in a new session, because a timing-dependent failure does not always recur.
 
-A case that ends the whole process leaves no exception to catch. So the case under way is kept in a file,
-where the next run of the target finds it.
+A case that kills the whole process raises no exception. The current case is therefore kept in a file, where
+the next run of the target finds it.
 """
 
 from __future__ import annotations
@@ -25,24 +24,23 @@ from hypothesis.vendor.pretty import pretty
 
 from votequorum_ipc.strategies.handshakes import SendEvent
 
-from .clock import HANGING, Deadline
+from .clock import CASE_TIMEOUT, Deadline
 from .target import Gone, Session, Target
 
-TIMES: Final = 5
-"""How often a case is checked again, when it is saved and when it is replayed."""
+REPETITIONS: Final = 5
+"""The number of times that a case is repeated when it is saved or replayed."""
 
-REPEATING: Final = 10.0
-"""Seconds after which a case that is saved is not checked again: a hang takes its time."""
-
+REPEAT_TIMEOUT: Final = 10.0
+"""Time limit in seconds for the repetitions before saving, which are slow if the case hangs."""
 
 _IMPORT: Final = "from votequorum_ipc.strategies.cases import *"
-_EARLIER_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
-"""What older failures import instead."""
+_LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
+"""The import line in files written by older releases."""
 
 
 @dataclass(frozen=True)
 class Repetition:
-    """How often a case failed of how many times."""
+    """The number of failures in a number of attempts."""
 
     failed: int
     times: int
@@ -57,16 +55,16 @@ class Replay:
 
     now: Repetition
     saved: Repetition
-    """How it was when the case was saved."""
+    """The result at the time the case was saved."""
     error: Exception | None
     """The first failure."""
     label: str
-    """What the session knows of this case, such as "known: fewer doorbells than chunks"."""
+    """The session's label for this case, such as "known: fewer doorbells than chunks"."""
 
 
 @contextlib.contextmanager
 def opened(target: Target, directory: Path) -> Iterator[Session]:
-    """A session of a target, with what earlier runs in this directory have learnt."""
+    """Open a session, and load the state that earlier runs saved in `directory`."""
     with target.session() as session:
         if keep_in := getattr(session, "keep_in", None):
             keep_in(directory / target.name)
@@ -74,9 +72,9 @@ def opened(target: Target, directory: Path) -> Iterator[Session]:
 
 
 def fails(session: Session, case: Any, deadline: Deadline) -> Exception | None:
-    """What a case fails with, if it does. Call it inside of `deadline.enforced`."""
+    """Check a case, and return its exception or None. This must be called inside `deadline.enforced`."""
     try:
-        with deadline.case(HANGING):
+        with deadline.case(CASE_TIMEOUT):
             session.check(case)
     except Exception as error:
         return error
@@ -84,12 +82,13 @@ def fails(session: Session, case: Any, deadline: Deadline) -> Exception | None:
 
 
 def repeat(session: Session, case: Any, deadline: Deadline) -> Repetition:
-    """Check a case `TIMES` times, or as often as the time and what is checked allow."""
+    """Check a case `REPETITIONS` times, stopping early at the time limit or if the target is gone."""
     errors: list[Exception | None] = []
-    until = min(time.monotonic() + REPEATING, deadline.until)
-    while len(errors) < TIMES and time.monotonic() < until and not _gone(errors):
+    until = min(time.monotonic() + REPEAT_TIMEOUT, deadline.until)
+    while len(errors) < REPETITIONS and time.monotonic() < until and not _gone(errors):
         errors.append(fails(session, case, deadline))
-    return Repetition(len([*filter(None, errors)]), len(errors))
+    failed = sum(error is not None for error in errors)
+    return Repetition(failed, len(errors))
 
 
 def _gone(errors: list[Exception | None]) -> bool:
@@ -97,45 +96,50 @@ def _gone(errors: list[Exception | None]) -> bool:
 
 
 def path_of(target: str, name: str, directory: Path) -> Path:
-    """Where the failure of that name is, or would be."""
+    """Return the path of a stored failure."""
     return directory / target / "failures" / f"{name}.py"
 
 
-def store(target: str, case: Any, words: str, repetition: Repetition, directory: Path) -> str:
-    """Write a failure down. Gives its name."""
+def store(target: str, case: Any, description: str, repetition: Repetition, directory: Path) -> str:
+    """Write a failure to a file, and return its name."""
     text = pretty(case)
     name = hashlib.sha256(text.encode()).hexdigest()[:8]
     path = path_of(target, name, directory)
     path.parent.mkdir(parents=True, exist_ok=True)
-    comment = "\n".join(f"# {line}".rstrip() for line in words.strip().splitlines())
+    comment = "\n".join(f"# {line}".rstrip() for line in description.strip().splitlines())
     path.write_text(
         f"{comment}\n\n{_IMPORT}\n\n"
-        "# How often it failed when it was saved, of how many times.\n"
+        "# Failures and attempts at the time this case was saved.\n"
         f"FAILED = ({repetition.failed}, {repetition.times})\n\n"
         f"CASE = {text}\n"
     )
     return name
 
 
-def words_of(error: BaseException) -> str:
-    """The end of a traceback."""
+def short_traceback(error: BaseException) -> str:
+    """Format the last three frames of a traceback."""
     return "".join(traceback.format_exception(error, limit=-3))
 
 
-def replay(target: Target, name: str, directory: Path, times: int = TIMES) -> Replay:
-    """Check a stored case again, exactly as it is. Raises FileNotFoundError for an unknown name."""
+def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS) -> Replay:
+    """Check a stored case again, unmodified.
+
+    Raises:
+        FileNotFoundError: If there is no failure with this name.
+    """
     path = path_of(target.name, name, directory)
     if not path.is_file():
         raise FileNotFoundError(f"no failure {name!r} of {target.name} in {path.parent}")
-    stored = {"Event": SendEvent, **target.names}  # its name in older failures
-    exec(compile(_EARLIER_IMPORT.sub(_IMPORT, path.read_text()), path, "exec"), stored)
+    stored = {"Event": SendEvent, **target.names}  # Older files call SendEvent `Event`.
+    exec(compile(_LEGACY_IMPORT.sub(_IMPORT, path.read_text()), path, "exec"), stored)
     case = stored["CASE"]
     errors: list[Exception | None] = []
     label = ""
     deadline = Deadline()
     while len(errors) < times and not _gone(errors):
         with deadline.enforced(), opened(target, directory) as session:
-            label = getattr(session, "label", lambda case: "")(case)
+            if label_of := getattr(session, "label", None):
+                label = label_of(case)
             errors.append(fails(session, case, deadline))
     failed = [error for error in errors if error is not None]
     return Replay(
@@ -146,16 +150,16 @@ def replay(target: Target, name: str, directory: Path, times: int = TIMES) -> Re
     )
 
 
-# --- a case that ends the process ---
+# --- Cases that kill the process ---
 
 
 def case_file(target: Target, directory: Path) -> Path:
-    """Where this process keeps the case that it checks. Other processes may run the same target."""
+    """Return the file for this process's current case. Other processes may be running the same target."""
     return directory / target.name / f"under_way.{os.getpid()}"
 
 
 @contextlib.contextmanager
-def under_way(file: Path, case: Any) -> Iterator[None]:
+def recording_case(file: Path, case: Any) -> Iterator[None]:
     """Keep a case in a file while it is checked."""
     file.write_text(f"{case!r}\n")
     try:
@@ -164,28 +168,28 @@ def under_way(file: Path, case: Any) -> Iterator[None]:
         file.unlink(missing_ok=True)
 
 
-def left_behind(target: Target, directory: Path) -> list[str]:
-    """Store the cases that earlier runs of this target ended in. Gives the failures' names."""
+def recover_crashed_cases(target: Target, directory: Path) -> list[str]:
+    """Store the cases during which earlier runs of this target died, and return their names."""
     names = []
     for file in sorted((directory / target.name).glob("under_way.*")):
         if not _is_alive(int(file.suffix[1:])):
-            case = _Written(file.read_text().strip())
-            names.append(store(target.name, case, _ENDED, Repetition(0, 0), directory))
+            case = _Repr(file.read_text().strip())
+            names.append(store(target.name, case, _DIED, Repetition(0, 0), directory))
             file.unlink()
     return names
 
 
-_ENDED: Final = """\
-The process ended while it checked this case: by the case, or because it was killed from outside.
-A replay may end the process as well."""
+_DIED: Final = """\
+The process died while checking this case, either because of the case or because it was killed.
+A replay may kill the process too."""
 
 
 def _is_alive(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
 
 
-class _Written:
-    """A case that is there as text only."""
+class _Repr:
+    """A case of which only the `repr` is known."""
 
     def __init__(self, text: str) -> None:
         self._text = text

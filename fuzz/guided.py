@@ -1,9 +1,9 @@
-"""`python -m fuzz codec --guided`, or `ring`: libFuzzer steers the cases by the lines that they reach.
+"""Coverage-guided fuzzing of this library with atheris, for `python -m fuzz codec --guided` and `ring`.
 
-The same strategies and the same property as elsewhere, through hypothesis's `fuzz_one_input`: libFuzzer's
-bytes stand for hypothesis's choices. It runs in a process of its own, because atheris instruments modules
-when they are imported. atheris is a separate package (`pip install atheris`), for CPython on x86_64. After
-the target's name come libFuzzer's own options, and directories, which are made if they do not exist.
+libFuzzer's bytes drive the target's usual strategy through hypothesis's `fuzz_one_input`. This runs in a new
+process, because atheris instruments modules as they are imported. atheris must be installed separately, and
+supports only CPython on x86_64. The arguments after the target's name are libFuzzer's options and corpus
+directories. Missing directories are created.
 """
 
 from __future__ import annotations
@@ -13,25 +13,25 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
-STEERED: Final = ("codec", "ring")
-"""Targets that are pure enough: no process, no daemon, no clock."""
+ATHERIS_TARGETS: Final = ("codec", "ring")
+"""The targets that use no subprocess, daemon or clock."""
 
 
-def steered(name: str, minutes: float, corpus: Path) -> list[str]:
-    """The command that runs a target for this long, and keeps what it learns in `corpus`."""
+def atheris_command(name: str, minutes: float, corpus: Path) -> list[str]:
+    """Return the command that runs a target for `minutes`, with its corpus under `corpus`."""
     seconds = max(round(minutes * 60), 1)
     directory = str(corpus / name / "guided")
     return [sys.executable, "-m", "fuzz.guided", name, f"-max_total_time={seconds}", directory]
 
 
 def main(arguments: list[str]) -> None:
-    """Run until libFuzzer's options say that it is enough; it exits by itself."""
+    """Run libFuzzer, which exits the process when it reaches the limits in its options."""
     try:
         import atheris
     except ImportError:
         sys.exit("a guided run of this target needs atheris: pip install atheris")
-    if len(arguments) < 2 or arguments[1] not in STEERED:
-        sys.exit(f"usage: python -m fuzz.guided {'|'.join(STEERED)} [libFuzzer's options]")
+    if len(arguments) < 2 or arguments[1] not in ATHERIS_TARGETS:
+        sys.exit(f"usage: python -m fuzz.guided {'|'.join(ATHERIS_TARGETS)} [libFuzzer's options]")
     with atheris.instrument_imports(include=["votequorum_ipc"]):
         from hypothesis import given, settings
 
@@ -46,7 +46,7 @@ def main(arguments: list[str]) -> None:
         def property_holds(case: object) -> None:
             session.check(case)
 
-        test: Any = property_holds  # hypothesis adds the attribute, and no type for it
+        test: Any = property_holds  # The `hypothesis` attribute is not typed.
         for argument in arguments[2:]:
             if not argument.startswith("-") and not Path(argument).exists():
                 Path(argument).mkdir(parents=True)

@@ -1,7 +1,8 @@
-"""What is known to end a daemon: combinations of features, kept from one run to the next.
+"""Remember which combinations of features crash a daemon, so that later runs can avoid them.
 
-Strategy: a failure is recognised by the features of its shortest sequence. A run leaves out the step that
-would complete a known combination, so that it gets on to something else. A replay leaves nothing out.
+A failure is identified by the features of its shrunk sequence. A run drops any step that would complete a
+known combination, which lets it find other bugs. A replay drops nothing. The feature strings are stored in
+known.json and matched by the findings' `SIGNS`, so they must not change.
 """
 
 from __future__ import annotations
@@ -30,21 +31,21 @@ FILE: Final = "known.json"
 
 
 class Known:
-    """Combinations of features."""
+    """A set of feature combinations that are known to fail."""
 
     def __init__(self) -> None:
         self._combinations: set[frozenset[str]] = set()
         self._directory: Path | None = None
 
     def keep_in(self, directory: Path) -> None:
-        """Go on with what earlier runs have left in this directory, and keep what is added there."""
+        """Load the combinations saved in `directory`, and save new ones there."""
         self._directory = directory
         file = directory / FILE
         if file.exists():
             self._combinations = {frozenset(combination) for combination in json.loads(file.read_text())}
 
     def add(self, combination: frozenset[str]) -> None:
-        """From now on this is known."""
+        """Add a combination, and save the set."""
         self._combinations.add(combination)
         if self._directory is not None:
             self._directory.mkdir(parents=True, exist_ok=True)
@@ -52,7 +53,7 @@ class Known:
             (self._directory / FILE).write_text(json.dumps(known, indent=1) + "\n")
 
     def unknown_part(self, steps: tuple[Step, ...]) -> tuple[Step, ...]:
-        """The steps without those that complete a known combination."""
+        """Return the steps, except for those that would complete a known combination."""
         kept: list[Step] = []
         seen: set[str] = set()
         for step, found in zip(steps, features(steps), strict=True):
@@ -63,24 +64,27 @@ class Known:
         return tuple(kept)
 
     def label(self, steps: Sequence[Step]) -> str:
-        """The known combinations that the steps have: "" for none."""
+        """Describe the known combinations that occur in the steps, or return "" if there are none."""
         found = set().union(*features(steps))
-        known = [
-            " and ".join(sorted(combination)) for combination in self._combinations if combination <= found
-        ]
-        return f"known: {'; '.join(sorted(known))}" if known else ""
+        known = []
+        for combination in self._combinations:
+            if combination <= found:
+                known.append(" and ".join(sorted(combination)))
+        if not known:
+            return ""
+        return f"known: {'; '.join(sorted(known))}"
 
 
-def what_matters(steps: tuple[Step, ...]) -> frozenset[str]:
-    """The features by which to know a failure again: those of damage, or else those of the requests."""
+def signature(steps: tuple[Step, ...]) -> frozenset[str]:
+    """Return the features that identify a failure: its transport damage if it has any, else its requests."""
     found = set().union(*features(steps))
     damage = set().union(*map(_damage, steps))
     requests = {feature for feature in found - damage if not feature.startswith("connect to ")}
     return frozenset(damage or requests or found)
 
 
-def honestly(step: Step) -> Step:
-    """The same connection or request, announced as it should be."""
+def without_damage(step: Step) -> Step:
+    """Return a `Connect` or `Send` with correct transport parameters. Other steps are unchanged."""
     match step:
         case Connect():
             return replace(step, max_msg_size=HONEST_SIZE)
@@ -90,7 +94,7 @@ def honestly(step: Step) -> Step:
 
 
 def features(steps: Sequence[Step]) -> list[set[str]]:
-    """The features of each step, the same for all steps of its kind: the damage, the service, the request."""
+    """Return the features of each step: the kind of damage, the service and the type of request."""
     services: dict[int, str] = {}
     found = []
     for step in steps:
@@ -105,21 +109,21 @@ def features(steps: Sequence[Step]) -> list[set[str]]:
 
 
 def _request(step: Send, service: str) -> str:
-    """What a service takes a request for: "cfg request 7" if it was made for another service."""
+    """Name a request as the receiver sees it. One that was meant for another service is named by its id."""
     if step.about.startswith(f"{service} "):
         return step.about
     return f"{service} request {int.from_bytes(step.data[:4], sys.byteorder, signed=True)}"
 
 
 def _damage(step: Step) -> Iterator[str]:
-    """Yield what a step does that no honest client does."""
+    """Yield the ways in which a step violates the transport protocol."""
     match step:
         case Connect() if step.max_msg_size < HONEST_SIZE:
             yield "a connection for small messages"
         case Handshake():
             yield f"{'unfinished' if step.stay else 'broken off'} handshake with {step.service}"
         case Send():
-            yield from _lies(step)
+            yield from _send_damage(step)
         case Bell():
             yield "doorbells for nothing"
         case Post():
@@ -129,13 +133,15 @@ def _damage(step: Step) -> Iterator[str]:
         case PokeData():
             yield f"{step.way} ring's data"
         case Truncate():
-            # A cut file has two known causes. More features give both a chance.
+            # Truncation triggers two known bugs. Specific features keep one from hiding the other.
             yield f"{step.way} {step.part} truncated"
 
 
-def _lies(step: Send) -> Iterator[str]:
-    if step.posts != step.bells:
-        yield f"{'fewer' if step.posts > step.bells else 'more'} doorbells than chunks"
+def _send_damage(step: Send) -> Iterator[str]:
+    if step.bells < step.posts:
+        yield "fewer doorbells than chunks"
+    if step.bells > step.posts:
+        yield "more doorbells than chunks"
     if step.chunk_size is not None:
         yield "a false chunk size"
     if len(step.data) > HONEST_SIZE:

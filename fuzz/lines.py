@@ -1,7 +1,7 @@
-"""Shows which lines of corosync and libqb a run reached: `python -m fuzz.lines PREFIX`.
+"""`python -m fuzz.lines PREFIX`: report the line coverage of corosync and libqb after a run.
 
-Strategy: a corosync that `tools/sanitized-corosync` built adds to its counters whenever it ends politely.
-gcov turns these into lines; here they are summed up by what a client can reach. `--reset` starts from zero.
+A daemon compiled with `--coverage` updates its .gcda files under PREFIX/build on every clean exit. This runs
+gcov on them, and totals the lines for each component that a client can reach.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import click
 from votequorum_ipc.addresses import KNOWN_SERVICES
 
 _HANDLERS: Final = "message_handler_req_lib_"
-"""What the names of a service's handlers for requests of clients begin with."""
+"""The name prefix of corosync's request handlers."""
 
 _FILES: Final = {
     "ipcs.c": "libqb: server",
@@ -40,7 +40,7 @@ _SERVICES: Final = {
 
 @dataclass
 class Reached:
-    """Lines of one part, by file and number."""
+    """The lines of one component, as (file, line number) pairs."""
 
     all: set[tuple[str, int]] = field(default_factory=set)
     reached: set[tuple[str, int]] = field(default_factory=set)
@@ -51,7 +51,7 @@ class Reached:
 
 
 def part_of(file: str, function: str) -> str:
-    """The part that a line belongs to; "" for what no client reaches."""
+    """Return the component that a line belongs to, or "" if clients cannot reach it."""
     name = Path(file).name
     if name in _SERVICES:
         kind = "handlers" if function.startswith(_HANDLERS) else "other code"
@@ -60,7 +60,12 @@ def part_of(file: str, function: str) -> str:
 
 
 def lines(prefix: Path) -> dict[str, Reached]:
-    """The lines of each part. Raises OSError without gcov, CalledProcessError where it fails."""
+    """Return the coverage of each component.
+
+    Raises:
+        OSError: If gcov is not installed.
+        subprocess.CalledProcessError: If gcov fails.
+    """
     parts: dict[str, Reached] = defaultdict(Reached)
     for report in _reports(prefix):
         for file in report["files"]:
@@ -81,7 +86,7 @@ def _counters(prefix: Path) -> list[Path]:
 def _reports(prefix: Path) -> Iterator[dict[str, Any]]:
     wanted = {Path(name).stem for name in (*_FILES, *_SERVICES)}
     for path in _counters(prefix):
-        # libtool puts the library's name before that of the file.
+        # libtool prefixes object files with the name of their library.
         if path.stem in wanted or path.stem.partition("-")[2] in wanted:
             argv = ["gcov", "--json-format", "--stdout", path.name]
             done = subprocess.run(argv, cwd=path.parent, capture_output=True, text=True, check=True)
@@ -90,15 +95,15 @@ def _reports(prefix: Path) -> Iterator[dict[str, Any]]:
 
 @click.command()
 @click.argument("prefix", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@click.option("--reset", is_flag=True, help="Forget what was counted so far.")
+@click.option("--reset", is_flag=True, help="Delete the coverage data collected so far.")
 def main(prefix: Path, reset: bool) -> None:
-    """Show which lines were reached of the build in PREFIX."""
+    """Report the line coverage of the build in PREFIX."""
     if reset:
         for path in _counters(prefix):
             path.unlink()
         return
     if not _counters(prefix):
-        sys.exit(f"nothing was counted in {prefix}: run a corosync of that build first, and end it politely")
+        sys.exit(f"no coverage data in {prefix}/build; run that corosync first, and stop it with SIGTERM")
     for part, reached in lines(prefix).items():
         click.echo(f"{reached}  {part}")
 

@@ -1,7 +1,6 @@
-"""The main function of reproducers: performs a finding's steps against a daemon and says what became of it.
+"""The `main` function of the reproducers: perform a finding's steps against a daemon, and print the verdict.
 
-It needs only the library. There is no default address, because these steps end daemons: whoever runs them
-names the daemon.
+This needs only the library. There is deliberately no default address, because the steps crash daemons.
 """
 
 from __future__ import annotations
@@ -14,12 +13,13 @@ from votequorum_ipc.strategies.steps import Step
 
 
 def reproduce(steps: Sequence[Step], about: str | None) -> None:
-    """`attack` at the address that the command line names."""
+    """Attack the address given on the command line. `about` is the description for `--help`."""
     parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument(
         "address",
-        help="the daemon to do this to, with {service} for the service's name: '@{service}' is the corosync "
-        "of this network namespace. The steps may end it.",
+        help="the daemon to attack, which may crash; {service} stands for the service name, so '@{service}' "
+        "is this network namespace's corosync",
     )
-    seen = attack(parser.parse_args().address, steps, patience=5.0)
-    print(f"after these steps, another client is {seen}")
+    # Some findings are race conditions, so don't wait between steps.
+    verdict = attack(parser.parse_args().address, steps, patience=5.0, synchronize=False)
+    print(f"after these steps, another client is {verdict}")

@@ -1,10 +1,9 @@
-"""Runs a target against the clock, keeps its corpus, and stores failures.
+"""Run a target for a given time or number of cases, maintain its corpus, and store its failures.
 
-Strategy: rounds of one hypothesis run each, every round with a seed of its own, until the time is up or the
-cases are done. Examples that hypothesis found worth keeping stay in a directory, so the next run begins
-there. hypothesis shrinks a failure, then the failure is checked again a few times and stored. A target whose
-session can learn goes on behind its failures; others stop at the first. In a guided run the edges that a
-daemon takes choose the cases (`edges`).
+A run is a series of rounds, each of which is one hypothesis test with its own seed. hypothesis's example
+database is kept in the corpus directory, so the next run starts from it. A failure is shrunk, repeated a few
+times, and stored. The run then stops, unless the session has a `learn` method. In a guided run, edge coverage
+selects the cases; see `edges`.
 """
 
 from __future__ import annotations
@@ -21,62 +20,70 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.database import DirectoryBasedExampleDatabase, ExampleDatabase
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
-from .clock import HANGING, Deadline
+from .clock import CASE_TIMEOUT, Deadline
 from .edges import Guide
-from .failures import Repetition, case_file, left_behind, opened, repeat, store, under_way, words_of
+from .failures import (
+    Repetition,
+    case_file,
+    opened,
+    recording_case,
+    recover_crashed_cases,
+    repeat,
+    short_traceback,
+    store,
+)
 from .target import Gone, Session, Target
 
-ROUND: Final = 100
-"""Cases a round: few enough to look at the clock often, enough to be worth hypothesis's start."""
+CASES_PER_ROUND: Final = 100
+"""Small enough to check the deadline often, and large enough to amortize hypothesis's start-up."""
 
-ROUND_OF_MACHINE: Final = 20
-"""The same for a state machine, a case of which is many steps."""
+MACHINE_CASES_PER_ROUND: Final = 20
+"""Rounds of state machines are shorter, because each case has many steps."""
 
-SHRINKING: Final = 120.0
-"""Seconds to spend on making a failure smaller. Where a case costs a daemon, that is some forty attempts."""
+SHRINK_TIMEOUT: Final = 120.0
+"""Seconds to spend on shrinking. If each attempt needs a new daemon, this allows about 40 attempts."""
 
-STEPS: Final = 20
-"""Steps of a state machine in a case, at most."""
+MAX_MACHINE_STEPS: Final = 20
 
 _QUIET: Final = settings(
     deadline=None, suppress_health_check=list(HealthCheck), report_multiple_bugs=False, print_blob=False
 )
 
-_CUT_SHORT: Final = "The run's time ended before this case was made smaller or checked again."
+_CUT_SHORT: Final = "The run reached its time limit before this case was shrunk or repeated."
 
 
-class NotCounting(Exception):
-    """A run cannot be guided, because nothing counts edges. The text says what to do."""
+class NoCoverage(Exception):
+    """A guided run was requested, but the program under test reports no edge coverage."""
 
 
 @dataclass
 class Report:
-    """What a run did."""
+    """The results of a run."""
 
     target: str
     cases: int = 0
     seconds: float = 0.0
     failures: list[str] = field(default_factory=list)
-    """Names, for `replay`."""
+    """The names of the stored failures, for `replay`."""
     summary: str = ""
-    """What the session measured, where it measures anything."""
+    """The session's own measurements, if it has any."""
     interrupted: bool = False
-    """Whether somebody ended it before its time."""
+    """Whether the run was stopped by KeyboardInterrupt."""
 
     @property
     def rate(self) -> float:
-        """Cases a second."""
+        """Cases per second."""
         return self.cases / self.seconds if self.seconds else 0.0
 
 
 class _Run:
-    """One target, run for a while."""
+    """The state of one run of a target."""
 
     def __init__(
         self,
         target: Target,
         deadline: Deadline,
-        most_cases: int | None,
+        max_cases: int | None,
         directory: Path,
         progress: Callable[[Report], None],
         guided: bool,
@@ -84,12 +91,12 @@ class _Run:
         self.target = target
         self.guided = guided
         self.deadline = deadline
-        self.most_cases = most_cases
+        self.max_cases = max_cases
         self.directory = directory
         self.progress = progress
         self.report = Report(target.name)
         self.failing: tuple[Any, Exception] | None = None
-        """What failed and is not stored yet: at the end of a round, the shrunk case."""
+        """The latest failure that is not stored yet. At the end of a round, this is the shrunk case."""
         self._failed: dict[str, Exception] = {}
         self._shrink_until = 0.0
         self._start = time.monotonic()
@@ -99,13 +106,15 @@ class _Run:
 
     @property
     def over(self) -> bool:
-        """Whether the run's time is up, or its cases are done."""
-        done = self.most_cases is not None and self.report.cases >= self.most_cases
+        """Whether the run has reached its time limit or its number of cases."""
+        done = self.max_cases is not None and self.report.cases >= self.max_cases
         return done or self.deadline.over
 
-    def go(self, session: Session, seeds: random.Random) -> None:
-        """Rounds to the end, or to the first failure of a session that does not learn."""
-        guide = self._guide(session, seeds.getrandbits(32)) if self.guided else None
+    def run_rounds(self, session: Session, seeds: random.Random) -> None:
+        """Run until the limit, or until the first failure if the session has no `learn` method."""
+        guide = None
+        if self.guided:
+            guide = self._guide(session, seeds.getrandbits(32))
         try:
             while not self.over:
                 if self._round_fails(session, seeds.getrandbits(32), guide):
@@ -114,16 +123,17 @@ class _Run:
                         break
                 self.progress(self.report)
         finally:
-            self.report.summary = getattr(session, "summary", str)()
+            if summary := getattr(session, "summary", None):
+                self.report.summary = summary()
 
     def _guide(self, session: Session, seed_: int) -> Guide:
         edges = getattr(session, "edges", None)
         if edges is not None:
             edges.take()
         if edges is None or not edges.reached:
-            raise NotCounting(
-                f"the program under {self.target.name} does not count its edges; "
-                "build a corosync with tools/sanitized-corosync and name it in COROSYNC"
+            raise NoCoverage(
+                f"target {self.target.name} reports no edge coverage; "
+                "set COROSYNC to an instrumented daemon, as described in fuzz/README.md"
             )
         return Guide(edges, self.directory / self.target.name / "guided", seed_)
 
@@ -139,17 +149,17 @@ class _Run:
     def _round(self, session: Session, seed_: int, guide: Guide | None) -> None:
         self.failing = None
         self._failed.clear()
-        examples = ROUND if self.target.machine is None else ROUND_OF_MACHINE
-        if self.most_cases is not None:
-            examples = min(examples, self.most_cases - self.report.cases)
-        how = _how(self.target, examples, self._database)
+        examples = CASES_PER_ROUND if self.target.machine is None else MACHINE_CASES_PER_ROUND
+        if self.max_cases is not None:
+            examples = min(examples, self.max_cases - self.report.cases)
+        options = _settings(self.target, examples, self._database)
         if self.target.machine is not None:
-            self._round_of_machine(session, seed_, how)
+            self._round_of_machine(session, seed_, options)
             return
         unknown_part = getattr(session, "unknown_part", lambda case: case)
 
         @seed(seed_)
-        @settings(how)
+        @settings(options)
         @given(self.target.cases)
         def property_holds(case: Any) -> None:
             if self._failed or not self.over:
@@ -158,13 +168,13 @@ class _Run:
         if guide is None:
             property_holds()
             return
-        try_out: Any = property_holds  # hypothesis adds the attribute, and no type for it
-        for _ in range(ROUND):
+        try_out: Any = property_holds  # The `hypothesis` attribute is not typed.
+        for _ in range(CASES_PER_ROUND):
             if self.over:
                 break
             guide.step(try_out.hypothesis.fuzz_one_input)
 
-    def _round_of_machine(self, session: Session, seed_: int, how: settings) -> None:
+    def _round_of_machine(self, session: Session, seed_: int, options: settings) -> None:
         assert self.target.machine is not None
         cases: list[Any] = []
 
@@ -174,17 +184,16 @@ class _Run:
             self.progress(self.report)
 
         try:
-            run_machine(self.target.machine(session, ended), how, seed_)
+            run_machine(self.target.machine(session, ended), options, seed_)
         except Exception as error:
-            # hypothesis ends with the shrunk case.
+            # The last case that hypothesis runs is the shrunk one.
             self.failing = cases[0], error
             raise
 
     def _check(self, session: Session, case: Any) -> None:
         key = repr(case)
         if self._failed:
-            # Shrinking: what has failed stays failed, even where a race would let it pass, and there is an
-            # end.
+            # While shrinking, reuse earlier failures, so that a race cannot make a case look flaky.
             if key in self._failed:
                 self.failing = case, self._failed[key]
                 raise self._failed[key]
@@ -192,11 +201,11 @@ class _Run:
                 return
         self._count()
         try:
-            with under_way(self.case_file, case), self.deadline.case(HANGING):
+            with recording_case(self.case_file, case), self.deadline.case(CASE_TIMEOUT):
                 session.check(case)
         except Exception as error:
             if not self._failed and not isinstance(error, Gone):
-                self._shrink_until = min(time.monotonic() + SHRINKING, self.deadline.until)
+                self._shrink_until = min(time.monotonic() + SHRINK_TIMEOUT, self.deadline.until)
             self._failed[key] = error
             self.failing = case, error
             raise
@@ -207,26 +216,28 @@ class _Run:
         self.report.seconds = time.monotonic() - self._start
 
     def _record(self, session: Session) -> None:
-        """Let the session learn from what failed, see how often it repeats, and store it."""
+        """Pass the failure to the session's `learn`, measure how often it repeats, and store it."""
         assert self.failing is not None
         case, error = self.failing
-        words = ""
+        comment = ""
         if learn := getattr(session, "learn", None):
-            case, words = learn(case, self.deadline.until)
+            case, comment = learn(case, self.deadline.until)
             self.failing = case, error
-        gone = isinstance(error, Gone)
-        repetition = Repetition(0, 0) if gone else repeat(session, case, self.deadline)
-        self._store(case, f"{words}\n{words_of(error)}", repetition)
+        if isinstance(error, Gone):
+            repetition = Repetition(0, 0)
+        else:
+            repetition = repeat(session, case, self.deadline)
+        self._store(case, f"{comment}\n{short_traceback(error)}", repetition)
 
-    def _store(self, case: Any, words: str, repetition: Repetition) -> None:
-        self.report.failures.append(store(self.target.name, case, words, repetition, self.directory))
+    def _store(self, case: Any, description: str, repetition: Repetition) -> None:
+        self.report.failures.append(store(self.target.name, case, description, repetition, self.directory))
         self.failing = None
 
     def end(self) -> Report:
-        """Store what is left when the time is up. Gives the report."""
+        """Store a failure that the deadline interrupted, and return the report."""
         if self.failing:
             case, error = self.failing
-            self._store(case, f"{_CUT_SHORT}\n{words_of(error)}", Repetition(1, 1))
+            self._store(case, f"{_CUT_SHORT}\n{short_traceback(error)}", Repetition(1, 1))
         self.report.seconds = time.monotonic() - self._start
         return self.report
 
@@ -241,47 +252,55 @@ def fuzz(
     progress: Callable[[Report], None] = lambda report: None,
     guided: bool = False,
 ) -> Report:
-    """Run a target for that many minutes, or until it has checked that many cases.
+    """Run a target, and return a report. KeyboardInterrupt also stops the run and returns a report.
 
-    With `guided`, cases that reach something new are stored and changed. Raises `NotCounting` where nothing
-    counts what a case reaches.
+    Args:
+        target: The target to run.
+        minutes: The time limit.
+        directory: Where the corpus and the failures are stored.
+        cases: The maximum number of cases.
+        first_seed: The seed from which the seed of each round is derived.
+        progress: Called with the current report after each case.
+        guided: Whether to use edge coverage to select cases.
 
-    The report names the failures, which are stored in `directory`. An interrupt from the keyboard ends the
-    run with a report, too.
+    Raises:
+        NoCoverage: If `guided` is true, but the program under test is not instrumented.
     """
     deadline = Deadline(minutes * 60)
     run = _Run(target, deadline, cases, directory, progress, guided)
-    run.report.failures += left_behind(target, directory)
+    run.report.failures += recover_crashed_cases(target, directory)
     with warnings.catch_warnings(), deadline.enforced():
-        # hypothesis prints a failing case, however long it is.
+        # Failing cases can be very long, and hypothesis warns when it prints one.
         warnings.filterwarnings("ignore", "Generating overly large repr")
         try:
             with opened(target, directory) as session:
-                run.go(session, random.Random(first_seed))
+                run.run_rounds(session, random.Random(first_seed))
         except KeyboardInterrupt:
             run.report.interrupted = True
         except BaseException:
-            # An alarm in the middle of other code may end as any exception.
-            if not deadline.rang:
+            # The interrupted code may have converted `OutOfTime` to any other exception.
+            if not deadline.interrupted:
                 raise
     return run.end()
 
 
-def _how(target: Target, examples: int, database: ExampleDatabase | None) -> settings:
-    phases = [Phase.reuse, Phase.generate, *([Phase.shrink] if target.shrinks else [])]
+def _settings(target: Target, examples: int, database: ExampleDatabase | None) -> settings:
+    phases = [Phase.reuse, Phase.generate]
+    if target.shrinks:
+        phases.append(Phase.shrink)
     return settings(_QUIET, max_examples=examples, database=database, phases=phases)
 
 
 def run_examples(target: Target, session: Session, examples: int, seed_: int) -> None:
-    """A fixed number of cases, without a corpus: for tests. Raises what fails."""
-    how = _how(target, examples, None)
+    """Run a fixed number of cases without a corpus, and let a failure propagate. This is for tests."""
+    options = _settings(target, examples, None)
     if target.machine is not None:
-        run_machine(target.machine(session, lambda case: None), how, seed_)
+        run_machine(target.machine(session, lambda case: None), options, seed_)
         return
     unknown_part = getattr(session, "unknown_part", lambda case: case)
 
     @seed(seed_)
-    @settings(how)
+    @settings(options)
     @given(target.cases)
     def property_holds(case: Any) -> None:
         session.check(unknown_part(case))
@@ -289,7 +308,7 @@ def run_examples(target: Target, session: Session, examples: int, seed_: int) ->
     property_holds()
 
 
-def run_machine(machine: type[RuleBasedStateMachine], how: settings, seed_: int) -> None:
-    """Run a state machine. Raises what fails, shrunk."""
+def run_machine(machine: type[RuleBasedStateMachine], options: settings, seed_: int) -> None:
+    """Run a state machine, and let its shrunk failure propagate."""
     seed(seed_)(machine)
-    run_state_machine_as_test(machine, settings=settings(how, stateful_step_count=STEPS))
+    run_state_machine_as_test(machine, settings=settings(options, stateful_step_count=MAX_MACHINE_STEPS))

@@ -1,8 +1,8 @@
-"""What a fuzz target is, and where targets come from: `fuzz/targets`, or a file of one's own.
+"""The definition of a fuzz target, and functions to load targets from `fuzz/targets` or from a file.
 
-Strategy: a target is a property, the cases to try it with, and a session that checks them. A
-module of `fuzz/targets` lists its targets in `TARGETS`. A file of one's own may do the same, or just define
-`CASES`, a hypothesis strategy, and `check(case)`, which raises if the property does not hold.
+A target consists of a property, a strategy for cases, and a session that checks the cases. Each module in
+`fuzz/targets` lists its targets in `TARGETS`. A user's file can do the same, or define just `CASES`, a
+hypothesis strategy, and `check(case)`, which raises if the property does not hold.
 """
 
 from __future__ import annotations
@@ -37,99 +37,102 @@ MODULES: Final = (
 
 
 class Gone(Exception):
-    """What a session checks has ended, and the session cannot start it again. So the run stops."""
+    """The program under test has exited and the session cannot restart it, so the run must stop."""
 
 
 class Session(Protocol):
-    """Checks cases, for as long as its context manager is open."""
+    """Checks cases while its context manager is open."""
 
     def check(self, case: Any) -> None:
-        """Raise if the property does not hold for this case. Raises `Gone` if no more can be checked."""
+        """Raise if the property does not hold for this case. Raise `Gone` to stop the run."""
 
 
 class MeasuringSession(Session, Protocol):
-    """A session that reports what it measured."""
+    """A session that adds its own measurements to the report."""
 
     def summary(self) -> str:
-        """What was measured, in a line."""
+        """Return the measurements as human-readable text."""
 
 
 class SteeringSession(Session, Protocol):
-    """A session that sees which edges of the daemon's code a case takes, so that a run can be guided."""
+    """A session that collects edge coverage, which guided runs need."""
 
     edges: Edges | None
-    """None if there is nothing to count them."""
+    """None if coverage is not available."""
 
 
 class LearningSession(Session, Protocol):
-    """A session that can go on after a failure.
+    """A session that can continue after a failure.
 
-    What it has learnt changes what a run tries, and never what `check` does with a case.
+    Known failures affect which cases a run tries, but never how `check` treats a case.
     """
 
     def keep_in(self, directory: Path) -> None:
-        """Go on with what earlier runs learnt, and keep what this one learns, in this directory."""
+        """Load the known failures from `directory`, and save new ones there."""
 
     def unknown_part(self, case: Any) -> Any:
-        """The case without what is known to fail. A run checks this; a replay checks the whole case."""
+        """Return the case without the parts that are known to fail. Runs use this, but replays do not."""
 
     def learn(self, case: Any, until: float) -> tuple[Any, str]:
-        """Count this as known.
+        """Record a failure as known.
 
-        Gives the case, made smaller while `time.monotonic()` is before `until`, and a comment on it.
+        Args:
+            case: The failing case.
+            until: The `time.monotonic()` deadline for shrinking it.
+
+        Returns:
+            The shrunk case, and a comment for the stored failure.
         """
 
     def label(self, case: Any) -> str:
-        """What is known of this case, for reports; "" for nothing."""
+        """Describe the known failures that this case contains, or return "" if there are none."""
 
 
 @dataclass(frozen=True)
 class Target:
-    """A property, the cases to try it with, and what they are checked on."""
+    """A property, a strategy for cases, and a session that checks them."""
 
     name: str
     property: str
-    """The property in words: the module's docstring."""
+    """A description of the property, usually the module's docstring."""
     cases: SearchStrategy[Any]
     session: Callable[[], AbstractContextManager[Session]]
     examples: int = 100
-    """Cases in the normal tests, for each seed."""
+    """The number of cases per seed in the test suite."""
     needs_corosync: bool = False
     shrinks: bool = True
-    """Whether hypothesis makes failures smaller. A session that does so itself is faster."""
+    """Whether hypothesis shrinks failures. Set this to False if the session's `learn` does it faster."""
     machine: Callable[[Any, Callable[[Any], None]], type[RuleBasedStateMachine]] | None = None
-    """For cases that a state machine draws step by step: makes the machine, given a session and a function
-    that is called with each whole case at its end."""
+    """A factory for a state machine that generates cases step by step. It takes a session, and a callback to
+    call with each completed case."""
     names: Mapping[str, Any] = field(default_factory=dict)
-    """Names that the `repr` of a case may use besides those of `strategies.cases`."""
+    """Names that the `repr` of a case may use in addition to those in `strategies.cases`."""
 
 
 class NoTarget(Exception):
-    """There is no such target, or a file does not define one. The text says what is missing."""
+    """The target does not exist, or a file does not define one."""
 
 
 def find_targets() -> dict[str, Target]:
-    """The targets of `fuzz.targets`, by name."""
+    """Return the built-in targets by name."""
     modules = [importlib.import_module(f"fuzz.targets.{name}") for name in MODULES]
     return {target.name: target for module in modules for target in module.TARGETS}
 
 
 def find_target(name: str) -> Target:
-    """The target of that name, or the one in the file of that name ("my_target.py"). Raises `NoTarget`."""
+    """Return a built-in target, or load one if the name ends in ".py". Raise `NoTarget` on failure."""
     if name.endswith(".py"):
         return load_target(Path(name))
     targets = find_targets()
     if name not in targets:
-        raise NoTarget(
-            f"no target {name!r}; the targets are {', '.join(targets)}, or name a file ending in .py"
-        )
+        raise NoTarget(f"unknown target {name!r}; expected a .py file or one of {', '.join(targets)}")
     return targets[name]
 
 
 def load_target(path: Path) -> Target:
-    """The target that a file defines. It is called as the file is. Raises `NoTarget`."""
+    """Load the target that a file defines, and name it after the file. Raise `NoTarget` on failure."""
     if not path.is_file():
-        raise NoTarget(f"there is no file {path}")
+        raise NoTarget(f"no such file: {path}")
     directory = str(path.resolve().parent)
     if directory not in sys.path:
         sys.path.insert(0, directory)
@@ -141,7 +144,7 @@ def load_target(path: Path) -> Target:
     if missing:
         raise NoTarget(
             f"{path} does not define {' and '.join(missing)}: a target needs CASES, a hypothesis strategy, "
-            "and check(case), which raises where the property does not hold"
+            "and check(case), which raises if the property does not hold"
         )
     session = SimpleNamespace(check=names["check"])
     return Target(

@@ -1,10 +1,11 @@
 /*
- * Records the edges that an instrumented program takes: one byte each, in a file that another process maps.
+ * An edge coverage runtime for `python -m fuzz --guided`. It marks each edge that an instrumented program takes in
+ * the file named by COROSYNC_EDGES, which the fuzzer also maps. Without that variable, nothing is recorded.
  *
- * gcc calls __sanitizer_cov_trace_pc() at every edge (-fsanitize-coverage=trace-pc). An edge is the pair of this call's
- * return address and the one before, folded into EDGES slots. The addresses must be the same in every run, so the
- * program is started without address space randomisation. Only the thread that loaded this library counts: the
- * other threads do not depend on a client. Without COROSYNC_EDGES nothing is written.
+ * With -fsanitize-coverage=trace-pc, gcc calls __sanitizer_cov_trace_pc() in every basic block. An edge is a pair of
+ * consecutive return addresses, hashed into EDGES one-byte slots. Addresses must be the same in every run, so the
+ * program must run without address space randomization. Only the thread that loaded this library is recorded,
+ * because corosync's other threads do not handle client input.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -17,15 +18,15 @@ enum { EDGES = 1 << 16 };
 
 static uint8_t unused[EDGES];
 static uint8_t *taken = unused;
-static __thread uintptr_t before;
-static __thread int counts;
+static __thread uintptr_t previous;
+static __thread int is_recording;
 
 __attribute__((constructor)) static void map_edges(void)
 {
 	const char *path = getenv("COROSYNC_EDGES");
 	int file = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
 
-	counts = 1;
+	is_recording = 1;
 	if (file < 0)
 		return;
 	if (lseek(file, 0, SEEK_END) >= EDGES) {
@@ -40,9 +41,9 @@ void __sanitizer_cov_trace_pc(void)
 {
 	uintptr_t here = (uintptr_t)__builtin_return_address(0);
 
-	if (!counts)
+	if (!is_recording)
 		return;
 	here = (here >> 4) ^ (here << 12);
-	taken[(here ^ before) % EDGES] = 1;
-	before = here >> 1;
+	taken[(here ^ previous) % EDGES] = 1;
+	previous = here >> 1;
 }

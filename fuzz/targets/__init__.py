@@ -1,1 +1,1 @@
-"""The fuzz targets, one module each. A module opens with its property and lists its targets in `TARGETS`."""
+"""The fuzz targets. Each module's docstring states its property, and `TARGETS` lists its targets."""

@@ -1,11 +1,11 @@
-"""Whatever a server writes into messages and rings, the client gives a value or a `CsError`, and comes back.
+"""Whatever a server writes into messages and rings, the client returns a value or raises a `CsError`.
 
-It allocates no more than the bytes that are there are worth, and keeps none of it.
+The client's memory use must be proportional to the input, and must be freed afterwards.
 
-A case is a burst of a thousand variants of one message or one ring, and each variant counts as a state. So
-`python -m fuzz client --cases 10000` is a campaign of ten million. Messages go through everything that a
-handle does with an answer or an event. Rings are read and written to as a connection does. The files of a
-ring are not cut here: `hostile-server` does that, with whole connections and a hundred times slower.
+A case is a burst of 1,000 variants of one message or ring, and each variant counts as a state, so
+`python -m fuzz client --cases 10000` checks ten million states. Messages are decoded as a handle decodes
+responses and events. Rings are read and written as a connection does. Files are not truncated here;
+`hostile-server` does that with complete connections, about 100 times more slowly.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ from votequorum_ipc.wire import SERVICES, Kind, Layout, message_id, reply_error
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import RING_HEADER
 
-MEMORY: Final = 64 * 1024
-"""Bytes that a state may take whatever its size: an error with its traceback, a tuple, a copy of a chunk."""
+MAX_BASE_MEMORY: Final = 64 * 1024
+"""Bytes that any state may allocate, for an exception with its traceback, a tuple or a copy of a chunk."""
 
-MEMORY_A_BYTE: Final = 130
-"""Bytes of Python objects that a byte of a message may turn into. A member of 8 bytes takes some 120."""
+MAX_MEMORY_PER_BYTE: Final = 130
+"""Bytes that may be allocated per byte of input. An 8-byte member entry takes about 120."""
 
-KEPT: Final = 64 * 1024
-"""Bytes that may be left when a burst is over: what the interpreter itself keeps ready."""
+MAX_RETAINED_MEMORY: Final = 64 * 1024
+"""Bytes that may remain allocated after a burst, to allow for the interpreter's free lists."""
 
-READS: Final = 4
-"""Chunks that are taken from a ring in one state, at most."""
+MAX_READS: Final = 4
+"""The maximum number of chunks to read from a ring in one state."""
 
 _SEMAPHORE: Final = offset_of(RING_HEADER, "posted_sem")
 
@@ -53,25 +53,25 @@ EVENT_DECODERS: Final[dict[str, dict[int, Callable[[bytes], Any]]]] = {
     "votequorum": dict(votequorum.EVENT_DECODERS),
     "quorum": dict(quorum.EVENT_DECODERS),
 }
-"""What handles do with the events of a service, by the event's id."""
+"""The handles' event decoders, by service and event id."""
 
 
 class ClientFailed(AssertionError):
-    """The client did not stand a state."""
+    """The client raised an unexpected exception or used too much memory."""
 
 
 class ClientEnd:
-    """A session."""
+    """The session of this target."""
 
     def __init__(self, directory: Path) -> None:
         self._stem = str(directory / "ring")
         self.counts: collections.Counter[str] = collections.Counter()
-        """How many states came to what: "frames read", "frames: MessageError"..."""
-        self.most_memory = 0
+        """The number of states with each outcome, such as "frames: read" or "frames: MessageError"."""
+        self.peak_memory = 0
         self.longest = 0.0
 
     def check(self, case: FrameBurst | RingBurst) -> None:
-        """Go through all states of a burst. Raises `ClientFailed` for the first that does not hold."""
+        """Check every state of a burst, and raise `ClientFailed` for the first one that fails."""
         tracemalloc.start()
         try:
             before, _ = tracemalloc.get_traced_memory()
@@ -84,26 +84,26 @@ class ClientEnd:
             kept = tracemalloc.get_traced_memory()[0] - before
         finally:
             tracemalloc.stop()
-        if kept > KEPT:
+        if kept > MAX_RETAINED_MEMORY:
             raise ClientFailed(f"{kept} bytes are still allocated after the burst")
 
     def _state(self, kind: str, act: Callable[[], object], size: int, state: object) -> None:
-        """Let the client act in one state, and look at what came of it."""
+        """Call `act` for one state, and check its outcome and memory use."""
         tracemalloc.reset_peak()
         before, _ = tracemalloc.get_traced_memory()
         start = time.perf_counter()
         try:
             outcome = act()
-            told = "nothing" if outcome is None else "read"
+            result = "nothing" if outcome is None else "read"
         except CsError as error:
-            told = type(error).__name__
+            result = type(error).__name__
         except Exception as error:
             raise ClientFailed(f"{type(error).__name__}: {error}, from {state!r}") from error
         self.longest = max(self.longest, time.perf_counter() - start)
         memory = tracemalloc.get_traced_memory()[1] - before
-        self.most_memory = max(self.most_memory, memory)
-        self.counts[f"{kind}: {told}"] += 1
-        if memory > MEMORY + MEMORY_A_BYTE * size:
+        self.peak_memory = max(self.peak_memory, memory)
+        self.counts[f"{kind}: {result}"] += 1
+        if memory > MAX_BASE_MEMORY + MAX_MEMORY_PER_BYTE * size:
             raise ClientFailed(f"{memory} bytes were allocated for {size} bytes, from {state!r}")
 
     # --- messages ---
@@ -111,7 +111,7 @@ class ClientEnd:
     def _frames(self, case: FrameBurst) -> None:
         read = receiver(case.frame.service, case.frame.layout)
         with contextlib.suppress(CsError):
-            read(case.frame.data)  # what is compiled on first use is compiled now
+            read(case.frame.data)  # Fill lazy caches before measuring memory.
         for data in case.variants():
             self._state("frames", functools.partial(read, data), len(data), data)
 
@@ -128,18 +128,18 @@ class ClientEnd:
         shared = {
             part: _map(stack, path) for part, path in zip(("header", "data"), server.paths, strict=True)
         }
-        honest = {part: bytes(mapping) for part, mapping in shared.items()}
-        for lies in case.variants(client.words):
+        original = {part: bytes(mapping) for part, mapping in shared.items()}
+        for corruptions in case.variants(client.words):
             for part, mapping in shared.items():
-                mapping[:] = honest[part]
-            for lie in lies:
-                _overwrite(shared, lie)
-            self._state("rings", functools.partial(use, client), client.max_msg_size, lies)
+                mapping[:] = original[part]
+            for corruption in corruptions:
+                _overwrite(shared, corruption)
+            self._state("rings", functools.partial(use, client), client.max_msg_size, corruptions)
         for part, mapping in shared.items():
-            mapping[:] = honest[part]
+            mapping[:] = original[part]
 
     def summary(self) -> str:
-        """How many states there were, what came of them, and what they cost."""
+        """Summarize the number of states, their outcomes, and the peak memory and time."""
         kinds: collections.Counter[str] = collections.Counter()
         for outcome, count in self.counts.items():
             kinds[outcome.partition(":")[0]] += count
@@ -147,12 +147,12 @@ class ClientEnd:
         return (
             f"{kinds.total():,} states: {kinds['frames']:,} frames and {kinds['rings']:,} rings\n"
             f"{outcomes}\n"
-            f"at most {self.most_memory:,} bytes for a state; the longest took {self.longest * 1000:.1f} ms"
+            f"at most {self.peak_memory:,} bytes for a state; the longest took {self.longest * 1000:.1f} ms"
         )
 
 
 def receiver(service: str, layout: Layout) -> Callable[[bytes], Any]:
-    """What a handle does with bytes that come where this message is expected."""
+    """Return a function that processes bytes as a handle does when it expects this message."""
     if service == "setup":
         return layout.decode
     if layout.kind is not Kind.EVENT:
@@ -168,11 +168,11 @@ def receiver(service: str, layout: Layout) -> Callable[[bytes], Any]:
 
 
 def use(ring: Ring) -> bytes | None:
-    """What a connection does with a ring."""
+    """Read from and write to a ring as a connection does. Return the last message read."""
     ring.check_length()
     ring.queued()
     last = None
-    for _ in range(READS):
+    for _ in range(MAX_READS):
         message = ring.read()
         if message is None:
             break
@@ -187,18 +187,19 @@ def _map(stack: contextlib.ExitStack, path: str) -> mmap.mmap:
         return stack.enter_context(contextlib.closing(mmap.mmap(file.fileno(), 0)))
 
 
-def _overwrite(shared: dict[str, mmap.mmap], lie: tuple[str, int, int]) -> None:
-    part, word, value = lie
+def _overwrite(shared: dict[str, mmap.mmap], corruption: tuple[str, int, int]) -> None:
+    part, word, value = corruption
     start = word * WORD
     if part == "semaphore":
-        part, start = "header", _SEMAPHORE + word * WORD
+        part = "header"
+        start += _SEMAPHORE
     shared[part][start : start + WORD] = value.to_bytes(WORD, sys.byteorder)
 
 
 @contextlib.contextmanager
 def _session() -> Iterator[ClientEnd]:
-    frozen = gc.get_freeze_count()  # by the tests, which go on
-    gc.freeze()  # so that a collection looks at what a burst has made, and at nothing else
+    frozen = gc.get_freeze_count()  # The test suite may have frozen objects already.
+    gc.freeze()  # Make each collection scan only the objects that a burst created.
     with tempfile.TemporaryDirectory(prefix="fuzz-client-", dir="/dev/shm") as directory:
         yield ClientEnd(Path(directory))
     if not frozen:

@@ -1,10 +1,8 @@
-"""What was encoded decodes to the same; any bytes decode to a value, or to a `MessageError` that names a
-field.
+"""Encoding round-trips, and any bytes decode to a value or raise a `MessageError` that names a field.
 
-Besides: construct's own interpreter and the functions that are derived from the same declaration agree on
-every value and every byte; a message with one lie in it is refused, unless the lie is one that its layout
-cannot know; padding means nothing; and what a message claims costs no memory that is not there in its
-bytes.
+In addition, `Layout.decode` and `Layout.encode` must agree with the layout's `construct`. A mutated message
+must be rejected if the layout can detect the mutation. Padding must not affect the result. Memory use must
+depend on the length of a message, not on the counts that it claims.
 """
 
 from __future__ import annotations
@@ -19,27 +17,25 @@ from hypothesis import strategies as st
 from fuzz.target import Target
 from protocol_specs.frames import layout_of, load
 from votequorum_ipc.errors import MessageError
-from votequorum_ipc.strategies.anatomy import Lie
 from votequorum_ipc.strategies.messages import MESSAGES, AlmostValid, Frame, almost_valid, arbitrary, valid
+from votequorum_ipc.strategies.mutations import Lie
 from votequorum_ipc.wire import SERVICES, Layout, message_id, reply_error
 
-REFUSED: Final = {Lie.SIZE, Lie.COUNT, Lie.ID, Lie.TERMINATOR}
-"""Lies that every layout finds out."""
+ALWAYS_REJECTED: Final = {Lie.SIZE, Lie.COUNT, Lie.ID, Lie.TERMINATOR}
+"""The mutations that every layout must detect."""
 
-MEMORY_A_BYTE: Final = 100
-"""Bytes of Python objects that a byte of a message may turn into: a list of numbers takes some 40 for each
-4.
-"""
+MAX_MEMORY_PER_BYTE: Final = 100
+"""Bytes that may be allocated per byte of input. A 4-byte number in a list takes about 40."""
 
-MEMORY: Final = 32 * 1024
-"""Bytes that a message may take besides: its tuple, its error."""
+MAX_BASE_MEMORY: Final = 32 * 1024
+"""Bytes that any message may allocate, for its result tuple or its exception."""
 
 
 class Codec:
-    """A session."""
+    """The session of this target."""
 
     def check(self, case: Frame | AlmostValid | bytes) -> None:
-        """Decode the case, and if it is any message at all, encode it again."""
+        """Check the properties that apply to this kind of case."""
         match case:
             case Frame():
                 self._valid(case)
@@ -47,7 +43,7 @@ class Codec:
                 self._almost_valid(case)
             case bytes():
                 for layout in MESSAGES.values():
-                    decode_or_complain(layout, case)
+                    check_decoding(layout, case)
                 self._headers(case)
 
     def _valid(self, frame: Frame) -> None:
@@ -58,12 +54,12 @@ class Codec:
         assert frame.layout.construct.build({**header, **frame.fields}) == data
 
     def _almost_valid(self, case: AlmostValid) -> None:
-        decoded = in_bounded_memory(case.layout, case.data)
-        if case.lie in REFUSED:
+        decoded = decode_in_bounded_memory(case.layout, case.data)
+        if case.lie in ALWAYS_REJECTED:
             assert isinstance(decoded, MessageError), decoded
         if case.lie is Lie.PADDING:
             assert decoded == case.layout.decode(case.frame.data)
-        decode_or_complain(case.layout, case.data)
+        check_decoding(case.layout, case.data)
         self._headers(case.data)
 
     def _headers(self, data: bytes) -> None:
@@ -73,27 +69,27 @@ class Codec:
 
 
 def outcome(read: Any, data: bytes) -> Any:
-    """What reading gives: a value, or the `MessageError`."""
+    """Return the result of `read(data)`, or the `MessageError` that it raises."""
     try:
         return read(data)
     except MessageError as error:
         return error
 
 
-def in_bounded_memory(layout: Layout, data: bytes) -> Any:
-    """Decode, and see that it took no more memory than the message is worth."""
+def decode_in_bounded_memory(layout: Layout, data: bytes) -> Any:
+    """Decode a message, and check that memory use is proportional to its length."""
     tracemalloc.start()
     try:
         decoded = outcome(layout.decode, data)
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert peak <= MEMORY + MEMORY_A_BYTE * len(data), peak
+    assert peak <= MAX_BASE_MEMORY + MAX_MEMORY_PER_BYTE * len(data), peak
     return decoded
 
 
-def decode_or_complain(layout: Layout, data: bytes) -> None:
-    """Decode; what decodes must mean the same to construct, and what does not must name a field."""
+def check_decoding(layout: Layout, data: bytes) -> None:
+    """Check that `decode` either agrees with construct's `parse`, or raises an error that names a field."""
     decoded = outcome(layout.decode, data)
     if isinstance(decoded, MessageError):
         assert decoded.field
@@ -104,8 +100,10 @@ def decode_or_complain(layout: Layout, data: bytes) -> None:
 
 
 def plain(value: Any) -> Any:
-    """A value without the types that construct has for structures and lists."""
-    return tuple(value) if isinstance(value, list) and not hasattr(value, "_fields") else value
+    """Convert construct's `ListContainer` to the tuple that `decode` returns."""
+    if isinstance(value, list):
+        return tuple(value)
+    return value
 
 
 @contextlib.contextmanager
@@ -114,9 +112,9 @@ def _session() -> Iterator[Codec]:
     for service in SERVICES:
         for frame in load(service):
             layout = layout_of(service, frame)
-            # A response with an error has noise behind its header.
+            # The body of an error response is uninitialized data.
             if layout is not None and ("error" not in layout.fields or reply_error(frame.data) in (0, 1)):
-                decode_or_complain(layout, frame.data)
+                check_decoding(layout, frame.data)
                 assert not isinstance(outcome(layout.decode, frame.data), MessageError), frame
     yield codec
 

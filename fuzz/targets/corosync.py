@@ -1,14 +1,14 @@
-"""Whatever an accepted client does, corosync lives, and serves its other clients within 5 s.
+"""Whatever an authorized client does, corosync survives and serves its other clients within 5 s.
 
-A case is a sequence of steps: connections to votequorum, quorum, cmap and cfg; valid and malformed
-requests; chunks, doorbells and counters that do not match; damage to shared memory; handshakes that are
-broken off; early closes. After each sequence another client asks, first while the attacker's connections
-are open, then after they have closed. The case fails if the daemon is dead, hangs, or refuses that client.
+A case is a sequence of steps: connections to corosync's services; valid and malformed requests; mismatched
+chunks, notification bytes and counters; corruption of shared memory; aborted handshakes; and early
+disconnects. After each sequence another client sends a query, first while the attacker's connections are
+open and again after they are closed. The case fails if the daemon has died, hangs or refuses that client.
 
-The daemon runs in its own namespaces (`tests/real`), with a memory limit, and is started again after it
-has died. If a daemon that has seen other sequences fails, the sequence is tried again on fresh daemons. If
-they pass, the failure may need something that came before. So everything that the daemon has seen is
-performed again on a fresh one. If that passes too, it is written to `unrepeated.txt`.
+The daemon runs in its own namespaces (`tests/real`) with a memory limit, and is restarted when it dies. If a
+daemon fails after it has seen other sequences, the last one is retried on fresh daemons. If those survive,
+the failure may depend on earlier sequences, so the daemon's whole history is replayed. If that passes too,
+the history is written to `unrepeated.txt`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from typing import Final, Literal
 
 from fuzz.edges import Edges, edges_of_daemons
 from fuzz.findings import resembled
-from fuzz.known import Known, honestly, what_matters
+from fuzz.known import Known, signature, without_damage
 from fuzz.target import Target
 from protocol_specs import conversations
 from tests.real import leftovers
@@ -38,33 +38,33 @@ from votequorum_ipc.fuzzing.attacker import Attacker, is_served
 from votequorum_ipc.strategies.attacks import attacks
 from votequorum_ipc.strategies.steps import Close, Connect, Step
 
-PATIENCE: Final = 5.0
-"""Seconds within which corosync serves another client."""
+PROBE_TIMEOUT: Final = 5.0
+"""Seconds within which corosync must serve another client."""
 
-DYING: Final = 3.0
-"""Seconds that a daemon may take from its first missed answer to its end: it writes a black box first."""
+EXIT_TIMEOUT: Final = 3.0
+"""Seconds that a crashing daemon may take to exit. It writes its blackbox first."""
 
-MEMORY: Final = 1 << 30
-"""Bytes of address space that the daemon may use more than it does when it is ready."""
+MAX_EXTRA_MEMORY: Final = 1 << 30
+"""Bytes of address space that the daemon may allocate after start-up."""
 
 TRIALS: Final = 3
-"""How often to try what depends on who is faster."""
+"""The number of attempts for a failure that may be a race condition."""
 
-SHORTENING: Final = 120.0
-"""Seconds to spend on leaving out steps, one after another."""
+SHRINK_TIMEOUT: Final = 120.0
+"""Seconds to spend on removing steps from a failing sequence."""
 
-REPEATING: Final = 25.0
-"""Seconds to spend on repeating a failure. A case that takes a minute counts as one that hangs."""
+REPEAT_TIMEOUT: Final = 25.0
+"""Seconds to spend on repeating a failure. This must stay well below `clock.CASE_TIMEOUT`."""
 
-NOTHING: Final = "nothing, this time and under strace"
+NOT_REPRODUCED: Final = "no failure under strace"
 
-CASES_A_DAEMON: Final = 100
+CASES_PER_DAEMON: Final = 100
 
 UNREPEATED: Final = "unrepeated.txt"
-"""The name of a file; see `Corosync.keep_in`."""
+"""The file for failures that could not be reproduced."""
 
 _SANITIZER: Final = re.compile(r"^.*(ERROR: \w+Sanitizer|runtime error): ", re.MULTILINE)
-_OBEYED: Final = re.compile(r"was shut down by sysadmin|Killed by node")
+_REQUESTED_SHUTDOWN: Final = re.compile(r"was shut down by sysadmin|Killed by node")
 
 
 class CorosyncFailed(AssertionError):
@@ -72,41 +72,43 @@ class CorosyncFailed(AssertionError):
 
 
 class Died(CorosyncFailed):
-    """It is dead."""
+    """The daemon has exited."""
 
 
 class Hung(CorosyncFailed):
-    """It is alive, and does not answer."""
+    """The daemon is running, but does not respond."""
 
 
 class Refused(CorosyncFailed):
-    """It is alive, and refuses another client."""
+    """The daemon is running, but refuses another client."""
 
 
 class Corosync:
-    """A session: one real daemon after the other."""
+    """A session for a real corosync, which is restarted as needed."""
 
     def __init__(self, daemon: Daemon, edges: Edges | None = None) -> None:
-        """`edges` are those of the daemons."""
         self.daemon = daemon
         self.edges = edges
         self.known = Known()
-        """What makes it fail."""
         self.journal: list[tuple[Step, ...]] = []
-        """What this daemon has seen."""
+        """The sequences performed since the daemon was started."""
         self._directory: Path | None = None
         self._histories: dict[tuple[Step, ...], tuple[Step, ...]] = {}
-        """For a sequence that fails only after others: all of them as one, which fails alone."""
+        """Maps a sequence that fails only after others to the combined sequence that reproduces it."""
 
     def keep_in(self, directory: Path) -> None:
-        """Keep what is known in this directory, and what does not fail again in unrepeated.txt."""
+        """Store known.json and unrepeated.txt in `directory`."""
         self._directory = directory
         self.known.keep_in(directory)
 
     def check(self, case: tuple[Step, ...]) -> None:
-        """Perform exactly these steps. Raises `CorosyncFailed` if a fresh daemon fails too, of them alone or
-        of all that the failed daemon has seen."""
-        if len(self.journal) >= CASES_A_DAEMON or not self.daemon.alive:
+        """Perform exactly these steps.
+
+        Raises:
+            CorosyncFailed: If the daemon fails, and a fresh daemon also fails on these steps or on the first
+                daemon's whole history.
+        """
+        if len(self.journal) >= CASES_PER_DAEMON or not self.daemon.alive:
             self.restart()
         failure = self.try_out(case)
         if failure is None:
@@ -114,20 +116,20 @@ class Corosync:
         sequences = self.journal
         self.restart()
         if len(sequences) > 1:
-            until = time.monotonic() + REPEATING
-            history = one_after_another(sequences)
-            repeated = self._fails_afresh(case, until, TRIALS)
-            if repeated is None and (repeated := self._fails_afresh(history, until, TRIALS)):
+            until = time.monotonic() + REPEAT_TIMEOUT
+            history = concatenate(sequences)
+            repeated = self._try_on_fresh_daemon(case, until, TRIALS)
+            if repeated is None and (repeated := self._try_on_fresh_daemon(history, until, TRIALS)):
                 self._histories[case] = history
             self.restart()
             if repeated is None:
-                self._write_down(failure, history)
+                self._save_unrepeated(failure, history)
                 return
             failure = repeated
         raise failure
 
     def try_out(self, steps: tuple[Step, ...]) -> CorosyncFailed | None:
-        """Perform the steps and see whether the daemon serves another client, before and after they end."""
+        """Perform the steps, and probe the daemon before and after disconnecting. Return any failure."""
         self.journal.append(steps)
         attacker = Attacker()
         with self.daemon.namespace():
@@ -137,37 +139,41 @@ class Corosync:
             finally:
                 attacker.close()
             failure = failure or failure_of(self.daemon)
-        return None if failure and self._obeyed() else failure
+        if failure and self._shut_down_on_request():
+            return None
+        return failure
 
-    def _obeyed(self) -> bool:
-        return not self.daemon.alive and bool(_OBEYED.search(self.daemon.log_tail(30)))
+    def _shut_down_on_request(self) -> bool:
+        return not self.daemon.alive and bool(_REQUESTED_SHUTDOWN.search(self.daemon.log_tail(30)))
 
     def summary(self) -> str:
-        """How much of the daemon was reached, where it counts that."""
-        self._end()
-        return f"{self.edges.reached:,} edges" if self._counts() and self.edges else ""
+        """Stop the daemon, and report its edge coverage if it is instrumented."""
+        self._stop()
+        if self.edges and self._has_coverage():
+            return f"{self.edges.reached:,} edges"
+        return ""
 
-    def _counts(self) -> bool:
+    def _has_coverage(self) -> bool:
         if self.edges:
             self.edges.take()
         return bool(self.edges and self.edges.reached)
 
-    def _end(self) -> None:
-        # A daemon that counts lines writes them down when it ends politely, which takes a second.
-        if self._counts() and self.daemon.alive:
+    def _stop(self) -> None:
+        # An instrumented daemon saves its line coverage only on a clean exit, which takes a second.
+        if self._has_coverage() and self.daemon.alive:
             self.daemon.stop()
         self.daemon.discard()
 
     def restart(self) -> None:
-        """A fresh daemon."""
-        self._end()
+        """Replace the daemon with a fresh one."""
+        self._stop()
         self.daemon.log.unlink(missing_ok=True)
         self.daemon.start()
         self.daemon.wait_ready()
         limit_memory(self.daemon.pid)
         self.journal = []
 
-    def _write_down(self, failure: CorosyncFailed, history: tuple[Step, ...]) -> None:
+    def _save_unrepeated(self, failure: CorosyncFailed, history: tuple[Step, ...]) -> None:
         if self._directory is None:
             return
         self._directory.mkdir(parents=True, exist_ok=True)
@@ -175,63 +181,69 @@ class Corosync:
             print(f"# {type(failure).__name__}: {failure}".replace("\n", "\n# "), file=file)
             print(f"STEPS = {history!r}\n", file=file)
 
-    # --- going on after a failure ---
+    # --- Continuing after a failure ---
 
     def unknown_part(self, case: tuple[Step, ...]) -> tuple[Step, ...]:
-        """The steps without those that complete a known combination of features."""
+        """Drop the steps that would complete a known combination of features."""
         return self.known.unknown_part(case)
 
     def label(self, case: tuple[Step, ...]) -> str:
-        """The known combinations of features that the steps have."""
+        """Describe the known combinations of features in the steps."""
         return self.known.label(case)
 
     def learn(self, case: tuple[Step, ...], until: float) -> tuple[tuple[Step, ...], str]:
-        """Count the combination of features as known, if the shortest sequence fails twice more. Gives that
-        sequence, and its last words."""
-        steps = self.shortened(self._histories.pop(case, case), until)
-        combination = what_matters(steps)
-        words = ""
+        """Shrink a failure, and record its features as known if it fails twice more.
+
+        Returns:
+            The shrunk sequence, and a report with the daemon's signals and log.
+        """
+        steps = self.shrink(self._histories.pop(case, case), until)
+        combination = signature(steps)
+        report = ""
         for _ in range(TRIALS):
             if time.monotonic() > until:
                 break
             self.restart()
-            words = self.last_words(steps)
-            if NOTHING not in words:
-                if self._fails_afresh(steps, until):
+            report = self.trace_failure(steps)
+            if NOT_REPRODUCED not in report:
+                if self._try_on_fresh_daemon(steps, until):
                     self.known.add(combination)
                 break
         self.restart()
-        words = f"features: {sorted(combination)}\n{words}"
-        known = resembled(words, self.daemon.config.transport)
-        return steps, f"looks like: {', '.join(known) or 'none of the findings'}\n{words}"
+        report = f"features: {sorted(combination)}\n{report}"
+        known = resembled(report, self.daemon.config.transport)
+        return steps, f"looks like: {', '.join(known) or 'none of the findings'}\n{report}"
 
-    def shortened(self, steps: tuple[Step, ...], until: float) -> tuple[Step, ...]:
-        """The steps without those that a fresh daemon fails without, as far as the time allows.
+    def shrink(self, steps: tuple[Step, ...], until: float) -> tuple[Step, ...]:
+        """Remove the steps that are not needed to make a fresh daemon fail, until the deadline.
 
-        Long stretches are left out first, then shorter ones, and then single steps, until each of them was
-        needed at its last trial: a daemon may win a race. In what remains, lies that do not matter are
-        replaced by the truth.
+        This removes long runs of steps first, then shorter ones. Single steps are retried until nothing
+        changes, because a race can make a step look necessary. Finally, it removes unnecessary transport
+        damage from the remaining steps.
         """
-        until = min(until, time.monotonic() + SHORTENING)
-        stretch = max(len(steps) // 2, 1)
-        while stretch:
-            before, index = steps, 0
+        until = min(until, time.monotonic() + SHRINK_TIMEOUT)
+        run_length = max(len(steps) // 2, 1)
+        while run_length:
+            before = steps
+            index = 0
             while index < len(steps) and time.monotonic() < until:
-                fewer = steps[:index] + steps[index + stretch :]
-                if fewer and self._fails_afresh(fewer, until):
+                fewer = steps[:index] + steps[index + run_length :]
+                if fewer and self._try_on_fresh_daemon(fewer, until):
                     steps = fewer
                 else:
-                    index += stretch
-            if stretch > 1 or steps == before:
-                stretch //= 2
+                    index += run_length
+            if run_length > 1 or steps == before:
+                run_length //= 2
         for index, step in enumerate(steps):
-            honest = (*steps[:index], honestly(step), *steps[index + 1 :])
-            if honest != steps and self._fails_afresh(honest, until, TRIALS):
-                steps = honest
+            simpler = (*steps[:index], without_damage(step), *steps[index + 1 :])
+            if simpler != steps and self._try_on_fresh_daemon(simpler, until, TRIALS):
+                steps = simpler
         return steps
 
-    def _fails_afresh(self, steps: tuple[Step, ...], until: float, trials: int = 1) -> CorosyncFailed | None:
-        """What a fresh daemon fails with, in that many trials."""
+    def _try_on_fresh_daemon(
+        self, steps: tuple[Step, ...], until: float, trials: int = 1
+    ) -> CorosyncFailed | None:
+        """Try the steps on up to `trials` fresh daemons, and return the first failure."""
         for _ in range(trials):
             if time.monotonic() > until:
                 break
@@ -241,24 +253,24 @@ class Corosync:
                 return failure
         return None
 
-    def last_words(self, steps: tuple[Step, ...]) -> str:
-        """Perform the steps under strace: the signals that the daemon got, then the end of its log."""
+    def trace_failure(self, steps: tuple[Step, ...]) -> str:
+        """Perform the steps under strace, and return the daemon's signals and the end of its log."""
         trace = self.daemon.directory / "strace"
         argv = ["strace", "-f", "-p", str(self.daemon.pid), "-e", "trace=none", "-o", str(trace)]
         with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as strace:
             assert strace.stderr
-            strace.stderr.readline()  # "attached"
+            strace.stderr.readline()  # Wait for strace's "attached" message.
             try:
                 failure = self.try_out(steps)
             finally:
                 strace.send_signal(signal.SIGINT)
         signals = [line for line in trace.read_text().splitlines() if "SIG" in line]
-        kind = type(failure).__name__ if failure else NOTHING
+        kind = type(failure).__name__ if failure else NOT_REPRODUCED
         return "\n".join([f"outcome: {kind}", *signals[:8], end_of_log(self.daemon)])
 
 
-def one_after_another(history: Sequence[tuple[Step, ...]]) -> tuple[Step, ...]:
-    """Sequences as one: each connection is closed before the next sequence begins."""
+def concatenate(history: Sequence[tuple[Step, ...]]) -> tuple[Step, ...]:
+    """Join sequences into one, closing each sequence's connections before the next starts."""
     joined: list[Step] = []
     for steps in history:
         numbers = {step.connection for step in steps if isinstance(step, Connect)}
@@ -267,9 +279,9 @@ def one_after_another(history: Sequence[tuple[Step, ...]]) -> tuple[Step, ...]:
 
 
 def failure_of(daemon: Daemon) -> CorosyncFailed | None:
-    """How a daemon fails to serve another client; None if it does not. Called in its network namespace."""
+    """Probe the daemon as another client, and return any failure. Call this in the daemon's namespace."""
     try:
-        is_served(patience=PATIENCE)
+        is_served(timeout=PROBE_TIMEOUT)
     except Timeout as error:
         return _verdict(daemon, Hung, error)
     except (CsError, OSError) as error:
@@ -278,8 +290,8 @@ def failure_of(daemon: Daemon) -> CorosyncFailed | None:
 
 
 def _verdict(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) -> CorosyncFailed:
-    # One that hangs has had its time already.
-    until = time.monotonic() + (0.2 if otherwise is Hung else DYING)
+    # After a timeout, a crashing daemon has already had time to exit.
+    until = time.monotonic() + (0.2 if otherwise is Hung else EXIT_TIMEOUT)
     while daemon.alive and time.monotonic() < until:
         time.sleep(0.01)
     kind = otherwise if daemon.alive else Died
@@ -287,7 +299,7 @@ def _verdict(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) 
 
 
 def end_of_log(daemon: Daemon, lines: int = 15) -> str:
-    """The end of the daemon's log, or the beginning of what a sanitizer reports there."""
+    """Return the start of the sanitizer report in the daemon's log, or else the end of the log."""
     text = daemon.log_text()
     found = _SANITIZER.search(text)
     if found is None:
@@ -296,9 +308,9 @@ def end_of_log(daemon: Daemon, lines: int = 15) -> str:
 
 
 def limit_memory(pid: int) -> None:
-    """Bound what a daemon may allocate from now on, and let it leave no core file: others work here."""
+    """Limit a daemon's further allocations and disable its core dumps, to protect the machine."""
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[0])
-    limit = pages * resource.getpagesize() + MEMORY
+    limit = pages * resource.getpagesize() + MAX_EXTRA_MEMORY
     resource.prlimit(pid, resource.RLIMIT_AS, (limit, limit))
     resource.prlimit(pid, resource.RLIMIT_CORE, (0, 0))
 

@@ -1,11 +1,10 @@
-"""Whatever calls programs make, the embedded daemon answers them as corosync does, and sends the same events.
+"""For any sequence of calls, the embedded daemon gives the same results and events as corosync.
 
-A state machine opens connections to both, makes the same call on each, valid or not, and compares: the
-result or the error; then, once both have settled, what getinfo says, and the events of every connection, in
-order. Ring ids differ between the two, so the current ring counts as equal.
+A state machine makes each call, valid or not, on both daemons and compares the results or errors. Once both
+have settled, it also compares `getinfo` and the ordered events of every connection. Ring ids differ between
+the two, so each daemon's current ring is replaced by a placeholder.
 
-Not compared is what the model of the embedded daemon does on purpose not as corosync 3.1.7 does (its
-docstring lists it): votes beyond 8 bits.
+Large vote counts are skipped, because the model deliberately differs from corosync 3.1.7 beyond 8 bits.
 """
 
 from __future__ import annotations
@@ -31,43 +30,43 @@ from votequorum_ipc.fuzzing.calling import AnyClient, Caller, client_of
 from votequorum_ipc.strategies.calls import Call, calls
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
-SETTLING: Final = 3.0
-"""Seconds in which both must come to say the same: corosync answers before it acts."""
+SETTLE_TIMEOUT: Final = 3.0
+"""Seconds for both daemons to reach the same state. corosync responds before it applies a change."""
 
-MOST_VOTES: Final = 100
-"""Beyond 8 bits for the quorum, corosync counts differently."""
+MAX_VOTES: Final = 100
+"""This keeps the quorum within 8 bits, beyond which corosync calculates it differently."""
 
-NOW: Final = RingId(0, 0)
-"""Stands for the current ring."""
+CURRENT_RING: Final = RingId(0, 0)
+"""The placeholder for either daemon's current ring id."""
 
 
 class Disagreement(AssertionError):
-    """The embedded daemon is not like corosync."""
+    """The embedded daemon behaved differently from corosync."""
 
 
 class Side(Caller):
     """One of the two daemons, and the connections to it."""
 
     def __init__(self, connect: Callable[[str], AnyClient]) -> None:
-        """Make the connection that everything is asked on, and learn the current ring."""
+        """Open the connection for observing the daemon, and query the current ring."""
         super().__init__(connect)
         self.observer: Any = connect("votequorum")
         self.ring = self.ring_id()
 
     def state(self) -> tuple[Any, dict[tuple[str, int], int]]:
-        """What there is to agree on: getinfo, and how many events wait on each connection."""
-        return self.observer.getinfo(), {key: _waiting(client) for key, client in self.clients.items()}
+        """Return the state to compare: `getinfo`, and the number of queued events on each connection."""
+        return self.observer.getinfo(), {key: _queued_events(client) for key, client in self.clients.items()}
 
     def events(self) -> dict[tuple[str, int], list[Any]]:
-        """The queued events, with `NOW` for the current ring."""
+        """Consume and return the queued events, with a placeholder for the current ring."""
         return {
-            key: [self._comparable(client.next_event()) for _ in range(_waiting(client))]
+            key: [self._comparable(client.next_event()) for _ in range(_queued_events(client))]
             for key, client in self.clients.items()
         }
 
     def _comparable(self, event: Any) -> Any:
         if getattr(event, "ring_id", None) == self.ring:
-            return dataclasses.replace(event, ring_id=NOW)
+            return dataclasses.replace(event, ring_id=CURRENT_RING)
         if getattr(event, "ring_seq", None) == self.ring.seq:
             return dataclasses.replace(event, ring_seq=0)
         return event
@@ -79,12 +78,12 @@ class Side(Caller):
             pass
 
 
-def _waiting(client: AnyClient) -> int:
+def _queued_events(client: AnyClient) -> int:
     return client._handle.connection.queued_events()
 
 
 class Differential:
-    """A session: a real corosync, and an embedded daemon for each case."""
+    """A session with one real corosync, and a new embedded daemon for each case."""
 
     def __init__(self, daemon: Daemon) -> None:
         self.daemon = daemon
@@ -92,7 +91,7 @@ class Differential:
         self._stack = contextlib.ExitStack()
 
     def check(self, case: tuple[Call | tuple[str, int], ...]) -> None:
-        """Play a sequence of calls and hang-ups."""
+        """Run a sequence of calls and disconnects."""
         self.begin()
         try:
             for step in case:
@@ -101,7 +100,7 @@ class Differential:
             self.finish()
 
     def begin(self) -> None:
-        """Two fresh daemons."""
+        """Start an embedded daemon, and connect to both daemons."""
         config = ClusterConfig.of(1, device=DeviceConfig(votes=1))
         cluster = self._stack.enter_context(
             simulated_cluster_in_thread(config=config, transport=self.daemon.config.transport)
@@ -119,15 +118,15 @@ class Differential:
             return client_of(service, None)
 
     def step(self, step: Call | tuple[str, int]) -> None:
-        """Do the same with both, and compare."""
+        """Perform one step on both daemons, and compare the results."""
         if isinstance(step, Call):
             votes = max(step.arguments.get("votes", 0), step.arguments.get("expected_votes", 0))
-            if votes > MOST_VOTES:
+            if votes > MAX_VOTES:
                 return
             results = [side.make(step) for side in (self.real, self.embedded)]
             if results[0] != results[1]:
                 raise Disagreement(
-                    f"{step}: corosync gives {results[0]!r}, the embedded daemon {results[1]!r}"
+                    f"{step}: corosync returned {results[0]!r}, the embedded daemon {results[1]!r}"
                 )
         else:
             for side in (self.real, self.embedded):
@@ -135,17 +134,17 @@ class Differential:
         self._settle(step)
 
     def _settle(self, step: object) -> None:
-        until = time.monotonic() + SETTLING
+        until = time.monotonic() + SETTLE_TIMEOUT
         while (real := self.real.state()) != (embedded := self.embedded.state()):
             if time.monotonic() > until:
-                raise Disagreement(f"after {step}:\ncorosync says {real},\nthe embedded daemon {embedded}")
+                raise Disagreement(f"after {step}:\ncorosync reports {real},\nthe embedded daemon {embedded}")
             time.sleep(0.002)
         events = [side.events() for side in (self.real, self.embedded)]
         if events[0] != events[1]:
             raise Disagreement(f"after {step}:\ncorosync sent {events[0]},\nthe embedded daemon {events[1]}")
 
     def finish(self) -> None:
-        """Close everything. A corosync whose state has changed is started again."""
+        """Close everything, and restart corosync if its state has changed."""
         state = None
         with contextlib.suppress(CsError):
             state, _ = self.real.state()
@@ -155,7 +154,7 @@ class Differential:
 
 
 def machine(session: Differential, ended: Callable[[tuple[Any, ...]], None]) -> type[RuleBasedStateMachine]:
-    """A state machine on a session; `ended` is told each sequence when it is over."""
+    """Return a state machine class for a session. `ended` is called with each completed sequence."""
 
     class Machine(RuleBasedStateMachine):
         def __init__(self) -> None:

@@ -1,12 +1,11 @@
-"""Whatever a client does, the embedded daemon lives, serves others within 5 s, and frees what it held.
+"""Whatever a client does, the embedded daemon survives, serves others within 5 s, and frees its resources.
 
-The cases are those that corosync itself is put to (`fuzz/targets/corosync.py`): any steps on connections to
-its services, in any order. After each sequence another client asks, once while the attacker's connections are
-open and once after they have closed; how long it waited is counted. Then the daemon has no more descriptors
-than before.
+The cases are the same as for the real corosync (`fuzz/targets/corosync.py`). After each sequence, another
+client sends a query, once while the attacker's connections are open and once after they are closed, and its
+latency is recorded. The daemon must then have no more file descriptors than before.
 
-A file is cut while the daemon waits. Between its look at a length and its touch a cut is a SIGBUS, which
-nothing in Python can prevent, and a case that ends so teaches nothing new.
+Files are truncated only while the daemon is idle. Truncation between its length check and its next access
+causes a SIGBUS, which Python cannot handle, so such cases would only repeat a known limitation.
 """
 
 from __future__ import annotations
@@ -29,43 +28,43 @@ from votequorum_ipc.strategies.attacks import attacks
 from votequorum_ipc.strategies.steps import Connect, Step
 from votequorum_ipc.types import TransportName
 
-SETTLING: Final = 5.0
-"""Seconds in which the daemon frees closed connections."""
+CLEANUP_TIMEOUT: Final = 5.0
+"""Seconds that the daemon may take to free closed connections."""
 
 
 class NotServed(AssertionError):
-    """The daemon did not stand a sequence."""
+    """The daemon did not serve another client after a sequence."""
 
 
 class OwnDaemon:
-    """A session: a daemon that is there already, and that only its owner can start again."""
+    """A session for a daemon that the user has started, and that the fuzzer cannot restart."""
 
     def __init__(self, address: str, service: str) -> None:
         self._address = address
         self._service = service
-        self._end = ""
+        self._stop_reason = ""
 
     def check(self, case: tuple[Step, ...]) -> None:
-        """Perform the steps and see whether others are served. Raises `Gone` if the daemon answers nobody."""
-        seen = attack(self._address, case, patience=5.0)
-        if seen == SERVED:
+        """Perform the steps and check that others are served. Raise `Gone` if the daemon stays down."""
+        verdict = attack(self._address, case, patience=5.0)
+        if verdict == SERVED:
             return
         if attack(self._address, (Connect(0, self._service),), patience=5.0) == SERVED:
-            raise NotServed(f"another client of {self._address} is {seen}")
-        state = "no longer answers" if services_at(self._address) else "has ended"
-        self._end = (
-            f"The daemon at {self._address} {state}, by the last case or by itself. To find out, and to get "
-            "the shortest case, start a server for each one: with votequorum_ipc.fuzzing.serving."
+            raise NotServed(f"another client of {self._address} is {verdict}")
+        state = "no longer responds" if services_at(self._address) else "has exited"
+        self._stop_reason = (
+            f"The daemon at {self._address} {state}, possibly because of the last case. To confirm this and "
+            "shrink the case, use votequorum_ipc.fuzzing.check_server, which starts a server for each case."
         )
-        raise Gone(self._end)
+        raise Gone(self._stop_reason)
 
     def summary(self) -> str:
-        """Why the run has ended; empty if the daemon still answers."""
-        return self._end
+        """Return the reason why the run stopped, or "" if the daemon still responds."""
+        return self._stop_reason
 
 
 class HostileClient:
-    """A session: one embedded daemon, or the next one when it has died."""
+    """A session for an embedded daemon, which is restarted if it dies."""
 
     def __init__(self, transport: str, directory: Path) -> None:
         self._transport = transport
@@ -75,26 +74,26 @@ class HostileClient:
         self.start()
 
     def start(self) -> None:
-        """A fresh daemon."""
+        """Start a new daemon, stopping the previous one."""
         self._stack.close()
         self.daemon: Embedded = self._stack.enter_context(embedded(self._transport, self._directory))
-        self._serve()
+        self._probe()
         self._descriptors = self.daemon.descriptors()
 
     def check(self, case: tuple[Step, ...]) -> None:
-        """Perform the steps and see whether others are served, and everything is freed."""
+        """Perform the steps, and check that others are served and that no file descriptors leak."""
         if not self.daemon.alive:
             self.start()
-        attacker = Attacker(self.daemon.address, before_cut=self.daemon.wait_until_it_waits)
+        attacker = Attacker(self.daemon.address, before_truncate=self.daemon.wait_until_idle)
         try:
             attacker.perform(case)
-            self._serve()
+            self._probe()
         finally:
             attacker.close()
-        self._serve()
-        self._has_let_go()
+        self._probe()
+        self._check_for_leaks()
 
-    def _serve(self) -> None:
+    def _probe(self) -> None:
         before = time.monotonic()
         try:
             is_served(self.daemon.address)
@@ -102,24 +101,25 @@ class HostileClient:
             raise NotServed(f"{error!r}{self.daemon.log_tail()}") from error
         self.latencies.append(time.monotonic() - before)
 
-    def _has_let_go(self) -> None:
-        until = time.monotonic() + SETTLING
+    def _check_for_leaks(self) -> None:
+        until = time.monotonic() + CLEANUP_TIMEOUT
         while (now := self.daemon.descriptors()) > self._descriptors:
             if time.monotonic() > until:
-                raise AssertionError(f"{now} descriptors instead of {self._descriptors}")
-            self._serve()  # what is asked later is answered later: the daemon has had its turn
+                raise AssertionError(f"the daemon has {now} file descriptors, expected {self._descriptors}")
+            self._probe()  # A round trip gives the daemon time to process the disconnects.
 
     def summary(self) -> str:
-        """How long other clients waited: from their connecting to their answer."""
+        """Summarize the other client's latency, from connecting to receiving its response."""
         ordered = [latency * 1000 for latency in sorted(self.latencies)]
-        median, most = ordered[len(ordered) // 2], ordered[len(ordered) * 99 // 100]
+        median = ordered[len(ordered) // 2]
+        percentile_99 = ordered[len(ordered) * 99 // 100]
         return (
             f"others were served {len(ordered)} times: median {median:.1f} ms, "
-            f"99 of 100 within {most:.1f} ms, longest {ordered[-1]:.0f} ms"
+            f"99th percentile {percentile_99:.1f} ms, maximum {ordered[-1]:.0f} ms"
         )
 
     def close(self) -> None:
-        """End the daemon."""
+        """Stop the daemon."""
         self._stack.close()
 
 
@@ -145,10 +145,10 @@ TARGETS = [_target(transport) for transport in TRANSPORTS]
 
 
 def target_at(address: str) -> Target:
-    """The target that attacks the daemon at an address. Raises `NoTarget` if nothing listens there."""
+    """Return a target that attacks the daemon at an address. Raise `NoTarget` if there is none."""
     services = services_at(address)
     if not services:
-        raise NoTarget(f"nothing listens at {address}")
+        raise NoTarget(f"nothing is listening at {address}")
     return Target(
         name="address",
         property=f"Whatever a client does, the daemon at {address} serves others.",

@@ -1,12 +1,11 @@
-"""Whatever a server does, each call of a client ends with a result, a `CsError` or the caller's deadline.
+"""Whatever a server does, each client call returns a result, raises a `CsError` or reaches its deadline.
 
-The server lies in any field of any message, answers late, twice, in another's place or not at all, floods
-with events, closes at any byte, names files that are missing, too short, too long or no files, and writes
-over every word of the memory that both share. Afterwards the client has closed its descriptors and
-mappings, and the process lives on.
+The server follows a script from `strategies.server_scripts`. It mutates any field of any message; responds
+late, twice, with the wrong message or not at all; floods the client with events; disconnects at any byte;
+names files that are missing, of the wrong size or not regular files; and overwrites shared memory.
+Afterwards, the client must have closed its file descriptors and mappings.
 
-Server and client are tasks of one trio run on a clock that jumps ahead when both wait, so a deadline costs no
-time. The server is a script (`strategies.handshakes`); where the script ends, it is honest.
+The server and the client are tasks in one trio run with an autojump clock, so deadlines take no real time.
 """
 
 from __future__ import annotations
@@ -27,19 +26,19 @@ from votequorum_ipc.ipc import exchange
 from votequorum_ipc.strategies.handshakes import ServerScript, server_scripts
 
 DEADLINE: Final = 1.0
-"""Seconds of the jumping clock that a client waits for an answer."""
+"""The timeout of each call, in virtual seconds."""
 
 
 class Client:
-    """A program that uses a handle, and goes on after calls that fail."""
+    """A program that uses a handle, and continues after errors."""
 
     def __init__(self, sock: socket.socket) -> None:
         self.socket = sock
         self.outcomes: list[str] = []
-        """What became of the calls: "done", "deadline", or the name of a `CsError`."""
+        """The outcome of each call: "done", "deadline", or the name of a `CsError`."""
 
     async def use_votequorum(self) -> None:
-        """Most calls of `Votequorum`, some of them at the same time."""
+        """Make most `Votequorum` calls, some of them concurrently."""
         async with Votequorum.initialize(address=self.socket) as vq:
             await self.attempt(vq.getinfo)
             await self.attempt(vq.trackstart)
@@ -56,7 +55,7 @@ class Client:
             await self.attempt(vq.getinfo)
 
     async def use_quorum(self) -> None:
-        """The calls of `Quorum`."""
+        """Make the `Quorum` calls."""
         async with Quorum.initialize(address=self.socket) as q:
             await self.attempt(q.getquorate)
             await self.attempt(lambda: q.trackstart(TrackFlags.CURRENT))
@@ -64,7 +63,7 @@ class Client:
             await self.attempt(q.trackstop)
 
     async def attempt(self, call: Callable[[], Awaitable[Any]]) -> None:
-        """One call, with a deadline."""
+        """Make one call with a deadline, and record its outcome."""
         outcome = "deadline"
         with trio.move_on_after(DEADLINE):
             try:
@@ -79,22 +78,22 @@ USES: Final = {"votequorum": Client.use_votequorum, "quorum": Client.use_quorum}
 
 
 class HostileServer:
-    """A session."""
+    """The session of this target."""
 
     def check(self, case: ServerScript) -> None:
-        """Let each kind of client use the server, and look what it has left."""
+        """Run each kind of client against the script, and check for leaks."""
         for service in USES:
-            before = _holdings()
-            meet(case, service)
-            assert _holdings() == before
+            before = _open_resources()
+            run_client(case, service)
+            assert _open_resources() == before
 
 
-def meet(case: ServerScript, service: str) -> list[str]:
-    """Let a client use a server by this script; what became of the client's calls."""
-    return trio.run(_meet, case, service, clock=trio.testing.MockClock(autojump_threshold=0))
+def run_client(case: ServerScript, service: str) -> list[str]:
+    """Run a client against a scripted server, and return the outcomes of its calls."""
+    return trio.run(_run_client, case, service, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
-async def _meet(case: ServerScript, service: str) -> list[str]:
+async def _run_client(case: ServerScript, service: str) -> list[str]:
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     client = Client(ours)
     async with trio.open_nursery() as nursery:
@@ -110,16 +109,16 @@ async def _meet(case: ServerScript, service: str) -> list[str]:
     return client.outcomes
 
 
-def _holdings() -> tuple[int, int]:
-    """Open descriptors, and mappings of shared memory."""
+def _open_resources() -> tuple[int, int]:
+    """Count this process's file descriptors and shared memory mappings."""
     maps = Path("/proc/self/maps").read_text()
     return len(list(Path("/proc/self/fd").iterdir())), maps.count("/dev/shm/qb-")
 
 
 @contextlib.contextmanager
 def _session() -> Iterator[HostileServer]:
-    # For some microseconds the client takes the files' lengths for granted, and dies of a cut in them. Server
-    # and client are one process here: so it asks every time, and a cut comes between two looks.
+    # The client normally trusts a file's length for a few microseconds, and truncation in that window causes
+    # SIGBUS. Make it check before every access. The server runs in the same thread, so it cannot interleave.
     before = exchange.LENGTH_CHECK_INTERVAL
     exchange.LENGTH_CHECK_INTERVAL = 0.0  # type: ignore[misc]
     try:

@@ -1,10 +1,9 @@
-"""Whatever the two ends of a ring do in turn, messages keep their order and content, and the semaphore
-counts them.
+"""For any interleaving of reads and writes, a ring preserves the order, content and count of its messages.
 
-Any sizes, from any place in the ring, so that everything that can wrap around does; a message is refused
-exactly when libqb would refuse it. And whatever anybody writes into a ring's header, chunks, pointers or
-semaphore, each step ends in a message, in "not now", or in a `CsError`; what was damaged never makes the
-process fall.
+Messages have any size and start at any position, which exercises every wraparound. A write must be refused
+exactly when libqb would refuse it. After any corruption of the header, chunks, pointers or semaphore, each
+operation must return a message, report that the ring is empty or full, or raise a `CsError`. It must never
+crash the process.
 """
 
 from __future__ import annotations
@@ -43,31 +42,31 @@ _WORD: Final = struct.Struct("=I")
 
 
 class Model:
-    """A ring as libqb describes it: what is in it, and how much room that leaves."""
+    """A reference model of libqb's ring: its contents and its free space."""
 
     def __init__(self, words: int) -> None:
         self.words = words
         self.published: collections.deque[bytes] = collections.deque()
         self.put: collections.deque[bytes] = collections.deque()
 
-    def room(self) -> int:
-        """Bytes of the largest message that there is room for; negative where there is none for any.
+    def capacity(self) -> int:
+        """Return the size of the largest message that fits, or a negative number if none does.
 
-        libqb keeps a word between the pointers free, and wants a word more than a chunk of whole words takes.
+        libqb keeps one word free between the pointers, and requires one word more than the chunk needs.
         """
         used = sum(chunk_words(len(message)) for message in (*self.published, *self.put))
         free = self.words - used - 1 if used else self.words
         return (free - 3) * WORD
 
     def write(self, message: bytes) -> bool:
-        """Put a message, if there is room."""
-        if len(message) > self.room():
+        """Add an unpublished message if it fits, and return whether it did."""
+        if len(message) > self.capacity():
             return False
         self.put.append(message)
         return True
 
     def publish(self) -> int:
-        """Announce what was put; how many."""
+        """Publish the pending messages, and return how many there were."""
         count = len(self.put)
         self.published.extend(self.put)
         self.put.clear()
@@ -75,13 +74,13 @@ class Model:
 
 
 class Rings:
-    """A session: a directory in shared memory for one ring after the other."""
+    """A session that creates each case's ring in the same directory in /dev/shm."""
 
     def __init__(self, directory: Path) -> None:
         self.stem = str(directory / "ring")
 
     def check(self, case: RingScript) -> None:
-        """Play the script on a new ring."""
+        """Run the script on a new ring."""
         with contextlib.ExitStack() as stack:
             writer = Ring.create(self.stem, case.max_msg_size)
             stack.callback(writer.unlink)
@@ -89,17 +88,17 @@ class Rings:
             self._poke_start(case)
             reader = Ring.open(self.stem, case.max_msg_size)
             stack.callback(reader.close)
-            self._honest(case, writer, reader)
-            for lie in case.lies:
-                self._poke(lie)
+            self._compare_with_model(case, writer, reader)
+            for corruption in case.lies:
+                self._poke(corruption)
             for step in case.after:
                 with contextlib.suppress(CsError):
-                    _play(step, writer, reader)
+                    _apply(step, writer, reader)
 
-    def _honest(self, case: RingScript, writer: Ring, reader: Ring) -> None:
+    def _compare_with_model(self, case: RingScript, writer: Ring, reader: Ring) -> None:
         model = Model(ring_words(case.max_msg_size))
         for step in case.steps:
-            _play_beside(step, writer, reader, model)
+            _apply_with_model(step, writer, reader, model)
             assert reader.queued() == len(model.published)
         if not case.lies:
             writer.publish(model.publish())
@@ -112,18 +111,21 @@ class Rings:
         for field in ("write_pt", "read_pt"):
             self._poke(RingLie("header", field, start))
 
-    def _poke(self, lie: RingLie) -> None:
-        offset = offset_of(RING_HEADER, lie.where) if isinstance(lie.where, str) else lie.where * WORD
-        path = f"{self.stem}-{lie.part}"
+    def _poke(self, corruption: RingLie) -> None:
+        if isinstance(corruption.where, str):
+            offset = offset_of(RING_HEADER, corruption.where)
+        else:
+            offset = corruption.where * WORD
+        path = f"{self.stem}-{corruption.part}"
         descriptor = os.open(path, os.O_RDWR)
         try:
             if offset + WORD <= os.fstat(descriptor).st_size:
-                os.pwrite(descriptor, _WORD.pack(lie.value & 0xFFFFFFFF), offset)
+                os.pwrite(descriptor, _WORD.pack(corruption.value & 0xFFFFFFFF), offset)
         finally:
             os.close(descriptor)
 
 
-def _play(step: RingStep, writer: Ring, reader: Ring) -> bytes | bool | None:
+def _apply(step: RingStep, writer: Ring, reader: Ring) -> bytes | bool | None:
     match step:
         case Read():
             message = reader.read()
@@ -139,9 +141,9 @@ def _play(step: RingStep, writer: Ring, reader: Ring) -> bytes | bool | None:
     return writer.write(step.data)
 
 
-def _play_beside(step: RingStep, writer: Ring, reader: Ring, model: Model) -> None:
+def _apply_with_model(step: RingStep, writer: Ring, reader: Ring, model: Model) -> None:
     if isinstance(step, Fill):
-        step = Write(max(0, model.room() - step.slack), step.fill)
+        step = Write(max(0, model.capacity() - step.slack), step.fill)
     match step:
         case Read():
             expected = model.published.popleft() if model.published else None
@@ -149,11 +151,11 @@ def _play_beside(step: RingStep, writer: Ring, reader: Ring, model: Model) -> No
         case Publish():
             writer.publish(model.publish())
         case _ if step.size > reader.max_msg_size:
-            pass  # not for the ring to refuse: `request` does
+            pass  # The connection rejects oversized messages before they reach the ring.
         case Put():
             assert writer.put([step.data]) == model.write(step.data)
         case Write():
-            # `write` announces one message, so it is not for a writer that has others to announce.
+            # `write` publishes exactly one message, so publish any pending ones first.
             writer.publish(model.publish())
             assert writer.write(step.data) == model.write(step.data)
             model.publish()

@@ -1,10 +1,10 @@
-"""Two clients at once, while nodes come and go: corosync lives, and serves another client within 5 s.
+"""With two concurrent clients and membership changes, corosync survives and serves others within 5 s.
 
-A case is what two clients send at the same time to one node of three, and what happens to the cluster
-meanwhile: another node dies or comes back, the network is cut or heals, or the node itself is killed or shut
-down and started again. Every request is valid and announced correctly, and a client may close a connection
-at any step. The clients repeat their steps until the node is up again. So only the order of things can go
-wrong. Damage, false lengths and false names, which the known findings need, are left out.
+In each case, two clients send requests to one node of three while a fault occurs: another node dies or
+rejoins, the network is partitioned or healed, or the node itself is killed or shut down and then restarted.
+The clients repeat their steps until the fault is over, and may disconnect at any step. All requests are valid
+and correctly sent, so only ordering and timing can cause a failure. The inputs that trigger the known
+findings are excluded.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import Final
 from hypothesis import strategies as st
 
 from fuzz.edges import Edges, edges_of_daemons
-from fuzz.known import Known, what_matters
+from fuzz.known import Known, signature
 from fuzz.target import Target
 from fuzz.targets.corosync import TRIALS, CorosyncFailed, Died, end_of_log, failure_of, limit_memory
 from tests.real import leftovers
@@ -30,27 +30,25 @@ from tests.real.cluster import Cluster, cluster, three_nodes
 from tests.real.config import Config, Device
 from votequorum_ipc.addresses import KNOWN_SERVICES
 from votequorum_ipc.fuzzing.attacker import Attacker
-from votequorum_ipc.strategies.attacks import about, without_orders_to_end
+from votequorum_ipc.strategies.attacks import describe, without_excluded
 from votequorum_ipc.strategies.messages import Frame, valid
 from votequorum_ipc.strategies.steps import Close, Connect, Handshake, Send, Step
 from votequorum_ipc.wire import Kind
 
 ATTACKED: Final = 1
-"""The node that the clients talk to."""
+"""The id of the node that the clients connect to."""
 
-PAUSE: Final = 0.005
-"""Seconds before a client repeats its steps: while the node is down it can only try to connect."""
+REPEAT_DELAY: Final = 0.005
+"""Seconds between repetitions of a client's steps. This avoids a busy loop while the node is down."""
 
-_LONGEST_VALUE: Final = 4096
-_LONGEST_NAME: Final = 254
+_MAX_VALUE_LENGTH: Final = 4096
+_MAX_NAME_LENGTH: Final = 254
 
-
-_CONNECTIONS: Final = 2
-"""How many each client has, at most."""
+_CONNECTIONS_PER_CLIENT: Final = 2
 
 
 def _number(step: Step) -> int:
-    """The number of a step's connection; a handshake, which these clients do not send, has none."""
+    """Return a step's connection number. These clients never use `Handshake`, which has none."""
     assert not isinstance(step, Handshake)
     return step.connection
 
@@ -62,22 +60,26 @@ def _shifted(step: Step, by: int) -> Step:
 
 @dataclass(frozen=True)
 class Together:
-    """What two clients do at once, and what happens meanwhile."""
+    """The steps of two concurrent clients, and the fault that occurs meanwhile."""
 
     first: tuple[Step, ...]
     second: tuple[Step, ...]
     meanwhile: str
-    """A key of `HAPPENINGS`."""
+    """A key of `FAULTS`."""
 
     def joined(self) -> tuple[Step, ...]:
-        """The steps of both, as if one client had taken them: the second one's connections come after."""
-        return (*self.first, *(_shifted(step, _CONNECTIONS) for step in self.second))
+        """Return both clients' steps as one sequence, with the second client's connections renumbered."""
+        return (*self.first, *(_shifted(step, _CONNECTIONS_PER_CLIENT) for step in self.second))
 
     def with_steps(self, joined: Sequence[Step]) -> Together:
-        """The same with some of the `joined` steps."""
+        """Return a copy that has only the given subset of the `joined` steps."""
         return Together(
-            tuple(step for step in joined if _number(step) < _CONNECTIONS),
-            tuple(_shifted(step, -_CONNECTIONS) for step in joined if _number(step) >= _CONNECTIONS),
+            tuple(step for step in joined if _number(step) < _CONNECTIONS_PER_CLIENT),
+            tuple(
+                _shifted(step, -_CONNECTIONS_PER_CLIENT)
+                for step in joined
+                if _number(step) >= _CONNECTIONS_PER_CLIENT
+            ),
             self.meanwhile,
         )
 
@@ -109,10 +111,10 @@ def _shut_down_and_start(nodes: Cluster) -> None:
 def _start(nodes: Cluster) -> None:
     nodes[ATTACKED].start()
     nodes[ATTACKED].wait_ready()
-    limit_memory(nodes[ATTACKED].pid)  # earlier, the program that execs corosync would get the limit
+    limit_memory(nodes[ATTACKED].pid)  # Any earlier, this would limit the launcher instead.
 
 
-HAPPENINGS: Final[dict[str, Callable[[Cluster], None]]] = {
+FAULTS: Final[dict[str, Callable[[Cluster], None]]] = {
     "nothing": _nothing,
     "another node dies": _kill_another,
     "another node comes back": _start_another,
@@ -121,37 +123,37 @@ HAPPENINGS: Final[dict[str, Callable[[Cluster], None]]] = {
     "the node is killed and started": _kill_and_start,
     "the node is shut down and started": _shut_down_and_start,
 }
+"""The keys appear in stored failures, so they must not change."""
 
 
 class TwoClients:
-    """A session: one real cluster."""
+    """A session for a real three-node cluster."""
 
     def __init__(self, nodes: Cluster, edges: Edges | None = None) -> None:
-        """`edges` are those of the daemons."""
         self._nodes = nodes
         self.edges = edges
         self._known = Known()
         self.keep_in = self._known.keep_in
 
     def check(self, case: Together) -> None:
-        """Let everything happen at once, and see what is left. Raises `CorosyncFailed`."""
+        """Run both clients during the fault, and raise `CorosyncFailed` if the cluster did not survive."""
         try:
-            self._let_happen(case)
-            self._all_live(case.meanwhile)
+            self._run_concurrently(case)
+            self._check_alive(case.meanwhile)
             self._probe()
         except Exception:
-            self._start_afresh()
+            self._restart_cluster()
             raise
 
-    def _start_afresh(self) -> None:
+    def _restart_cluster(self) -> None:
         self._nodes.discard()
         for node in self._nodes:
-            node.log.unlink(missing_ok=True)  # the next failure is not to be explained by this one
+            node.log.unlink(missing_ok=True)  # Keep this failure out of the next one's report.
         self._nodes.heal()
         self._nodes.start()
         limit_memory(self._nodes[ATTACKED].pid)
 
-    def _let_happen(self, case: Together) -> None:
+    def _run_concurrently(self, case: Together) -> None:
         over = threading.Event()
         clients = [
             threading.Thread(target=self._attack, args=[steps, over]) for steps in (case.first, case.second)
@@ -159,44 +161,45 @@ class TwoClients:
         for client in clients:
             client.start()
         try:
-            HAPPENINGS[case.meanwhile](self._nodes)
+            FAULTS[case.meanwhile](self._nodes)
         finally:
             over.set()
             for client in clients:
                 client.join()
 
     def summary(self) -> str:
-        """How much of the daemons was reached, where they count that."""
-        return f"{self.edges.reached:,} edges" if self.edges and self._count() else ""
+        """Report the daemons' edge coverage, if they are instrumented."""
+        if self.edges and self._has_coverage():
+            return f"{self.edges.reached:,} edges"
+        return ""
 
-    def _count(self) -> bool:
+    def _has_coverage(self) -> bool:
         if self.edges:
             self.edges.take()
         return bool(self.edges and self.edges.reached)
 
     def end(self) -> None:
-        """End the daemons politely where they count: they write down their counters then."""
-        if self._count():
+        """Stop instrumented daemons cleanly, so that they save their line coverage."""
+        if self._has_coverage():
             for node in self._nodes:
                 if node.alive:
                     node.signal(signal.SIGTERM)
             for node in self._nodes:
                 node.stop()
 
-    # --- going on after a failure ---
+    # --- Continuing after a failure ---
 
     def unknown_part(self, case: Together) -> Together:
-        """The case without the steps that complete a known combination of features, whoever takes them."""
+        """Drop the steps of either client that would complete a known combination of features."""
         return case.with_steps(self._known.unknown_part(case.joined()))
 
     def label(self, case: Together) -> str:
-        """The known combinations of features that the case has."""
+        """Describe the known combinations of features in the case."""
         return self._known.label(case.joined())
 
     def learn(self, case: Together, until: float) -> tuple[Together, str]:
-        """Count the combination of features as known, if the case fails once more: it may have met what
-        earlier cases did."""
-        combination = what_matters(case.joined())
+        """Record the case's features as known if it fails again. Otherwise, earlier cases were the cause."""
+        combination = signature(case.joined())
         if any(self._fails(case) for _ in range(TRIALS)):
             self._known.add(combination)
         return case, f"features: {sorted(combination)}"
@@ -213,15 +216,15 @@ class TwoClients:
         with self._nodes[ATTACKED].namespace():
             try:
                 attacker.perform(steps)
-                while not over.wait(PAUSE):
-                    # Afresh: an open connection may give a request to a service that obeys it.
+                while not over.wait(REPEAT_DELAY):
+                    # Close first: on a leftover connection, a request could reach cfg as a shutdown.
                     attacker.close()
                     attacker.perform(steps)
             finally:
                 attacker.close()
 
-    def _all_live(self, meanwhile: str) -> None:
-        # Node 3 is killed by us alone, and lives again only after it was started.
+    def _check_alive(self, meanwhile: str) -> None:
+        # Skip node 3, which the faults kill on purpose.
         for nodeid in (ATTACKED, 2):
             if not self._nodes[nodeid].alive:
                 raise Died(f"node {nodeid}, while {meanwhile}{end_of_log(self._nodes[nodeid])}")
@@ -235,31 +238,31 @@ class TwoClients:
             raise failure
 
 
-# --- the cases ---
+# --- Strategies ---
 
 
 def _harmless(frame: Frame) -> bool:
-    """Whether a request is none of those that the findings are about."""
+    """Return whether a request avoids the known findings."""
+    if frame.fields.get("value_len", 0) > _MAX_VALUE_LENGTH:
+        return False
     names = [value for value in frame.fields.values() if isinstance(value, str | bytes)]
-    return frame.fields.get("value_len", 0) <= _LONGEST_VALUE and all(
-        len(name) <= _LONGEST_NAME for name in names
-    )
+    return all(len(name) <= _MAX_NAME_LENGTH for name in names)
 
 
 def _clients() -> st.SearchStrategy[tuple[Step, ...]]:
     visits = st.lists(st.one_of([_visits(service) for service in KNOWN_SERVICES]), min_size=1, max_size=4)
-    return visits.map(lambda steps: without_orders_to_end(tuple(itertools.chain(*steps))))
+    return visits.map(lambda steps: without_excluded(tuple(itertools.chain(*steps))))
 
 
 def _visits(service: str) -> st.SearchStrategy[tuple[Step, ...]]:
-    """Draw a connection to a service, requests that the service knows, and perhaps an early end."""
+    """Generate a connection to a service, valid requests for it, and an optional disconnect."""
     requests = valid(services=(service,), kinds=(Kind.REQUEST,)).filter(_harmless)
-    sends = st.lists(requests.map(lambda frame: Send(0, frame.data, about=about(frame))), max_size=8)
+    sends = st.lists(requests.map(lambda frame: Send(0, frame.data, about=describe(frame))), max_size=8)
     return st.builds(
         lambda number, sent, end: tuple(
             _shifted(step, number) for step in (Connect(0, service), *sent, *end)
         ),
-        st.integers(0, _CONNECTIONS - 1),
+        st.integers(0, _CONNECTIONS_PER_CLIENT - 1),
         sends,
         st.sampled_from([(), (Close(0),)]),
     )
@@ -286,7 +289,7 @@ TARGETS = [
     Target(
         name="corosync-together",
         property=__doc__ or "",
-        cases=st.builds(Together, _clients(), _clients(), st.sampled_from(sorted(HAPPENINGS))),
+        cases=st.builds(Together, _clients(), _clients(), st.sampled_from(sorted(FAULTS))),
         session=_session,
         examples=3,
         needs_corosync=True,

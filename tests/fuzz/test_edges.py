@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from fuzz import __main__ as command
 from fuzz.edges import EDGES, VARIABLE, Edges, Guide, edges_of_daemons
-from fuzz.runner import NotCounting, fuzz
+from fuzz.runner import NoCoverage, fuzz
 from fuzz.target import Target
 
 WARDS = 16
@@ -71,7 +71,7 @@ def test_a_guided_run_begins_with_what_it_has_stored(tmp_path: Path) -> None:
 
 
 def test_a_target_that_counts_nothing_cannot_be_guided(tmp_path: Path) -> None:
-    with pytest.raises(NotCounting, match="tools/sanitized-corosync"):
+    with pytest.raises(NoCoverage, match="set COROSYNC to an instrumented daemon"):
         fuzz(
             Target("plain", "", st.none(), lambda: contextlib.nullcontext(SimpleNamespace(check=print))),
             minutes=1,
@@ -84,7 +84,7 @@ def test_the_command_says_what_a_guided_run_needs(capsys: pytest.CaptureFixture[
     with pytest.raises(SystemExit) as exit_:
         command.main(["client", "--guided", "--corpus", str(tmp_path)])
     assert exit_.value.code == command.USAGE
-    assert "tools/sanitized-corosync" in capsys.readouterr().err
+    assert "set COROSYNC to an instrumented daemon" in capsys.readouterr().err
 
 
 def test_daemons_know_where_to_count() -> None:

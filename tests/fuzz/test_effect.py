@@ -80,11 +80,25 @@ def test_hostile_server_notices_a_client_that_expects_only_what_it_asked_for(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     class Unexpected(Exception):
-        def __init__(self, message: str, **field: str) -> None:
-            super().__init__(message)
+        pass
 
-    monkeypatch.setattr(exchange, "MessageError", Unexpected)
-    assert isinstance(fails(hostile_server, seed=6), BaseExceptionGroup | Unexpected)
+    deliver = exchange.Exchange._deliver
+
+    def careless(self: exchange.Exchange, response: bytes) -> None:
+        if not self.unanswered:
+            raise Unexpected
+        deliver(self, response)
+
+    monkeypatch.setattr(exchange.Exchange, "_deliver", careless)
+    scripts = st.builds(ServerScript, actions=st.tuples(st.sampled_from(Act)))
+    monkeypatch.setattr(hostile_server, "TARGETS", [replace(hostile_server.TARGETS[0], cases=scripts)])
+    assert {type(error) for error in leaves(fails(hostile_server, seed=6))} == {Unexpected}
+
+
+def leaves(error: BaseException) -> list[BaseException]:
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for child in error.exceptions for leaf in leaves(child)]
+    return [error]
 
 
 def bursts_of_nodelists(monkeypatch: pytest.MonkeyPatch, decode: Callable[[bytes], Any]) -> BaseException:
@@ -130,7 +144,7 @@ def test_client_notices_a_ring_whose_length_is_believed(monkeypatch: pytest.Monk
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_an_honest_server_gives_every_client_what_it_asks_for(transport: Any) -> None:
     for service in hostile_server.USES:
-        outcomes = hostile_server.meet(ServerScript(transport), service)
+        outcomes = hostile_server.run_client(ServerScript(transport), service)
         # Events are what nobody sends here.
         assert set(outcomes) == {"done", "deadline"}
         assert outcomes.count("deadline") == (2 if service == "votequorum" else 1)
@@ -138,7 +152,7 @@ def test_an_honest_server_gives_every_client_what_it_asks_for(transport: Any) ->
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_a_silent_server_leaves_the_client_its_deadline(transport: Any) -> None:
-    outcomes = hostile_server.meet(ServerScript(transport, actions=(Act.NEVER,)), "votequorum")
+    outcomes = hostile_server.run_client(ServerScript(transport, actions=(Act.NEVER,)), "votequorum")
     assert outcomes[0] == "deadline"
 
 
@@ -146,7 +160,7 @@ def test_a_silent_server_leaves_the_client_its_deadline(transport: Any) -> None:
 def test_a_connection_response_that_comes_in_two_pieces_is_read_whole(transport: Any) -> None:
     # The server sends all of it and leaves, sometimes before the client has opened the files.
     script = ServerScript(transport, cut=CONNECTION_RESPONSE.fixed_size)
-    assert any(set(hostile_server.meet(script, "votequorum")) == {"Library"} for _ in range(30))
+    assert any(set(hostile_server.run_client(script, "votequorum")) == {"Library"} for _ in range(30))
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
@@ -155,7 +169,7 @@ def test_a_file_that_a_server_cuts_ends_the_connection_with_an_error(transport: 
     [target] = hostile_server.TARGETS
     cut = Damage(way, RingLie("length", "data", 0))
     with target.session():
-        outcomes = hostile_server.meet(ServerScript(transport, actions=(cut,)), "votequorum")
+        outcomes = hostile_server.run_client(ServerScript(transport, actions=(cut,)), "votequorum")
     assert set(outcomes) == {"MessageError"}
 
 

@@ -20,4 +20,4 @@ def test_a_refusal_with_any_number_is_a_cs_error(error: int) -> None:
     fields = {"error": error, "connection_type": 0, "max_msg_size": 0, "connection": 0, **paths}
     script = ServerScript("shm", response=Frame("setup", "connection response", fields))
     for service in hostile_server.USES:
-        assert hostile_server.meet(script, service) == []
+        assert hostile_server.run_client(script, service) == []

@@ -23,7 +23,7 @@ from tests.real.daemon import Daemon
 from tests.real.host import ROOT
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.blocking_backend import run_blocking
-from votequorum_ipc.strategies.anatomy import places
+from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.steps import Close
 from votequorum_ipc.wire import cmap
 
@@ -60,7 +60,7 @@ def test_what_a_reproducer_says_happens(
 ) -> None:
     daemon = start_daemon(Config(transport="shm" if transport == "shm" else "socket"))
     if finding.OUTCOME == "dies with sanitizers" and not has_sanitizers(daemon):
-        pytest.skip("only a build of tools/sanitized-corosync shows it; name it in COROSYNC")
+        pytest.skip("this needs a daemon built with AddressSanitizer; set COROSYNC")
     session = Corosync(daemon)
     for attempt in range(ATTEMPTS.get(finding.__name__.rpartition(".")[2], 1)):
         if attempt:
@@ -71,7 +71,7 @@ def test_what_a_reproducer_says_happens(
 
 
 def has_sanitizers(daemon: Daemon) -> bool:
-    """Whether the daemon was built by tools/sanitized-corosync, or like that."""
+    """Whether the daemon was built with AddressSanitizer."""
     return "libasan" in Path(f"/proc/{daemon.pid}/maps").read_text()
 
 
@@ -81,7 +81,7 @@ def test_a_cmap_value_longer_than_its_message_is_read_from_the_daemons_heap(
     daemon = start_daemon(Config(transport="socket"))
     length = 16_000
     lie = bytearray(cmap.SET.encode(key_name="fuzz.key", type=12, value=b""))
-    [place] = [place for place in places(cmap.SET, bytes(lie)) if place.name == "value_len"]
+    [place] = [place for place in mutation_sites(cmap.SET, bytes(lie)) if place.name == "value_len"]
     struct.pack_into("=Q", lie, place.start, length)
     with daemon.namespace():
         liar, reader = (run_blocking(connect("cmap", max_msg_size=size)) for size in (8192, 1 << 16))

@@ -27,7 +27,7 @@ from fuzz import clock, failures, runner
 from fuzz.embedded import embedded
 from fuzz.failures import replay
 from fuzz.findings.corosync_3_1_7 import missing_doorbell
-from fuzz.known import FILE, what_matters
+from fuzz.known import FILE, signature
 from fuzz.runner import Report, fuzz, run_examples
 from fuzz.target import Target
 from fuzz.targets.corosync import Corosync
@@ -177,7 +177,7 @@ def test_what_a_run_has_learnt_is_kept_in_its_corpus(tmp_path: Path) -> None:
 
 def test_corosync_is_known_to_fail_of_what_the_corpus_names(tmp_path: Path) -> None:
     case = missing_doorbell.STEPS
-    features = sorted(what_matters(case))
+    features = sorted(signature(case))
     (tmp_path / FILE).write_text(json.dumps([features]))
     no_daemon: Any = None
     session = Corosync(no_daemon)
@@ -227,7 +227,7 @@ def test_a_run_ends_at_its_deadline_whatever_a_session_is_doing(tmp_path: Path) 
     report = fuzz(target(Dawdling), minutes=MOMENT, directory=tmp_path)
     [name] = report.failures
     text = failures.path_of("numbers", name, tmp_path).read_text()
-    assert "The run's time ended before this case was made smaller or checked again." in text
+    assert "The run reached its time limit before this case was shrunk or repeated." in text
     assert replay(target(Bounded), name, tmp_path).error is not None
 
 
@@ -250,7 +250,7 @@ def test_a_run_ends_although_the_alarm_was_swallowed(tmp_path: Path, monkeypatch
     # The case's own time is over between the first alarm and the second.
     monkeypatch.setattr(clock, "GRACE", 0.1)
     for module in (clock, runner):
-        monkeypatch.setattr(module, "HANGING", MOMENT * 60 + 0.3)
+        monkeypatch.setattr(module, "CASE_TIMEOUT", MOMENT * 60 + 0.3)
     report = fuzz(target(Deaf), minutes=MOMENT, directory=tmp_path)
     assert (report.cases, report.failures) == (1, [])
 
@@ -296,7 +296,7 @@ def test_a_case_that_ends_the_process_is_found_by_the_next_run(tmp_path: Path) -
     assert second.exit_code == 1, second.stderr
     [line] = [line for line in second.stdout.splitlines() if line.startswith("failed: ")]
     text = Path(line.removeprefix("failed: ")).read_text()
-    assert "The process ended while it checked this case" in text
+    assert "The process died while checking this case" in text
     assert int(text.rpartition("CASE = ")[2]) >= 1000
 
 
@@ -319,12 +319,12 @@ def test_a_case_that_does_not_end_is_a_failure(tmp_path: Path, monkeypatch: pyte
             if case >= 100:
                 signal.pause()
 
-    monkeypatch.setattr(runner, "HANGING", 0.05)
-    monkeypatch.setattr(failures, "HANGING", 0.05)
-    monkeypatch.setattr(runner, "SHRINKING", 0.5)
+    monkeypatch.setattr(runner, "CASE_TIMEOUT", 0.05)
+    monkeypatch.setattr(failures, "CASE_TIMEOUT", 0.05)
+    monkeypatch.setattr(runner, "SHRINK_TIMEOUT", 0.5)
     report = fuzz(target(Endless), minutes=MOMENT, directory=tmp_path)
     [name] = report.failures
-    assert "Hangs: not done after 0.05 seconds" in failures.path_of("numbers", name, tmp_path).read_text()
+    assert "Hangs: timed out after 0.05 seconds" in failures.path_of("numbers", name, tmp_path).read_text()
 
 
 def test_the_same_seed_gives_the_same_cases() -> None:
@@ -414,7 +414,7 @@ def test_the_command_names_what_failed_and_replays_it(only_numbers: None, tmp_pa
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (("no-such",), "no target 'no-such'; the targets are numbers"),
+        (("no-such",), "unknown target 'no-such'; expected a .py file or one of numbers"),
         (("numbers", "--replay", "none"), "no failure 'none' of numbers"),
         (("numbers", "--minutes", "0"), "Invalid value for '--minutes'"),
     ],
@@ -429,7 +429,7 @@ def test_a_machine_without_corosync_is_exit_code_64(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     result = run("corosync-shm", "--cases", "1")
     assert result.exit_code == 64
-    assert "corosync-shm tests a real corosync: run tools/install-test-deps, as root" in result.stderr
+    assert "corosync-shm needs a real corosync; run tools/install-test-deps as root" in result.stderr
 
 
 def test_the_command_says_what_it_will_do_to_an_address(tmp_path: Path) -> None:
@@ -443,7 +443,7 @@ def test_the_command_says_what_it_will_do_to_an_address(tmp_path: Path) -> None:
 
 def test_an_address_where_nothing_listens_is_exit_code_64() -> None:
     result = run("--address", "@nobody-{service}")
-    assert (result.exit_code, "nothing listens at @nobody-" in result.stderr) == (64, True)
+    assert (result.exit_code, "nothing is listening at @nobody-" in result.stderr) == (64, True)
 
 
 OWN_TARGET = """

@@ -47,11 +47,11 @@ from votequorum_ipc.strategies import (
     server_scripts,
     valid,
 )
-from votequorum_ipc.strategies.anatomy import places
-from votequorum_ipc.strategies.attacks import without_orders_to_end
+from votequorum_ipc.strategies.attacks import without_excluded
 from votequorum_ipc.strategies.clusters import starts
 from votequorum_ipc.strategies.handshakes import Act, Damage, Say
 from votequorum_ipc.strategies.messages import MESSAGES, layouts
+from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.rings import Write
 from votequorum_ipc.strategies.steps import HONEST_SIZE, Close, Connect, Poke, Send, Step, Truncate
 from votequorum_ipc.wire import Kind, votequorum
@@ -89,7 +89,7 @@ def test_an_almost_valid_message_differs_in_one_place_only(case: AlmostValid) ->
     assert differing
     [place] = [
         place
-        for place in places(case.layout, true)
+        for place in mutation_sites(case.layout, true)
         if place.name == case.field and differing <= set(range(place.start, place.start + place.size))
     ]
     assert place.name == case.field
@@ -152,7 +152,7 @@ def test_arbitrary_bytes_shrink_to_none() -> None:
 @pytest.mark.parametrize("kind", Kind)
 def test_messages_may_be_asked_for_by_service_and_kind(services: tuple[str, ...], kind: Kind) -> None:
     for service, layout in layouts(services=services, kinds=(kind,)):
-        assert service in services
+        assert service.name in services
         assert layout.kind is kind
 
 
@@ -161,7 +161,7 @@ def test_messages_may_be_asked_for_by_name() -> None:
 
 
 def test_a_text_is_one_name() -> None:
-    assert {service for service, _ in layouts(services="votequorum")} == {"votequorum"}
+    assert {service.name for service, _ in layouts(services="votequorum")} == {"votequorum"}
     quick = settings(phases=[Phase.generate], database=None)
     assert find(calls(services="votequorum", methods="getinfo"), bool, settings=quick).method == "getinfo"
     [first, *_] = find(attacks(services="cmap"), bool, settings=quick)
@@ -172,18 +172,24 @@ def test_a_text_is_one_name() -> None:
 @pytest.mark.parametrize(
     ("draw", "complaint"),
     [
-        (lambda: valid(services=["vq"]), "no service 'vq', but .*votequorum"),
-        (lambda: valid(kinds=["event"]), "no kind 'event', but Kind.EVENT"),
-        (lambda: valid(messages=["getinfo"]), "no message 'getinfo', but getinfo request, getinfo response"),
-        (lambda: valid(services=["quorum"], messages=["getinfo response"]), "no message has this service"),
+        (lambda: valid(services=["vq"]), "unknown service 'vq'; the closest are .*votequorum"),
+        (lambda: valid(kinds=["event"]), "unknown kind 'event'; the closest are Kind.EVENT"),
+        (
+            lambda: valid(messages=["getinfo"]),
+            "unknown message 'getinfo'; the closest are getinfo request, getinfo response",
+        ),
+        (lambda: valid(services=["quorum"], messages=["getinfo response"]), "no message matches"),
         (
             lambda: call_sequences(services=["votequorum"], methods=["getinf"]),
-            "no method 'getinf', but getinfo",
+            "unknown method 'getinf'; the closest are getinfo",
         ),
-        (lambda: call_sequences(methods=[]), "no message has this service"),
-        (lambda: attacks(services=["vq"]), "no service 'vq', but .*votequorum"),
-        (lambda: server_scripts("sock"), "no transport 'sock', but socket, shm"),
-        (lambda: server_scripts(messages=["getinfo"]), "no message 'getinfo', but getinfo response"),
+        (lambda: call_sequences(methods=[]), "no message matches"),
+        (lambda: attacks(services=["vq"]), "unknown service 'vq'; the closest are .*votequorum"),
+        (lambda: server_scripts("sock"), "unknown transport 'sock'; the closest are socket, shm"),
+        (
+            lambda: server_scripts(messages=["getinfo"]),
+            "unknown message 'getinfo'; the closest are getinfo response",
+        ),
     ],
 )
 def test_an_unknown_name_is_refused_with_those_that_are_like_it(
@@ -244,7 +250,7 @@ def test_an_attack_ends_as_the_one_step_that_matters() -> None:
 @some
 def test_an_attack_tells_no_daemon_to_end(steps: tuple[Step, ...]) -> None:
     assert isinstance(steps[0], Connect)
-    assert without_orders_to_end(steps) == steps
+    assert without_excluded(steps) == steps
 
 
 @given(attacks(damage=False))
@@ -261,10 +267,24 @@ def test_an_attack_without_damage_does_what_clients_of_libqb_can_do(steps: tuple
                 assert isinstance(step, Close)
 
 
+@given(server_scripts(damage=False))
+@many
+def test_a_script_without_damage_leaves_the_transport_intact(script: ServerScript) -> None:
+    assert (script.paths, script.cut) == (ServerScript().paths, None)
+    for action in script.actions:
+        if isinstance(action, Act):
+            assert action not in (Act.LATE, Act.TWICE, Act.SWAP)
+        else:
+            assert isinstance(action, cases.Reply | cases.SendEvent)
+            data = bytes(action.message)
+            original = getattr(action.message, "frame", action.message)
+            assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
+
+
 def test_orders_to_end_are_left_out_for_the_service_that_obeys_them_only() -> None:
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
-    assert without_orders_to_end((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
-    assert without_orders_to_end((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
+    assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
+    assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
 
 
 def test_known_combinations_of_features_are_left_out_by_their_last_step() -> None:
@@ -314,6 +334,8 @@ ANY: st.SearchStrategy[Any] = st.one_of(
     ring_scripts(),
     damaged_ring_scripts(),
     server_scripts(),
+    server_scripts(damage=False),
+    attacks(damage=False),
     handshake_responses(),
     attacks(),
     call_sequences(),
@@ -345,6 +367,10 @@ def test_what_hypothesis_prints_leaves_out_what_is_as_by_default_and_has_short_l
     assert max(map(len, pretty((Say(answer),)).splitlines())) < 80
 
 
+def test_long_runs_are_printed_as_products() -> None:
+    assert pretty(Send(0, b"ab" + bytes(8000) + b"c")) == "Send(0, b'ab' + b'\\x00' * 8000 + b'c')"
+
+
 def test_acts_have_short_names() -> None:
     assert eval(repr(Act.LATE), vars(cases)) is Act.LATE
 
@@ -363,7 +389,7 @@ def test_a_burst_gives_the_same_variants_each_time(frames: FrameBurst, ring: Rin
 def test_without_hypothesis_the_error_says_how_to_get_it() -> None:
     code = "import sys; sys.modules['hypothesis'] = None; from votequorum_ipc.strategies import valid"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert "ImportError: votequorum_ipc.strategies needs hypothesis: pip install hypothesis" in done.stderr
+    assert "needs hypothesis: pip install 'votequorum-ipc[fuzz]'" in done.stderr
 
 
 def test_reproducers_need_no_hypothesis() -> None:

@@ -80,9 +80,11 @@ def test_a_run_stops_when_a_daemon_of_ones_own_has_ended_and_does_not_say_by_wha
 
         report = fuzz(target, minutes=1, directory=tmp_path, progress=progress)
         assert report.cases == 4
-        assert f"The daemon at {daemon.address} has ended, by the last case or by itself." in report.summary
+        assert (
+            f"The daemon at {daemon.address} has exited, possibly because of the last case." in report.summary
+        )
         [name] = report.failures
         text = path_of(target.name, name, tmp_path).read_text()
-        assert "votequorum_ipc.fuzzing.serving" in text
+        assert "votequorum_ipc.fuzzing.check_server" in text
         assert "FAILED = (0, 0)" in text
         assert str(replay(target, name, tmp_path).now) == "1 of 1 times"

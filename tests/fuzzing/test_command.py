@@ -25,27 +25,31 @@ def program(text: str) -> list[str]:
 
 
 def test_a_server_that_ends_at_once_is_reported_with_its_exit_code() -> None:
-    with pytest.raises(RuntimeError, match="has ended with 3"), serving(program("sys.exit(3)\n"), f"@{NAME}"):
+    with (
+        pytest.raises(RuntimeError, match="exited with status 3 before listening"),
+        serving(program("sys.exit(3)\n"), f"@{NAME}"),
+    ):
         pass
 
 
 def test_another_server_at_the_address_is_not_taken_for_the_new_one() -> None:
     with (
         serving(program(""), f"@{NAME}"),
-        pytest.raises(RuntimeError, match=f"another server listens at @{NAME} already"),
+        pytest.raises(RuntimeError, match=f"another server is already listening at @{NAME}"),
         serving(program(""), f"@{NAME}"),
     ):
         pass
 
 
 def test_a_failure_shows_the_beginning_and_the_end_of_what_the_server_printed() -> None:
-    long = "print('ERROR: first', 'x' * 100_000, 'last', flush=True)\n"
+    long = "print('ERROR: first', 'x' * 100_000, 'line\\n' * 14_000, '\\x1b[2Jlast', flush=True)\n"
     with pytest.raises(ZeroDivisionError) as failure, serving(program(long), f"@{NAME}"):
         raise ZeroDivisionError
     [note] = failure.value.__notes__
     assert note.startswith("the server printed:\nERROR: first")
-    assert note.endswith("last\n")
-    assert len(note) < 10_000
+    assert note.endswith("\\x1b[2Jlast\n")
+    assert len(note.splitlines()) < 20
+    assert len(note) < 1000
 
 
 def test_a_server_may_end_by_itself() -> None:
@@ -56,7 +60,7 @@ def test_a_server_may_end_by_itself() -> None:
 
 
 def test_a_server_that_does_not_end_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(command, "ENDING", 0.05)
+    monkeypatch.setattr(command, "STOP_TIMEOUT", 0.05)
     deaf = "signal.signal(signal.SIGTERM, signal.SIG_IGN)\n"
     with serving(program(deaf), f"@{NAME}") as process:
         pass

@@ -1,85 +1,105 @@
-"""The tests of docs/howto/fuzz-your-own.md find the mistakes of a small server and a small client."""
-
-from __future__ import annotations
+"""The tests in the fuzzing guides find the bugs that the guides show."""
 
 import os
 import re
-import shutil
 import subprocess
 import sys
-from collections.abc import Callable
+import tempfile
+import types
 from pathlib import Path
-from typing import Any
 
 import pytest
-from hypothesis import Phase, seed, settings
-from hypothesis.errors import Flaky
+from hypothesis import seed
 
+from fuzz import planted
 from tests.real.host import ROOT
+from votequorum_ipc.fuzzing import ProgramFailed
 from votequorum_ipc.strategies import cases
 
-QUICK = settings(phases=[Phase.generate], derandomize=True, database=None)
-OWN = Path(__file__).parent / "own"
-PAGE = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
-SERVER_PROGRAM, CLIENT_PROGRAM = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+OWN_PAGE = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
+SERVICE_PAGE = (ROOT / "docs" / "howto" / "fuzz-a-service.md").read_text()
 
 
-def defined(program: str, **names: Any) -> dict[str, Any]:
-    """What a program of the page defines, with other values for its constants. Its tests do not shrink."""
-    namespace: dict[str, Any] = {"QUICK": QUICK}
-    exec(program.replace("@settings(", "@settings(QUICK, ").replace(", phases=PHASES", ""), namespace)
-    namespace.update(names)
-    return namespace
-
-
-def printed(name: str) -> Any:
-    """The case of that name that the page shows."""
-    blocks = re.findall(r"```python no-run\n(.*?)```", PAGE, re.DOTALL)
-    namespace = dict(vars(cases))
-    exec(next(block for block in blocks if f"{name} = " in block), namespace)
-    return namespace[name]
-
-
-@pytest.fixture
-def server(tmp_path: Path) -> dict[str, Any]:
-    name = f"own-{os.getpid()}"
-    command = [sys.executable, "-IS", str(OWN / "server.py"), f"{name}-votequorum", str(tmp_path)]
-    return defined(SERVER_PROGRAM, SERVER=command, ADDRESS=f"@{name}-{{service}}")
-
-
-@pytest.fixture
-def client(tmp_path: Path) -> dict[str, Any]:
-    if not shutil.which("gcc"):
-        pytest.skip("gcc is not installed")
-    program = tmp_path / "client"
-    options = ["-O2", "-U_FORTIFY_SOURCE", "-D_FORTIFY_SOURCE=2"]
-    subprocess.run(["gcc", *options, "-o", program, OWN / "client.c"], check=True)
-    return defined(CLIENT_PROGRAM, CLIENT=str(program))
-
-
-def own(request: pytest.FixtureRequest, which: str, test: str) -> Callable[..., None]:
-    found: Callable[..., None] = request.getfixturevalue(which)[test]
+def block(page, containing):
+    [found] = [code for code in re.findall(r"```python.*?\n(.*?)```", page, re.DOTALL) if containing in code]
     return found
 
 
-TESTS = [
-    ("server", "test_it_answers_as_corosync_does", "calls"),
-    ("server", "test_it_serves_others_whatever_a_client_does", "steps"),
-    ("client", "test_no_server_harms_it", "script"),
-]
+def counterexample(page, **names):
+    """The steps in the report that a page shows."""
+    report = re.search(r"^E +steps=(.*?),\nE +\)\n```", page, re.DOTALL | re.MULTILINE)[1]
+    return eval(re.sub(r"^E", "", report, flags=re.MULTILINE), vars(cases) | names)
 
 
-@pytest.mark.parametrize(("which", "test", "case"), TESTS)
-def test_a_case_that_the_page_shows_fails(
-    request: pytest.FixtureRequest, which: str, test: str, case: str
-) -> None:
-    checked: Any = own(request, which, test)
+@pytest.fixture(autouse=True)
+def without_symbols(monkeypatch):
+    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
+
+
+def test_the_counterexample_for_a_server_fails(c_server):
+    recipe = planted.load_recipe(c_server, "shm", "integer-overflow")
+    with pytest.raises(ProgramFailed):
+        recipe["test_server"].hypothesis.inner_test(counterexample(OWN_PAGE))
+
+
+@pytest.mark.parametrize("program", ["server", "client"])
+@pytest.mark.thorough
+def test_the_recipe_finds_and_shrinks_a_bug(request, host, program):
+    recipe = planted.load_recipe(request.getfixturevalue(f"c_{program}"), "shm", "ignored-error")
+    with host.namespace(), pytest.raises(ProgramFailed) as failure:
+        seed(1)(recipe[f"test_{program}"])()
+    report = "\n".join(failure.value.__notes__)
+    assert report.count("Frame(") == 1
+    assert len(report.splitlines()) < 50
+
+
+@pytest.fixture
+def shm_directory():
+    with tempfile.TemporaryDirectory(prefix="howto-", dir="/dev/shm") as directory:
+        yield directory
+
+
+def test_the_comparison_with_corosync_fails_for_the_calls_that_the_page_shows(shm_directory):
+    name = f"own-{os.getpid()}"
+    names = dict(vars(cases))
+    exec(block(OWN_PAGE, "def test_same_results") + block(OWN_PAGE, "calls = ("), names)
+    server = Path(__file__).parent / "own" / "server.py"
+    names["SERVER"] = [sys.executable, "-IS", str(server), f"{name}-votequorum", shm_directory]
+    names["ADDRESS"] = f"@{name}-{{service}}"
+    check = names["test_same_results_as_corosync"].hypothesis.inner_test
+    check((cases.Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1}),))
     with pytest.raises(AssertionError):
-        checked.hypothesis.inner_test(printed(case))
+        check(names["calls"])
 
 
-@pytest.mark.parametrize(("which", "test", "case"), TESTS)
-def test_hypothesis_finds_a_mistake(request: pytest.FixtureRequest, which: str, test: str, case: str) -> None:
-    # Where a race decides, hypothesis may see the same case pass.
-    with pytest.raises((AssertionError, Flaky)):
-        seed(1)(own(request, which, test))()  # others take up to 200 programs
+@pytest.fixture
+def shop(c_server, host, tmp_path, monkeypatch):
+    """The declaration from the page, with the compiled server in the current directory."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "examples").symlink_to(ROOT / "examples")
+    subprocess.run(re.search(r"^\$ (gcc .*)", SERVICE_PAGE, re.MULTILINE)[1].split(), check=True)
+    module = types.ModuleType("shop_messages")
+    exec(block(SERVICE_PAGE, 'ServiceMessages("shop")'), vars(module))
+    monkeypatch.setitem(sys.modules, "shop_messages", module)
+    with host.namespace():
+        yield module.shop
+
+
+def test_a_declared_service_is_called_and_its_counterexample_fails(shop, capsys):
+    exec(block(SERVICE_PAGE, "trio.run"), {})
+    assert f"This prints `{capsys.readouterr().out.strip()}`" in SERVICE_PAGE
+
+    names = {}
+    exec(block(SERVICE_PAGE, "def test_shop"), names)
+    with pytest.raises(ProgramFailed) as failure:
+        names["test_shop"].hypothesis.inner_test(counterexample(SERVICE_PAGE, shop=shop))
+    assert "stack-buffer-overflow" in failure.value.__notes__[0]
+    exec(block(SERVICE_PAGE, "register_strategy(CURRENCY"), {})
+
+
+@pytest.mark.thorough
+def test_the_bug_in_a_declared_service_is_found(shop):
+    names = {}
+    exec(block(SERVICE_PAGE, "def test_shop"), names)
+    with pytest.raises(ProgramFailed):
+        seed(1)(names["test_shop"])()

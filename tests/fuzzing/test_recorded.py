@@ -45,7 +45,7 @@ def test_attacks_begin_as_a_program_did() -> None:
 
 def test_a_recording_without_conversations_is_refused(tmp_path: Path) -> None:
     Recorder(tmp_path / "talk").close()
-    with pytest.raises(ValueError, match="no client sent anything"):
+    with pytest.raises(ValueError, match="contains no requests"):
         conversations(tmp_path / "talk")
-    with pytest.raises(ValueError, match="there are no conversations"):
+    with pytest.raises(ValueError, match="conversations must not be empty"):
         attacks(conversations=[])

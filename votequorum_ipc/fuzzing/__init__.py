@@ -1,40 +1,48 @@
-"""Finds bugs in servers and clients of libqb's protocol, in any language: it does what `strategies` draws.
+"""Run the cases that `votequorum_ipc.strategies` generates against a libqb server or client in any language.
 
-attacker  takes the steps of `strategies.attacks` at a server's address
-calling   makes the calls of `strategies.call_sequences` there, to compare two servers
-server    a server that follows a script of `strategies.server_scripts`
-command   runs a server that is a command
-recorded  what real programs said, for attacks to begin with
-raw       one connection on which everything can be done wrong
+`check_server` and `check_client` are complete tests for one case. They are built from the other functions:
 
-Needs hypothesis, except for `attack`: `pip install hypothesis`.
+- `serving` starts and stops a server process, and `attack` sends it a sequence of steps.
+- `hostile_server` runs a server that follows a script.
+- `answers` makes library calls, so that two servers can be compared.
+- `conversations` turns a recording into steps.
+
+Everything except `attack` and `serving` requires hypothesis: `pip install 'votequorum-ipc[fuzz]'`.
 """
 
 from __future__ import annotations
 
-import importlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
+
+from .._util.lazy import lazy_attributes
+from .attacker import attack
+from .command import serving
 
 if TYPE_CHECKING:
-    from .attacker import attack
     from .calling import answers
-    from .command import serving
+    from .checks import ProgramFailed, check_client, check_server
     from .recorded import conversations
     from .server import hostile_server
+else:
+    __getattr__, __dir__ = lazy_attributes(
+        __name__,
+        {
+            "ProgramFailed": ".checks",
+            "answers": ".calling",
+            "check_client": ".checks",
+            "check_server": ".checks",
+            "conversations": ".recorded",
+            "hostile_server": ".server",
+        },
+    )
 
-__all__ = ["answers", "attack", "conversations", "hostile_server", "serving"]
-
-_HOMES: Final = {
-    "answers": "calling",
-    "attack": "attacker",
-    "conversations": "recorded",
-    "hostile_server": "server",
-    "serving": "command",
-}
-
-
-def __getattr__(name: str) -> Any:
-    # Reproducers attack, and do without hypothesis.
-    if name not in _HOMES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(f".{_HOMES[name]}", __name__), name)
+__all__ = [
+    "ProgramFailed",
+    "answers",
+    "attack",
+    "check_client",
+    "check_server",
+    "conversations",
+    "hostile_server",
+    "serving",
+]

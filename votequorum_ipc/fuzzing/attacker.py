@@ -1,7 +1,7 @@
-"""Performs the steps of `votequorum_ipc.strategies.steps` on real connections.
+"""Perform the steps of `votequorum_ipc.strategies.steps` on real connections.
 
-Strategy: an `Attacker` holds its connections by number. The daemon may refuse them, hang up or die, which is
-no error here. `is_served` finds out as another client whether the daemon still serves others.
+The server may refuse a connection, disconnect or crash during any step, so no step raises an error. Instead,
+a second, well-behaved client checks afterwards whether the server still works.
 """
 
 from __future__ import annotations
@@ -20,57 +20,131 @@ from ..ipc.blocking_backend import run_blocking
 from ..ipc.handshake import nothing_listens
 from ..strategies.steps import Bell, Close, Connect, Handshake, Poke, PokeData, Post, Send, Step, Truncate
 from ..wire import cfg, cmap, cpg, quorum, reply_error, votequorum
-from .raw import RawConnection
+from .raw import HANDSHAKE_TIMEOUT, RawConnection
 
-PROBES: Final = {
+SERVED: Final = "served"
+
+DEFAULT_PROBES: Final = {
     "votequorum": votequorum.GETINFO.encode(nodeid=0),
     "quorum": quorum.GETQUORATE.encode(),
     "cmap": cmap.ITER_INIT.encode(prefix=""),
     "cfg": cfg.LOCAL_GET.encode(),
     "cpg": cpg.LOCAL_GET.encode(),
 }
-"""A request of each service that it answers without an error."""
+"""For each of corosync's services, a harmless request that always succeeds."""
+
+_POLL_INTERVAL: Final = 0.001
+
+_EXIT_TIMEOUT: Final = 1.0
+"""Seconds that a crashing server may take between closing its connections and closing its listener."""
 
 
 class Attacker:
-    """Performs steps against one daemon, and holds the connections that they open until `close`."""
+    """Performs steps against one server, and keeps their connections open until `close` is called.
 
-    def __init__(self, address: str | None = None, before_cut: Callable[[], None] = lambda: None) -> None:
-        """`address` is as in `ipc.connect`: None means the corosync of this network namespace. `before_cut`
-        is called before a file that the daemon has mapped is cut."""
+    Args:
+        address: The server's address, as for `ipc.connect`. None means this network namespace's corosync.
+        before_truncate: Called before a file that the server has mapped is truncated.
+        step_timeout: Seconds to wait for the server to process each step. With None, steps are performed
+            without waiting, so they race with the server.
+    """
+
+    def __init__(
+        self,
+        address: str | None = None,
+        before_truncate: Callable[[], None] = lambda: None,
+        step_timeout: float | None = None,
+    ) -> None:
         self._address = address
-        self._before_cut = before_cut
+        self._before_truncate = before_truncate
+        self._step_timeout = step_timeout
         self._connections: dict[int, RawConnection] = {}
         self._sockets: list[socket.socket] = []
 
     def perform(self, steps: Sequence[Step]) -> None:
-        """Take the steps in order. A daemon that refuses or hangs up is no error."""
+        """Perform the steps in order, ignoring refused and broken connections."""
         for step in steps:
             with contextlib.suppress(OSError, CsError):
                 if isinstance(step, Connect):
-                    self._close(step.connection)
-                    self._connections[step.connection] = RawConnection(
-                        step.service, self._address, step.max_msg_size
-                    )
+                    self._connect(step)
                 elif isinstance(step, Handshake):
-                    self._shake_hands(step)
+                    self._send_handshake(step)
+                elif isinstance(step, Close):
+                    self._disconnect(step.connection)
                 elif connection := self._connections.get(step.connection):
                     self._use(connection, step)
+                    self.synchronize(connection.service, connection)
 
-    def _shake_hands(self, step: Handshake) -> None:
+    def close(self) -> None:
+        """Close all connections, without sending a disconnect request."""
+        for number in list(self._connections):
+            self._disconnect(number)
+        for sock in self._sockets:
+            sock.close()
+
+    def synchronize(self, service: str, connection: RawConnection | None = None) -> None:
+        """Wait until the server has processed the previous step, if there is a step timeout.
+
+        Waiting for a response would not work, because invalid requests and disconnects get none. Instead,
+        wait until the server has read the request, and then until its event loop has run again.
+        """
+        if self._step_timeout is None:
+            return
+        deadline = time.monotonic() + self._step_timeout
+        try:
+            self._wait_for_event_loop(service)
+            while connection is not None and connection.has_unread_requests():
+                if time.monotonic() > deadline:
+                    raise TimeoutError
+                time.sleep(_POLL_INTERVAL)
+                self._wait_for_event_loop(service)
+        except TimeoutError:
+            # The server is probably hung. Don't wait again after each of the remaining steps.
+            self._step_timeout = None
+        except OSError:
+            pass  # The server has exited.
+
+    def _wait_for_event_loop(self, service: str) -> None:
+        """Connect without a handshake, and wait for the server to close the socket.
+
+        libqb handles this by itself, so the application sees no additional client.
+        """
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
+            sock.settimeout(self._step_timeout)
+            sock.connect(locate(service, self._address)[0])
+            sock.shutdown(socket.SHUT_WR)
+            sock.recv(1)
+
+    def _connect(self, step: Connect) -> None:
+        self._disconnect(step.connection)
+        timeout = self._step_timeout or HANDSHAKE_TIMEOUT
+        connection = RawConnection(step.service, self._address, step.max_msg_size, timeout)
+        self._connections[step.connection] = connection
+        self.synchronize(step.service)
+
+    def _disconnect(self, number: int) -> None:
+        if connection := self._connections.pop(number, None):
+            connection.close()
+            self.synchronize(connection.service)
+
+    def _send_handshake(self, step: Handshake) -> None:
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._sockets.append(sock)
-        # Without it the kernel may not tell the server who sends this: see unix(7).
+        # Without SO_PASSCRED, the kernel may not attach our credentials; see unix(7).
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         sock.connect(locate(step.service, self._address)[0])
         sock.sendall(step.data)
+        self.synchronize(step.service)
         if not step.stay:
             sock.close()
+            self.synchronize(step.service)
 
     def _use(self, connection: RawConnection, step: Step) -> None:
         match step:
             case Send():
                 connection.send(step.data, step.posts, step.bells, step.chunk_size)
+                if (step.posts, step.bells, step.chunk_size) == (1, 1, None):
+                    return
             case Bell():
                 connection.bell(step.times)
             case Post():
@@ -80,71 +154,86 @@ class Attacker:
             case PokeData():
                 connection.files.overwrite(step.way, step.word, step.value)
             case Truncate():
-                self._before_cut()
+                self._before_truncate()
                 connection.files.resize(step.way, step.part, step.size)
-            case Close():
-                self._close(step.connection)
-
-    def _close(self, number: int) -> None:
-        if connection := self._connections.pop(number, None):
-            connection.close()
-
-    def close(self) -> None:
-        """Close everything that is open, without a farewell."""
-        for number in [*self._connections]:
-            self._close(number)
-        for sock in self._sockets:
-            sock.close()
+        connection.is_damaged = True
 
 
-def is_served(address: str | None = None, service: str = "votequorum", patience: float = 5.0) -> None:
-    """Ask as another client. Raises `CsError` if there is no good answer in `patience` seconds.
+def is_served(
+    address: str | None = None, service: str = "votequorum", timeout: float = 5.0, probe: bytes | None = None
+) -> None:
+    """Connect as a well-behaved client and send a probe; see `attack`.
 
-    A daemon that synchronises answers "try again", and is asked again.
+    Raises:
+        CsError: If the server does not respond successfully within `timeout` seconds.
     """
-    run_blocking(_ask(address, service), patience)
+    run_blocking(_send_probe(address, service, probe), timeout)
 
 
-async def _ask(address: str | None, service: str) -> None:
+async def _send_probe(address: str | None, service: str, probe: bytes | None) -> None:
     async with connect(service, address=address) as connection:
-        while (error := reply_error(await connection.request(PROBES[service]))) != CsErrorCode.OK:
-            if error != CsErrorCode.TRY_AGAIN:
-                raise error_from_code(error)
-            await current().sleep(0.001)
+        if probe is not None:
+            await connection.request(probe)
+        elif service in DEFAULT_PROBES:
+            while (error := reply_error(await connection.request(DEFAULT_PROBES[service]))) != CsErrorCode.OK:
+                # corosync responds with TRY_AGAIN while the nodes synchronize.
+                if error != CsErrorCode.TRY_AGAIN:
+                    raise error_from_code(error)
+                await current().sleep(_POLL_INTERVAL)
 
 
-SERVED: Final = "served"
+def attack(
+    address: str,
+    steps: Sequence[Step],
+    *,
+    patience: float = 1.0,
+    probe: bytes | None = None,
+    synchronize: bool = True,
+) -> str:
+    """Perform the steps against a server, and report whether it still serves another client.
 
+    The other client connects to the service of the first `Connect` step. It does so twice: while the
+    attacker's connections are open, and after they are closed. The steps may crash the server.
 
-def attack(address: str, steps: Sequence[Step], *, patience: float = 1.0) -> str:
-    """Take the steps at an address, and return what another client sees: "served" if all is well.
+    Args:
+        address: The server's address. "{service}" stands for the name of a service.
+        steps: A case from `strategies.attacks`.
+        patience: The timeout in seconds for each step and for the other client.
+        probe: A request for the other client to send. Any response counts as success. By default, the client
+            sends a read-only query to corosync's services, and only completes the handshake with others.
+        synchronize: Wait for the server to process each step before the next one, so that the same steps
+            give the same verdict. This opens and closes an empty connection after each step. Pass False to
+            look for race conditions.
 
-    It asks the service that the steps connect to first, while the attacker's connections are open and once
-    they are closed. `address` is as for any client, with "{service}" for the service's name. The steps may
-    end the server. Otherwise it returns "not answered" after `patience` seconds, "alone: nothing listens any
-    more", or "refused" with the reason.
+    Returns:
+        "served", "not answered", "alone: nothing listens any more", or "refused: " followed by the reason.
     """
     service = next((step.service for step in steps if isinstance(step, Connect)), "votequorum")
-    with contextlib.closing(Attacker(address)) as attacker:
+    attacker = Attacker(address, step_timeout=patience if synchronize else None)
+    with contextlib.closing(attacker):
         attacker.perform(steps)
-        seen = _seen(address, service, patience)
-    return _seen(address, service, patience) if seen == SERVED else seen
+        verdict = _verdict(address, service, patience, probe)
+        attacker.synchronize(service)
+    if verdict != SERVED:
+        return verdict
+    return _verdict(address, service, patience, probe)
 
 
-def _seen(address: str, service: str, patience: float) -> str:
-    """Return what another client sees of the server now."""
-    until = time.monotonic() + 1
+def _verdict(address: str, service: str, timeout: float, probe: bytes | None) -> str:
+    deadline = time.monotonic() + _EXIT_TIMEOUT
+    delay = _POLL_INTERVAL
     while True:
         try:
-            is_served(address, service, patience)
+            is_served(address, service, timeout, probe)
         except Timeout:
             return "not answered"
         except CsError as error:
             if nothing_listens(error):
                 return "alone: nothing listens any more"
-            # A server that dies closes its connections first.
-            if not isinstance(error, Library) or time.monotonic() > until:
+            # A broken connection can mean that the server is exiting. Retry to find out.
+            if not isinstance(error, Library) or time.monotonic() > deadline:
                 return f"refused: {error}"
-            time.sleep(0.05)
+            time.sleep(delay)
+            delay *= 2
         else:
             return SERVED

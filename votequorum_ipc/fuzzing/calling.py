@@ -1,7 +1,7 @@
-"""Makes the calls of `strategies.call_sequences`, so that the answers of two servers can be compared.
+"""Make the calls that `strategies.call_sequences` generates, so that two servers can be compared.
 
-Strategy: a call has the number of its connection, which its first call opens. An error is an answer, too. Two
-errors are equal if they are of the same class, whatever their texts say.
+Each call names a connection by number, and the first call on a connection opens it. Errors are results too.
+They are compared by class only, not by message.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import Any, Final
 
 from ..blocking import Quorum, Votequorum
 from ..errors import CsError
-from ..strategies.calls import Call
+from ..strategies import Call
 from ..types import NodelistNotification, RingId, TrackFlags
 
-CALL_SECONDS: Final = 5.0
-"""Seconds that a call may take."""
+CALL_TIMEOUT: Final = 5.0
+"""The timeout of each call, in seconds."""
 
 _CLIENTS: Final[dict[str, Any]] = {"votequorum": Votequorum, "quorum": Quorum}
 
@@ -26,63 +26,78 @@ AnyClient = Votequorum | Quorum
 
 @dataclass(frozen=True)
 class Refusal:
-    """The error that a call ended with."""
+    """The result of a call that raised a `CsError`."""
 
     error: str
-    """The name of the `CsError`, such as "InvalidParam"."""
+    """The name of the exception class, such as "InvalidParam"."""
     text: str = field(default="", compare=False)
 
 
 def answers(address: str, calls: Iterable[Call]) -> list[Any]:
-    """Make the calls at an address, one after another, and return each one's result, or its `Refusal`."""
+    """Make a sequence of calls to a server.
+
+    Args:
+        address: The server's address. "{service}" stands for the name of a service.
+        calls: A case from `strategies.call_sequences`.
+
+    Returns:
+        The return value of each call, or a `Refusal` if the call raised a `CsError`.
+    """
     with contextlib.closing(Caller(lambda service: client_of(service, address))) as caller:
         return [caller.make(call) for call in calls]
 
 
 def client_of(service: str, address: str | None) -> AnyClient:
-    """Return a new handle of a service. Raises `CsError` as `initialize` does."""
-    client: AnyClient = _CLIENTS[service].initialize(address=address, timeout=CALL_SECONDS)
+    """Open a blocking handle for "votequorum" or "quorum"."""
+    client: AnyClient = _CLIENTS[service].initialize(address=address, timeout=CALL_TIMEOUT)
     return client
 
 
 class Caller:
-    """Makes calls on connections that it keeps open until `close`."""
+    """Makes calls, and keeps their connections open until `close` is called.
+
+    Args:
+        connect: Opens a connection to the named service.
+
+    Attributes:
+        clients: The open connections, by service and number.
+    """
 
     def __init__(self, connect: Callable[[str], AnyClient]) -> None:
-        """`connect` opens a connection to a service."""
         self._connect = connect
         self.clients: dict[tuple[str, int], AnyClient] = {}
-        """The open connections, by service and number."""
 
     def make(self, call: Call) -> Any:
-        """Make a call, and return its result or its `Refusal`."""
+        """Make a call, and return its result or a `Refusal`."""
         key = call.service, call.connection
         try:
             if key not in self.clients:
                 self.clients[key] = self._connect(call.service)
             arguments = dict(call.arguments)
             if "ring_id" in arguments:
-                arguments["ring_id"] = self._ring_for(arguments["ring_id"])
-            return getattr(self.clients[key], call.method)(**arguments, timeout=CALL_SECONDS)
+                arguments["ring_id"] = self._resolve_ring_id(arguments["ring_id"])
+            return getattr(self.clients[key], call.method)(**arguments, timeout=CALL_TIMEOUT)
         except CsError as error:
             return Refusal(type(error).__name__, str(error))
 
-    def _ring_for(self, drawn: RingId | None) -> RingId:
-        """Return the current ring id for None. Change any other ring id, so that it cannot be the current
-        one."""
-        return self.ring_id() if drawn is None else drawn._replace(seq=drawn.seq | 1 << 63)
+    def _resolve_ring_id(self, generated: RingId | None) -> RingId:
+        if generated is None:
+            return self.ring_id()
+        # Set the top bit, so that the id cannot match the current ring of only one of the servers.
+        return generated._replace(seq=generated.seq | 1 << 63)
 
     def ring_id(self) -> RingId:
-        """Return the current ring id. Raises `CsError` if the server does not tell it."""
+        """Query the current ring id on a separate connection."""
         with self._connect("votequorum") as client:
             assert isinstance(client, Votequorum)
-            client.trackstart(flags=TrackFlags.CURRENT, timeout=CALL_SECONDS)
-            while not isinstance(event := client.next_event(timeout=CALL_SECONDS), NodelistNotification):
-                pass
-            return event.ring_id
+            client.trackstart(flags=TrackFlags.CURRENT, timeout=CALL_TIMEOUT)
+            while True:
+                event = client.next_event(timeout=CALL_TIMEOUT)
+                if isinstance(event, NodelistNotification):
+                    return event.ring_id
 
     def hang_up(self, service: str, number: int) -> None:
-        """Close a connection, if it is open."""
+        """Close a connection if it is open."""
         if client := self.clients.pop((service, number), None):
             client.finalize()
 

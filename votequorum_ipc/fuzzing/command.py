@@ -1,67 +1,143 @@
-"""Runs a server that is a command."""
+"""Start a server process for a test, and clean up after it."""
 
 from __future__ import annotations
 
 import contextlib
+import os
+import re
+import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Final
 
 from ..addresses import KNOWN_SERVICES
 from ..ipc.diagnosis import listening_sockets
+from ..ring.files import SHM_DIRECTORY
+from ..strategies.services import Service, service_names
+from .processes import describe_exit, is_busy, output_excerpt, process_state
 
-STARTING: Final = 10.0
-"""Seconds in which a server must listen."""
+START_TIMEOUT: Final = 10.0
+"""Seconds to wait for a server to listen."""
 
-ENDING: Final = 1.0
-"""Seconds that a server has to end after SIGTERM."""
+STOP_TIMEOUT: Final = 1.0
+"""Seconds between SIGTERM and SIGKILL."""
 
-MOST_OUTPUT: Final = 4000
-"""Characters to show of the beginning of a server's output, and of its end."""
+_POLL_INTERVAL: Final = 0.002
+
+_CONNECTION_DIRECTORY: Final = re.compile(r"qb-(?P<server>\d+)-(?P<client>\d+)-")
+"""libqb names a connection's directory in /dev/shm after the pids of both ends."""
+
+Command = Sequence[str | os.PathLike[str]]
 
 
 @contextlib.contextmanager
-def serving(command: Sequence[str], address: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a server's command during the block, which begins when it listens at the address.
+def serving(
+    command: Command,
+    address: str,
+    *,
+    services: Collection[Service] | Service | None = None,
+    env: Mapping[str, str] | None = None,
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Run a server process for the duration of a `with` block.
 
-    `address` is as for any client, with "{service}" for the service's name. An error in the block gets a note
-    with what the server has printed. Raises RuntimeError if another server listens there already or the
-    command ends before it listens, and TimeoutError if it does not listen within 10 s. In the end the server
-    gets SIGTERM, and SIGKILL a second later.
+    The block starts when the server is listening. If the block raises an exception, an excerpt of the
+    server's output is added to it as a note. Afterwards the server gets SIGTERM, and SIGKILL one second
+    later. Connection files that it left in /dev/shm are removed.
+
+    Args:
+        command: The program and its arguments. A wrapper script must `exec` the server.
+        address: Where the server listens. "{service}" stands for the name of a service.
+        services: The services to wait for, as names or `wire.ServiceMessages`. By default, any one service
+            is enough.
+        env: The server's environment. By default, it is inherited.
+
+    Yields:
+        The server process.
+
+    Raises:
+        RuntimeError: If the address is already in use, or the server exits before it listens.
+        TimeoutError: If the server is not listening after 10 seconds.
     """
-    if services_at(address):
-        raise RuntimeError(f"another server listens at {address} already")
-    with (
-        tempfile.TemporaryFile() as output,
-        subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT) as process,
-    ):
+    names = None
+    if services is not None:
+        names = service_names(services)
+    sockets_before = _listening()
+    if _services_among(sockets_before, address, names or KNOWN_SERVICES):
+        raise RuntimeError(f"another server is already listening at {address}")
+
+    files_before = set(Path(SHM_DIRECTORY).glob("qb-*"))
+    with tempfile.TemporaryFile() as output:
+        process = subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT, env=env)
         try:
-            until = time.monotonic() + STARTING
-            while not services_at(address):
+            deadline = time.monotonic() + START_TIMEOUT
+            while not _is_ready(process, address, names, sockets_before):
                 if process.poll() is not None:
-                    raise RuntimeError(f"{command[0]} has ended with {process.returncode}")
-                if time.monotonic() > until:
-                    raise TimeoutError(f"{command[0]} does not listen at {address}")
-                time.sleep(0.002)
+                    raise RuntimeError(f"{command[0]} {describe_exit(process.returncode)} before listening")
+                if time.monotonic() > deadline:
+                    wanted = ", ".join(names or ["any service"])
+                    raise TimeoutError(
+                        f"timed out waiting for {command[0]} to listen at {address} ({wanted})"
+                    )
+                time.sleep(_POLL_INTERVAL)
             yield process
         except Exception as error:
-            output.seek(0)
-            if text := output.read().decode(errors="replace"):
-                if len(text) > 2 * MOST_OUTPUT:
-                    text = f"{text[:MOST_OUTPUT]}\n[...]\n{text[-MOST_OUTPUT:]}"
-                error.add_note(f"the server printed:\n{text}")
+            if excerpt := output_excerpt(output):
+                error.add_note(f"the server printed:\n{excerpt}\n")
             raise
         finally:
-            process.terminate()  # a server on libqb then removes its files from /dev/shm
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(ENDING)
-            process.kill()
+            _stop(process)
+            _remove_connection_files(process.pid, files_before)
 
 
 def services_at(address: str) -> list[str]:
-    """Return the services that listen at an address. The kernel knows them, so no server is disturbed."""
-    # The padding of an abstract name is shown as "@", too.
-    listening = {name.rstrip("@") for name in listening_sockets()}
-    return [service for service in KNOWN_SERVICES if address.replace("{service}", service) in listening]
+    """Return which of corosync's services are listening at an address, without connecting to them."""
+    return _services_among(_listening(), address, KNOWN_SERVICES)
+
+
+def _listening() -> set[str]:
+    # The kernel shows the NUL padding of an abstract name as "@".
+    return {name.rstrip("@") for name in listening_sockets()}
+
+
+def _services_among(sockets: set[str], address: str, names: Collection[str]) -> list[str]:
+    return [name for name in names if address.replace("{service}", name) in sockets]
+
+
+def _is_ready(
+    process: subprocess.Popen[bytes], address: str, names: list[str] | None, sockets_before: set[str]
+) -> bool:
+    sockets = _listening()
+    if names is not None:
+        return _services_among(sockets, address, names) == names
+    if _services_among(sockets, address, KNOWN_SERVICES):
+        return True
+    # Accept a service of any name, once the server is idle and so has opened all its sockets.
+    pattern = re.compile(".+".join(re.escape(part) for part in address.split("{service}")))
+    has_new_socket = any(pattern.fullmatch(name) for name in sockets - sockets_before)
+    return has_new_socket and not is_busy(process.pid)
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    try:
+        process.terminate()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(STOP_TIMEOUT)
+    finally:
+        process.kill()
+        process.wait()
+
+
+def _remove_connection_files(server_pid: int, files_before: set[Path]) -> None:
+    """Remove the new directories of a dead server. libqb removes them only on a clean shutdown."""
+    for path in set(Path(SHM_DIRECTORY).glob("qb-*")) - files_before:
+        match = _CONNECTION_DIRECTORY.match(path.name)
+        if match is None:
+            continue
+        owner = int(match["server"])
+        # If the command forked, the server has another pid, but its client was this process.
+        is_ours = owner == server_pid or int(match["client"]) == os.getpid()
+        if is_ours and process_state(owner) in (None, "Z"):
+            shutil.rmtree(path, ignore_errors=True)

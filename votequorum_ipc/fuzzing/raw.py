@@ -1,15 +1,17 @@
-"""One connection to a libqb service on which everything can be done wrong.
+"""A libqb client connection that does not enforce the protocol.
 
-Strategy: the handshake is honest, and opens the files and sockets that the server names. After that each part
-can be used alone: a chunk without a doorbell, a doorbell without a chunk, any word of the shared files, any
-file cut short. Programs use `ipc`.
+The handshake is correct, and opens the files and sockets that the server names. After that, each mechanism
+can be used on its own: a chunk without a notification byte, a notification byte without a chunk, a write to
+any word of the shared files, or a truncated file. Normal clients use `votequorum_ipc.ipc` instead.
 """
 
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import sys
+import termios
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,75 +22,96 @@ from ..ring.buffer import Ring
 from ..ring.memory import WORD, open_memory
 from ..ring.sockets import datagram_socket
 from ..strategies.steps import WAYS
-from ..wire.parts import offset_of, parts
+from ..wire.parts import offset_of
 from ..wire.setup import CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
 
-_ANSWERED_WITHIN: Final = 0.5
-"""Seconds that the server has for the handshake. Another client finds out whether it hangs."""
+HANDSHAKE_TIMEOUT: Final = 0.5
+"""The default handshake timeout, in seconds. It can be short, because a separate client detects hangs."""
 
-_CONTROL_OFFSETS = {part.name: part.start for part in parts(CONTROL_BLOCK) if part.name}
-_RING_OFFSETS = {part.name: part.start for part in parts(RING_HEADER) if part.name}
+_WRITE_PT: Final = offset_of(RING_HEADER, "write_pt") // WORD
 
 
 class SharedFiles:
-    """The files that both ends of a connection use. Either end can damage them."""
+    """The files in /dev/shm that both ends of a connection can write to.
+
+    Args:
+        response: The decoded `CONNECTION_RESPONSE`, which names the files.
+    """
 
     def __init__(self, response: Any) -> None:
-        """`response` is the decoded `CONNECTION_RESPONSE`, which names the files."""
         self._response = response
-        self._are_rings = response.connection_type == TRANSPORT_SHM
+        self._has_rings = response.connection_type == TRANSPORT_SHM
 
     def overwrite(self, way: str, where: str | int, value: int) -> None:
-        """Overwrite a word of the "request", "response" or "event" ring: a field of its header, or a word of
-        its data by number. Over sockets, the control block has some of the fields. Does nothing if there is
-        no such word."""
-        part, offset = "header", _CONTROL_OFFSETS.get(f"{way}.{where}")
-        if self._are_rings and isinstance(where, str):
-            offset = _RING_OFFSETS.get(where)
-        elif self._are_rings:
-            part, offset = "data", int(where) * WORD
+        """Overwrite one word of a ring, or of the socket transport's control block, if that word exists.
+
+        Args:
+            way: "request", "response" or "event".
+            where: The name of a header field, or the index of a data word.
+            value: The new value, truncated to 32 bits.
+        """
+        part = "header"
+        try:
+            if not self._has_rings:
+                offset = offset_of(CONTROL_BLOCK, f"{way}.{where}")
+            elif isinstance(where, str):
+                offset = offset_of(RING_HEADER, where)
+            else:
+                part = "data"
+                offset = where * WORD
+        except ValueError:
+            return  # The field belongs to the other transport.
         path = Path(self._path(way, part))
-        if offset is not None and path.exists() and offset + WORD <= path.stat().st_size:
+        if path.exists() and offset + WORD <= path.stat().st_size:
             with path.open("r+b") as file:
                 file.seek(offset)
                 file.write((value & 0xFFFFFFFF).to_bytes(WORD, sys.byteorder))
 
     def resize(self, way: str, part: str, size: int) -> None:
-        """Cut a ring's "header" or "data" file, or make it longer. Over sockets, it is the control file."""
+        """Truncate or extend a ring's "header" or "data" file, or the socket transport's control file."""
         with contextlib.suppress(FileNotFoundError):
             os.truncate(self._path(way, part), size)
 
     def _path(self, way: str, part: str) -> str:
-        return f"{getattr(self._response, way)}-{part}" if self._are_rings else str(self._response.request)
+        if self._has_rings:
+            return f"{getattr(self._response, way)}-{part}"
+        return str(self._response.request)
 
 
 class RawConnection:
-    """An open connection, until `close`."""
+    """An open connection. The constructor performs the handshake, and raises the errors of `ipc.connect`.
 
-    def __init__(self, service: str, address: str | None, max_msg_size: int) -> None:
-        """Shake hands. Raises as `ipc.connect` does, and `Timeout` if the server does not answer."""
-        setup = run_blocking(set_up(service, max_msg_size, address), _ANSWERED_WITHIN)
+    Attributes:
+        is_damaged: Set by the caller once it has violated the transport protocol.
+    """
+
+    def __init__(
+        self, service: str, address: str | None, max_msg_size: int, timeout: float = HANDSHAKE_TIMEOUT
+    ) -> None:
+        setup = run_blocking(set_up(service, max_msg_size, address), timeout)
+        self.service = service
         self.files = SharedFiles(setup.response)
+        self.is_damaged = False
         self._socket = setup.socket
         self._rings: dict[str, Ring] = {}
-        with contextlib.ExitStack() as undo:
-            undo.enter_context(setup.socket)
-            size, base = setup.response.max_msg_size, setup.response.response
+        with contextlib.ExitStack() as cleanup:
+            cleanup.enter_context(setup.socket)
+            size = setup.response.max_msg_size
             if setup.response.connection_type == TRANSPORT_SHM:
                 for way in WAYS:
                     self._rings[way] = Ring.open(getattr(setup.response, way), size)
-                    undo.callback(self._rings[way].close, count_out=False)
+                    cleanup.callback(self._rings[way].close, count_out=False)
             else:
+                base = setup.response.response
                 self._control = open_memory(setup.response.request, CONTROL_BLOCK.sizeof(), trusted=False)
-                undo.callback(self._control.close)
+                cleanup.callback(self._control.close)
                 self._requests = datagram_socket(size, f"{base}-response", f"{base}-request")
-                undo.enter_context(self._requests)
-                undo.enter_context(datagram_socket(size, f"{base}-event", f"{base}-event-tx"))
-            self._undo = undo.pop_all()
+                cleanup.enter_context(self._requests)
+                cleanup.enter_context(datagram_socket(size, f"{base}-event", f"{base}-event-tx"))
+            self._cleanup = cleanup.pop_all()
 
     def send(self, message: bytes, posts: int, bells: int, chunk_size: int | None) -> None:
-        """Send a request, or something similar: see `strategies.steps.Send`. It is dropped if there is no
-        room for it."""
+        """Send a message as `strategies.steps.Send` describes. It is dropped if there is no space."""
         if not self._rings:
             self.post("request", posts)
             with contextlib.suppress(OSError):
@@ -96,26 +119,37 @@ class RawConnection:
             return
         with contextlib.suppress(CsError):
             ring = self._rings["request"]
-            where = ring.files[0].words[offset_of(RING_HEADER, "write_pt") // WORD]
+            chunk_start = ring.files[0].words[_WRITE_PT]
             if ring.put([message]) and chunk_size is not None:
-                self.files.overwrite("request", where, chunk_size)
+                self.files.overwrite("request", chunk_start, chunk_size)
         self.post("request", posts)
         self.bell(bells)
 
     def post(self, way: str, times: int) -> None:
-        """Announce `times` more messages."""
+        """Add `times` to the number of queued messages."""
         with contextlib.suppress(CsError):
             if self._rings:
                 self._rings[way].publish(times)
             else:
-                count = offset_of(CONTROL_BLOCK, f"{way}.sent") // WORD
-                self._control.words[count] = (self._control.words[count] + times) & 0xFFFFFFFF
+                index = offset_of(CONTROL_BLOCK, f"{way}.sent") // WORD
+                self._control.words[index] = (self._control.words[index] + times) & 0xFFFFFFFF
 
     def bell(self, times: int) -> None:
-        """Send `times` bytes on the setup socket, as far as there is room."""
+        """Send up to `times` notification bytes on the setup socket, without blocking."""
         with contextlib.suppress(OSError):
             self._socket.send(bytes(times))
 
+    def has_unread_requests(self) -> bool:
+        """Return whether the server has yet to read a datagram, or the notification byte of a request.
+
+        On a damaged connection the server may never read them, so the result is always False.
+        """
+        if self.is_damaged:
+            return False
+        sock = self._socket if self._rings else self._requests
+        # On a socket, TIOCOUTQ is SIOCOUTQ: the amount of data that the peer has not read.
+        return any(fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))
+
     def close(self) -> None:
-        """Close everything, without a farewell."""
-        self._undo.close()
+        """Close the sockets and unmap the files, without sending a disconnect request."""
+        self._cleanup.close()

@@ -1,4 +1,4 @@
-"""Recorded conversations as steps, so that attacks begin as real programs do."""
+"""Convert recordings to steps, so that generated attacks can start like a real program."""
 
 from __future__ import annotations
 
@@ -11,17 +11,22 @@ from ..trace.recording import read
 
 
 def conversations(path: str | os.PathLike[str]) -> list[tuple[Step, ...]]:
-    """Return what each client in a recording of `votequorum-ipc trace` sent, for `strategies.attacks`.
+    """Return the requests of each client in a recording, as steps for `strategies.attacks`.
 
-    Raises OSError if the file cannot be read, `MessageError` if it is no valid recording, and ValueError if
-    no client sent anything.
+    Args:
+        path: A file written by `votequorum-ipc trace --write`.
+
+    Raises:
+        OSError: If the file cannot be read.
+        MessageError: If the file is not a valid recording.
+        ValueError: If the recording contains no requests.
     """
-    found: dict[Client, list[Step]] = {}
+    by_client: dict[Client, list[Step]] = {}
     for seen in read(Path(path)):
         if isinstance(seen, SeenCall) and seen.request:
             service = seen.client.service
-            steps = found.setdefault(seen.client, [Connect(0, service)])
+            steps = by_client.setdefault(seen.client, [Connect(0, service)])
             steps.append(Send(0, seen.request, about=f"{service} {seen.layout}"))
-    if not found:
-        raise ValueError(f"no client sent anything in {path}: record while a program makes calls")
-    return [tuple(steps) for steps in found.values()]
+    if not by_client:
+        raise ValueError(f"{path} contains no requests; record while a program is making calls")
+    return [tuple(steps) for steps in by_client.values()]

@@ -1,15 +1,15 @@
-"""A server that follows a script: what `strategies.server_scripts` draws, done to real clients.
+"""A server that follows a script from `strategies.server_scripts`.
 
-Strategy: it uses the embedded daemon's half of the handshake and of each transport, and differs from an
-honest server only where its script says so. An honest answer is the request's own response with zeros in all
-fields. Each connection follows the script from its beginning.
+It reuses the embedded daemon's handshake and transports, and differs from a correct server only where the
+script says so. The default response to a request reports success and has zeros in all other fields. Each
+connection follows the script from the start.
 """
 
 from __future__ import annotations
 
 import concurrent.futures
 import contextlib
-import functools
+import errno
 import itertools
 import math
 import os
@@ -17,6 +17,7 @@ import select
 import shutil
 import socket
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -26,130 +27,198 @@ from ..addresses import KNOWN_SERVICES, locate
 from ..daemon.handshake import accepted, receive_request
 from ..daemon.server import TRANSPORTS
 from ..daemon.service import status
-from ..daemon.services.base import response_to
 from ..daemon.transport import ServerTransport
-from ..errors import CsError
+from ..errors import CsError, CsErrorCode
 from ..ring.sockets import HANG_UP, send_all
-from ..strategies import handshakes
-from ..strategies.handshakes import Act, Action, Damage, Say, SendEvent, ServerScript
-from ..strategies.rings import ControlLie, RingLie
+from ..strategies import ControlLie, RingLie, ServerScript, handshakes
+from ..strategies.handshakes import Act, Action, Damage, Reply, Say, SendEvent
+from ..strategies.services import Service, Services, resolve_services
 from ..strategies.steps import WAYS
-from ..wire import SERVICES, Kind, message_id, votequorum
+from ..wire import Kind, Layout, ServiceMessages, cmap, message_id, service_messages
 from ..wire.layout import CS_OK
-from ..wire.setup import CONNECTION_RESPONSE
+from ..wire.setup import CONNECTION_RESPONSE, REFUSAL
+from .processes import is_busy
 from .raw import SharedFiles
 
-PATIENCE_WITH_SILENCE: Final = 0.1
-"""Seconds after which `hostile_server` closes the connection of a silent client."""
+IDLE_TIMEOUT: Final = 0.1
+"""Seconds after which `hostile_server` disconnects a client that is blocked and sends nothing."""
 
-FLOOD: Final = 400
-"""Events in a flood, if there is room for them."""
+_MAX_IDLE_CHECKS: Final = 30
+"""A client that is busy gets this many idle timeouts, so that a loaded machine does not change the result."""
 
-_EVENT: Final = votequorum.EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=1)
-_STATUS: Final = status(votequorum.STATUS_RESPONSE, CS_OK)
-"""Another request's answer, and the answer to what is no request."""
+_FLOOD_SIZE: Final = 400
 
-_numbers = itertools.count(1)
+_BARE_RESPONSE: Final = REFUSAL.encode(error=CS_OK)
+"""A successful response that consists of only a header, with id 0."""
+
+_DEFAULT_ERRORS: Final[dict[Layout, int]] = {cmap.GET_RESPONSE: CsErrorCode.NOT_EXIST}
+"""Responses that cannot report success with zeros in all fields. A cmap value has no type 0."""
+
+_server_numbers = itertools.count(1)
+
+
+@dataclass
+class RunningServer:
+    """A server that `running_server` has started."""
+
+    address: str
+    connections: int = 0
+    """The number of connections accepted so far."""
 
 
 @contextlib.contextmanager
-def hostile_server(script: ServerScript, address: str | None = None) -> Iterator[str]:
-    """Run a server that does to every client what the script says, during the block. Yields its address.
+def hostile_server(
+    script: ServerScript, address: str | None = None, *, services: Services | None = None
+) -> Iterator[str]:
+    """Run a server that follows a script, in a thread, for the duration of a `with` block.
 
-    It runs in a thread and listens for all services: "{service}" in the address stands for a service's name.
-    By default, the address is one that no other program uses. "@{service}" is corosync's own, for clients
-    that cannot be given an address. It raises OSError if corosync or another server listens there.
+    If a client is blocked and sends nothing for 0.1 seconds, the server disconnects it, as a stopping
+    corosync would. The client must notice this while it waits for a response or an event.
 
-    If a client sends nothing for 0.1 s, the server closes the connection, as a corosync that stops does. The
-    client has to notice that while it waits for an answer.
+    Args:
+        script: A case from `strategies.server_scripts`.
+        address: Where to listen. "{service}" stands for the name of a service. The default is a unique
+            abstract socket. For clients that cannot be given an address, use "@{service}".
+        services: Names of corosync's services, or `wire.ServiceMessages` objects. By default, the services
+            of the script.
+
+    Yields:
+        The address.
+
+    Raises:
+        OSError: If corosync or another server is already listening at the address.
     """
-    address = address or f"@hostile-{os.getpid()}-{next(_numbers)}-{{service}}"
-    ours, theirs = socket.socketpair()
+    with running_server(script, address, services) as server:
+        yield server.address
+
+
+@contextlib.contextmanager
+def running_server(
+    script: ServerScript, address: str | None = None, services: Services | None = None
+) -> Iterator[RunningServer]:
+    """Like `hostile_server`, but also count the connections."""
+    server = RunningServer(address or f"@hostile-{os.getpid()}-{next(_server_numbers)}-{{service}}")
+    declarations = resolve_services(services or script.services or KNOWN_SERVICES)
     with contextlib.ExitStack() as stack:
         listeners = {}
-        for service in KNOWN_SERVICES:
-            listeners[service] = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
-            listeners[service].bind(locate(service, address)[0])
-            listeners[service].listen()
+        for service in declarations:
+            listeners[service] = stack.enter_context(_listen(service.name, server.address))
+        stop_sender, stop_receiver = socket.socketpair()
+        stack.enter_context(stop_receiver)
         thread = stack.enter_context(concurrent.futures.ThreadPoolExecutor(1, "hostile-server"))
-        ended = thread.submit(trio.run, _listen, script, listeners, theirs)
-        stack.callback(ended.result)
-        stack.callback(ours.close)
-        yield address
+        finished = thread.submit(trio.run, _serve, server, script, listeners, stop_receiver)
+        stack.callback(finished.result)
+        stack.callback(stop_sender.close)
+        yield server
 
 
-async def _listen(script: ServerScript, listeners: dict[str, socket.socket], end: socket.socket) -> None:
-    """Serve every client of the listeners until the other end of `end` closes."""
+@contextlib.contextmanager
+def _listen(service: str, address: str) -> Iterator[socket.socket]:
+    target, description = locate(service, address)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
+        try:
+            listener.bind(target)
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                error.add_note(
+                    f"{description} is in use; if corosync is running, run the tests in a new network "
+                    "namespace: unshare --user --map-root-user --net pytest"
+                )
+            raise
+        try:
+            listener.listen()
+            yield listener
+        finally:
+            if isinstance(target, str):
+                Path(target).unlink(missing_ok=True)
 
-    async def accept(service: str, listener: socket.socket) -> None:
+
+async def _serve(
+    server: RunningServer,
+    script: ServerScript,
+    listeners: dict[ServiceMessages, socket.socket],
+    stop: socket.socket,
+) -> None:
+    """Serve all clients until the peer of `stop` is closed."""
+
+    async def accept(service: ServiceMessages, listener: socket.socket) -> None:
         while True:
             await trio.lowlevel.wait_readable(listener)
             client, _ = listener.accept()
-            nursery.start_soon(ScriptedServer(script, service, client, PATIENCE_WITH_SILENCE).serve)
+            server.connections += 1
+            nursery.start_soon(ScriptedServer(script, service, client, IDLE_TIMEOUT).serve)
 
-    with end:
-        async with trio.open_nursery() as nursery:
-            for service, listener in listeners.items():
-                nursery.start_soon(accept, service, listener)
-            await trio.lowlevel.wait_readable(end)
-            nursery.cancel_scope.cancel()
+    async with trio.open_nursery() as nursery:
+        for service, listener in listeners.items():
+            nursery.start_soon(accept, service, listener)
+        await trio.lowlevel.wait_readable(stop)
+        nursery.cancel_scope.cancel()
 
 
-@functools.cache
-def _honest(service: str) -> dict[int, bytes]:
-    """Return the answer to each request of a service, by its id; b"" for a request that has none."""
-    return {
-        layout.id: status(response_to(service, layout), CS_OK) if layout.is_answered else b""
-        for layout in SERVICES[service]
-        if layout.kind is Kind.REQUEST
-    }
+def _response_layout(service: ServiceMessages, request: Layout) -> Layout | None:
+    """Find a request's response: the one with the same name, or else "status", or else the same id."""
+    responses = [layout for layout in service.layouts if layout.kind is Kind.RESPONSE]
+    by_name = {layout.name: layout for layout in responses}
+    by_id = {layout.id: layout for layout in responses}
+    return by_name.get(request.name) or by_name.get("status") or by_id.get(request.id)
+
+
+def _default_response(layout: Layout) -> bytes:
+    return status(layout, _DEFAULT_ERRORS.get(layout, CS_OK))
 
 
 class ScriptedServer:
-    """Serves one connection as a script says."""
+    """Serves one connection according to a script.
+
+    Args:
+        script: The script to follow.
+        service: The service that the client has connected to.
+        sock: The accepted socket. `serve` closes it.
+        idle_timeout: Seconds to wait for each request.
+    """
 
     def __init__(
-        self, script: ServerScript, service: str, sock: socket.socket, patience: float = math.inf
+        self, script: ServerScript, service: Service, sock: socket.socket, idle_timeout: float = math.inf
     ) -> None:
-        """Take over the socket. The server waits for each request for `patience` seconds."""
         self._script = script
-        self._service = service
+        self._service = service_messages(service)
         self._socket = sock
-        self._patience = patience
+        self._idle_timeout = idle_timeout
         self._actions: list[Action] = list(script.actions)
-        self._late: list[bytes] = []
+        self._delayed: list[bytes] = []
+        self._requests = {each.id: each for each in self._service.layouts if each.kind is Kind.REQUEST}
+        self._transport: ServerTransport
 
     async def serve(self) -> None:
-        """Serve the client until it is gone, or the script says that this server goes."""
-        with (
-            self._socket,
-            contextlib.suppress(CsError, OSError, trio.TooSlowError),
-            contextlib.ExitStack() as stack,
-        ):
+        """Serve the client until either end disconnects."""
+        with self._socket, contextlib.suppress(CsError, OSError), contextlib.ExitStack() as stack:
             self._socket.setblocking(False)
             client, size = await receive_request(self._socket)
-            self._transport: ServerTransport
-            self._transport = TRANSPORTS[self._script.transport](self._socket, self._service, client, size)
+            create_transport = TRANSPORTS[self._script.transport]
+            self._transport = create_transport(self._socket, self._service.name, client, size)
             stack.callback(self._transport.close)
             epoll = stack.enter_context(select.epoll())
             self._transport.register(epoll)
+
             response = CONNECTION_RESPONSE.decode(accepted(self._transport))
             self._files = SharedFiles(response)
             directory = Path(response.request).parent
             stack.callback(shutil.rmtree, directory, ignore_errors=True)
             fields = response._asdict()
             for way, kind in zip(WAYS, self._script.paths, strict=True):
-                fields[way] = _lead(kind, fields[way], f"{directory}/{way}")
-            await self._answer_connection(CONNECTION_RESPONSE.encode(**fields))
-            while True:
-                if not self._transport.settle(self._answer_requests()):
-                    await self._wait(epoll)
+                fields[way] = _substitute_path(kind, fields[way], f"{directory}/{way}")
+            await self._send_connection_response(CONNECTION_RESPONSE.encode(**fields))
 
-    async def _answer_connection(self, honest: bytes) -> None:
-        data = honest if self._script.response is None else bytes(self._script.response)
+            while True:
+                if not self._transport.settle(self._handle_requests()):
+                    await self._wait(epoll, client.pid)
+
+    async def _send_connection_response(self, data: bytes) -> None:
+        if self._script.response is not None:
+            data = bytes(self._script.response)
         cut = self._script.cut
         if cut is None:
-            # In one piece: libqb's clients do not wait for more.
+            # libqb clients expect the whole response in one read.
             await send_all(self._socket, data, trio.lowlevel.wait_writable)
             return
         for part in (data[: cut // 2], data[cut // 2 : cut]):
@@ -157,89 +226,127 @@ class ScriptedServer:
             await trio.lowlevel.checkpoint()
         raise BrokenPipeError
 
-    async def _wait(self, epoll: select.epoll) -> None:
-        """Wait until something may have come. Raises OSError if the client is gone."""
-        with trio.fail_after(self._patience):
-            await trio.lowlevel.wait_readable(epoll)
-        if any(edges & HANG_UP for edged, edges in epoll.poll(0) if edged == self._socket.fileno()):
-            raise BrokenPipeError
+    async def _wait(self, epoll: select.epoll, client_pid: int) -> None:
+        """Wait for activity on the connection. Raise OSError if the client is idle or has disconnected."""
+        for _ in range(_MAX_IDLE_CHECKS):
+            with trio.move_on_after(self._idle_timeout) as scope:
+                await trio.lowlevel.wait_readable(epoll)
+            # Check the process before polling, or it could send a request and block in between.
+            is_idle = scope.cancelled_caught and not is_busy(client_pid)
+            events = dict(epoll.poll(0))
+            if events.get(self._socket.fileno(), 0) & HANG_UP:
+                raise BrokenPipeError
+            if events or not scope.cancelled_caught:
+                return
+            if is_idle:
+                break
+        raise TimeoutError
 
-    def _answer_requests(self) -> int:
-        """Do to each request what the script says, and return how many there were."""
+    def _handle_requests(self) -> int:
+        """Handle all queued requests, and return how many there were."""
         count = 0
-        with contextlib.suppress(CsError):  # This server has damaged its own files.
+        # Reading fails if the script has corrupted this server's own ring.
+        with contextlib.suppress(CsError):
             while (request := self._transport.receive()) is not None:
                 count += 1
-                self._react(request)
+                self._handle(request)
         return count
 
-    def _react(self, request: bytes) -> None:
-        action = self._actions.pop(0) if self._actions else Act.ANSWER
-        honest = _honest(self._service).get(message_id(request), _STATUS)
+    def _handle(self, data: bytes) -> None:
+        request = self._requests.get(message_id(data))
+        expected = None
+        if request is None:
+            correct = [_BARE_RESPONSE]
+        elif not request.is_answered:
+            correct = []
+        else:
+            expected = _response_layout(self._service, request)
+            correct = [_BARE_RESPONSE if expected is None else _default_response(expected)]
+
+        action = self._next_action(expected)
         with contextlib.suppress(CsError):
-            self._disturb(action)
-        late, self._late = self._late, [honest] if action is Act.LATE else []
-        for message in filter(None, (*late, *_answers(action, honest))):
+            self._apply_side_effect(action)
+        responses = self._delayed + _responses(action, correct)
+        self._delayed = correct if action is Act.LATE else []
+        for response in responses:
             with contextlib.suppress(CsError):
-                self._transport.respond(message)
+                self._transport.respond(response)
+
         if action is Act.CLOSE or action is Act.ANSWER_AND_CLOSE:
             raise BrokenPipeError
+        if action is Act.ANSWER_LAST:
+            # This is for clients that do not notice `stop_receiving`.
+            self._actions = [Act.CLOSE]
 
-    def _disturb(self, action: Action) -> None:
-        """Do what an action says in addition to answering."""
+    def _next_action(self, expected: Layout | None) -> Action:
+        for index, action in enumerate(self._actions):
+            if not isinstance(action, Reply) or action.message.layout is expected:
+                return self._actions.pop(index)
+        return Act.ANSWER
+
+    def _apply_side_effect(self, action: Action) -> None:
         match action:
             case SendEvent():
                 self._transport.notify(bytes(action.message))
-            case Damage(way, lie):
-                self._damage(way, lie)
+            case Damage(way, corruption):
+                self._corrupt(way, corruption)
             case Act.FLOOD:
-                all(self._transport.notify(_EVENT) for _ in range(FLOOD))
+                self._flood()
             case Act.FLOW_CONTROL:
                 self._transport.set_flow_control(2)
+            case Act.ANSWER_LAST:
+                self._transport.stop_receiving()
 
-    def _damage(self, way: str, lie: RingLie | ControlLie) -> None:
-        if isinstance(lie, ControlLie):
-            self._files.overwrite(lie.way, lie.field, lie.value)
-        elif lie.part == "length":
-            self._files.resize(way, str(lie.where), lie.value)
+    def _flood(self) -> None:
+        events = [layout for layout in self._service.layouts if layout.kind is Kind.EVENT]
+        if not events:
+            return
+        event = status(min(events, key=lambda layout: layout.least_size), CS_OK)
+        for _ in range(_FLOOD_SIZE):
+            if not self._transport.notify(event):
+                break
+
+    def _corrupt(self, way: str, corruption: RingLie | ControlLie) -> None:
+        if isinstance(corruption, ControlLie):
+            self._files.overwrite(corruption.way, corruption.field, corruption.value)
+        elif corruption.part == "length":
+            self._files.resize(way, str(corruption.where), corruption.value)
         else:
-            self._files.overwrite(way, lie.where, lie.value)
+            self._files.overwrite(way, corruption.where, corruption.value)
 
 
-def _answers(action: Action, honest: bytes) -> list[bytes]:
-    """Return what to send where an honest server sends one answer."""
+def _responses(action: Action, correct: list[bytes]) -> list[bytes]:
+    """Return the messages to send in place of the correct response."""
     match action:
-        case Say():
+        case Say() | Reply():
             return [bytes(action.message)]
         case Act.LATE | Act.NEVER | Act.CLOSE:
             return []
         case Act.TWICE:
-            return [honest, honest]
+            return correct + correct
         case Act.SWAP:
-            return [_STATUS]
-    return [honest]
+            return [_BARE_RESPONSE]
+    return correct
 
 
-def _lead(kind: handshakes.Path, path: str, elsewhere: str) -> str:
-    """Return a path that leads where the script says."""
-    header = Path(f"{elsewhere}-header")
+def _substitute_path(kind: handshakes.Path, original: str, substitute: str) -> str:
+    """Create the file that `kind` describes, and return the path to announce instead of `original`."""
+    header = Path(f"{substitute}-header")
+    original_header = Path(f"{original}-header")
     match kind:
         case handshakes.Path.GOOD:
-            return path
+            return original
         case handshakes.Path.OUTSIDE:
             return "/proc/self/fuzz"
         case handshakes.Path.DIRECTORY:
             header.mkdir()
         case handshakes.Path.LINK:
-            header.symlink_to(f"{path}-header")
+            header.symlink_to(original_header)
         case handshakes.Path.PIPE:
             os.mkfifo(header)
         case handshakes.Path.SHORT:
             header.write_bytes(bytes(100))
         case handshakes.Path.LONG:
-            header.write_bytes(_contents(f"{path}-header") + bytes(8192))
-    return elsewhere
-
-
-def _contents(path: str) -> bytes:
-    return Path(path).read_bytes() if Path(path).exists() else b""
+            content = original_header.read_bytes() if original_header.exists() else b""
+            header.write_bytes(content + bytes(8192))
+    return substitute

@@ -1,36 +1,29 @@
-"""hypothesis strategies for everything that crosses a connection, derived from the declarations in `wire`.
+"""hypothesis strategies for libqb's protocol, derived from the definitions in `votequorum_ipc.wire`.
 
-values      fields of messages, by their declared type
-anatomy     where lies can be told in a message
-messages    valid messages, almost valid ones (one lie each, which names itself), arbitrary bytes
-calls       sequences of library calls on several connections
-bursts      many hostile variants of one message or one ring, from one seed
-rings       what both ends do to a ring, and lies in a ring or a control block
-handshakes  answers to a connection request, and what the server does afterwards
-steps       the steps of a hostile client
-attacks     sequences of these steps, for a daemon to survive
-clusters    cluster configurations, and events in a cluster
-cases       every name that a printed case may use
+- `values` and `messages`: field values; valid, almost valid and arbitrary messages.
+- `attacks` and `handshakes`: the behavior of a hostile client and of a hostile server.
+- `calls`: sequences of library calls.
+- `rings` and `bursts`: ring buffer operations, and bulk corruption of rings and messages.
+- `clusters`: cluster configurations and faults.
 
-Everything drawn is a frozen dataclass. What hypothesis prints of it, and its `repr`, are Python that
-recreates it, so a failure can be pasted, stored and replayed. Everything shrinks towards the shortest
-sequence of the simplest messages with the one lie that matters.
+Generated values are frozen dataclasses. A counterexample prints as a Python expression that recreates it, so
+it can be pasted into a test; `cases` has all the names that it may use.
 
-Needs hypothesis: `pip install hypothesis`.
+This package requires hypothesis: `pip install 'votequorum-ipc[fuzz]'`.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 try:
-    from .anatomy import Lie
     from .attacks import attacks
     from .bursts import FrameBurst, RingBurst, frame_bursts, ring_bursts
     from .calls import Call, call_sequences, calls
     from .clusters import Happening, cluster_configs, happenings
     from .handshakes import ServerScript, handshake_responses, server_scripts
     from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames, valid
+    from .mutations import Lie
     from .rings import (
         ControlLie,
         Fill,
@@ -47,13 +40,20 @@ try:
         ring_lies,
         ring_scripts,
     )
-    from .values import fields_of, texts, values_of
+    from .settings import fuzz_settings
+    from .steps import Step
+    from .values import fields_of, register_strategy, texts, values_of
 except ModuleNotFoundError as error:
     if error.name != "hypothesis":
         raise
 
-    def __getattr__(name: str) -> Any:  # `steps`, and so reproducers, do without hypothesis
-        raise ImportError("votequorum_ipc.strategies needs hypothesis: pip install hypothesis")
+    # Defer the error, because `steps` and `fuzzing.attack` work without hypothesis.
+    if not TYPE_CHECKING:
+
+        def __getattr__(name: str) -> object:
+            if name not in __all__:
+                raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+            raise ImportError(f"{__name__} needs hypothesis: pip install 'votequorum-ipc[fuzz]'")
 
 
 __all__ = [
@@ -73,6 +73,7 @@ __all__ = [
     "RingScript",
     "RingStep",
     "ServerScript",
+    "Step",
     "Write",
     "almost_valid",
     "arbitrary",
@@ -85,8 +86,10 @@ __all__ = [
     "fields_of",
     "frame_bursts",
     "frames",
+    "fuzz_settings",
     "handshake_responses",
     "happenings",
+    "register_strategy",
     "ring_bursts",
     "ring_cuts",
     "ring_lies",

@@ -1,185 +1,292 @@
-"""Sequences of the steps of a hostile client. `votequorum_ipc.strategies.steps` has the steps.
+"""Strategies for sequences of the steps in `votequorum_ipc.strategies.steps`.
 
-Strategy: a sequence begins with a connection, because most steps need one. Then come requests, most of them
-valid or nearly valid, between steps that damage what both sides share.
+A sequence starts by connecting, because most steps need a connection. It continues with requests, most of
+them valid or almost valid, mixed with steps that corrupt the transport.
 
-Requests that legitimately end a daemon (cfg's requests to shut down or to kill a node) are never drawn, nor
-message sizes beyond 1 MiB, which fill /dev/shm for the whole machine.
+Two things are never generated: requests that legitimately stop the daemon, and message sizes above 1 MiB,
+which could fill /dev/shm for the whole machine.
 """
 
 from __future__ import annotations
 
-import itertools
 import sys
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
-import construct as c
 from hypothesis import strategies as st
 
 from ..addresses import KNOWN_SERVICES
-from ..wire import Kind
+from ..wire import Kind, Layout, ServiceMessages, cfg, service_messages
 from ..wire.setup import CONNECTION_REQUEST
-from .anatomy import Lie
-from .messages import AlmostValid, Frame, almost_valid, arbitrary, chosen, valid
+from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames_among, layouts
+from .mutations import Lie
+from .printing import Encoded
 from .rings import HEADER_WORDS
-from .steps import WAYS, Bell, Close, Connect, Handshake, Poke, PokeData, Post, Send, Step, Truncate
-from .values import integers
+from .services import Services, resolve_services
+from .steps import (
+    HONEST_SIZE,
+    WAYS,
+    Bell,
+    Close,
+    Connect,
+    Handshake,
+    Poke,
+    PokeData,
+    Post,
+    Send,
+    Step,
+    Truncate,
+)
+from .values import integers, weighted
 
-_ORDERS: Final = tuple(id_.to_bytes(4, sys.byteorder) for id_ in (2, 3))
-"""The ids of cfg's killnode and tryshutdown, which legitimately end a daemon."""
+_MAX_MSG_SIZE: Final = 1 << 20
 
-_KNOWN_KEYS: Final = (
-    "totem.cluster_name", "quorum.provider", "nodelist.node.0.nodeid", "runtime.votequorum.this_node_id",
-    "runtime.services.cmap.service_id", "system.qb_ipc_type", "fuzz.key", "fuzz.", "quorum.expected_votes",
-    "stats.ipcs.global.active", "totem.config_version", "logging.debug",
-)  # fmt: skip
+_SHUTDOWN_REQUESTS: Final = frozenset({("cfg", cfg.KILLNODE.id), ("cfg", cfg.TRYSHUTDOWN.id)})
+"""The service and id of each request that legitimately stops corosync."""
 
-_numbers = st.sampled_from([0, 0, 0, 1])
+_CMAP_KEYS: Final = (
+    "totem.cluster_name",
+    "quorum.provider",
+    "nodelist.node.0.nodeid",
+    "runtime.votequorum.this_node_id",
+    "runtime.services.cmap.service_id",
+    "system.qb_ipc_type",
+    "fuzz.key",
+    "fuzz.",
+    "quorum.expected_votes",
+    "stats.ipcs.global.active",
+    "totem.config_version",
+    "logging.debug",
+)
+"""Random key names would almost never exist, so many cmap requests use one of these."""
+
+_connection_numbers = st.sampled_from([0, 0, 0, 1])
 _ways = st.sampled_from(WAYS)
 _words = integers("L")
-
-
-def connects(services: Collection[str], damage: bool) -> st.SearchStrategy[Connect]:
-    """Draw connections with corosync's smallest message size. With `damage`, some have another one."""
-    sizes = st.sampled_from([8192, 8192, 8192, 1, 1 << 20] if damage else [8192])
-    return st.builds(Connect, _numbers, st.sampled_from([*services]), sizes)
-
-
-def handshakes(services: Collection[str]) -> st.SearchStrategy[Handshake]:
-    """Draw bytes to send instead of a connection request: wrong, too short, or too long."""
-    request = st.integers(0, 8192).map(
-        lambda size: Frame("setup", str(CONNECTION_REQUEST), {"max_msg_size": size})
-    )
-    data = st.one_of(almost_valid(request), request, arbitrary(64)).map(bytes).filter(_is_small)
-    return st.builds(Handshake, st.sampled_from([*services]), data, st.booleans())
-
-
-def _is_small(data: bytes) -> bool:
-    """Whether the daemon would grant at most 1 MiB if it accepted this handshake."""
-    padded = data.ljust(CONNECTION_REQUEST.fixed_size or 0, b"\0")[: CONNECTION_REQUEST.fixed_size]
-    unchecked = c.Struct(*CONNECTION_REQUEST.construct.subcons)  # The id and size may be wrong.
-    return int(unchecked.parse(padded).max_msg_size) <= 1 << 20
-
-
-def _correct(services: Collection[str]) -> st.SearchStrategy[Frame]:
-    """Draw valid requests. Those for cmap are often about existing keys."""
-    requests = valid(services=services, kinds=(Kind.REQUEST,))
-    if "cmap" not in services:
-        return requests
-    about_keys = valid(services=("cmap",), kinds=(Kind.REQUEST,)).filter(lambda f: "key_name" in f.fields)
-    with_known_keys = st.builds(
-        lambda frame, key: replace(frame, fields={**frame.fields, "key_name": key}),
-        about_keys,
-        st.sampled_from(_KNOWN_KEYS),
-    )
-    return requests | with_known_keys
-
-
-def about(message: Frame | AlmostValid | bytes) -> str:
-    match message:
-        case Frame():
-            return f"{message.service} {message.message}"
-        case AlmostValid():
-            return f"{about(message.frame)} with a false {message.lie.value} ({message.field})"
-    return "arbitrary bytes"
-
-
-@st.composite
-def sends(draw: st.DrawFn, messages: st.SearchStrategy[Frame | AlmostValid | bytes], damage: bool) -> Send:
-    """Draw requests. With `damage`, some are announced wrongly."""
-    message, number = draw(messages), draw(_numbers)
-    if not damage:
-        return Send(number, bytes(message), about=about(message))
-    posts, bells = draw(st.sampled_from([(1, 1), (1, 1), (1, 1), (2, 1), (1, 0), (0, 1), (3, 3)]))
-    chunk_size = draw(st.none() | st.none() | integers("L"))
-    return Send(number, bytes(message), posts, bells, chunk_size, about(message))
-
-
-def damages() -> st.SearchStrategy[Step]:
-    """Draw steps that damage what the client and the daemon share."""
-    pages = st.sampled_from([0, 1, 4096, 8192, 12288])
-    strategies: list[st.SearchStrategy[Step]] = [
-        st.builds(Bell, _numbers, st.integers(1, 300)),
-        st.builds(Post, _numbers, _ways, st.integers(1, 60)),
-        st.builds(Poke, _numbers, _ways, st.sampled_from([*HEADER_WORDS, "sent"]), _words),
-        st.builds(PokeData, _numbers, _ways, st.integers(0, 3071), _words),
-        st.builds(Truncate, _numbers, _ways, st.sampled_from(["header", "data"]), pages),
-        st.builds(Close, _numbers),
-    ]
-    return st.one_of(strategies)
 
 
 def attacks(
     most_steps: int = 12,
     *,
-    services: Collection[str] = KNOWN_SERVICES,
+    services: Services = KNOWN_SERVICES,
     conversations: Sequence[tuple[Step, ...]] | None = None,
     damage: bool = True,
+    exclude: Collection[Layout] = (),
 ) -> st.SearchStrategy[tuple[Step, ...]]:
-    """Draw sequences of steps against these services. The first step connects. `fuzzing.attack` takes them.
-    With the `conversations` of real programs, half of the sequences begin with a part of one of them. Without
-    `damage`, only requests are invalid, and all else is done as libqb's own clients do it."""
-    services = chosen("service", services, KNOWN_SERVICES)
+    """Generate the steps of a hostile client, for `fuzzing.check_server` or `fuzzing.attack`.
+
+    Args:
+        most_steps: The maximum number of steps after the initial `Connect` or conversation.
+        services: Names of corosync's services, or `wire.ServiceMessages` objects.
+        conversations: The result of `fuzzing.conversations`. Half of the sequences then start with a prefix
+            of a recorded conversation.
+        damage: Whether to attack the transport too. With False, requests can still be invalid, but they are
+            sent the way libqb sends them. Use False for a server that is built on libqb.
+        exclude: Requests whose ids must never be sent, such as a shutdown request. cfg's `killnode` and
+            `tryshutdown` are always excluded.
+
+    Raises:
+        ValueError: If a service is unknown, `conversations` is empty, or an excluded message is not a
+            request of one of the services.
+    """
+    declarations = resolve_services(services, KNOWN_SERVICES)
     if conversations is not None and not conversations:
-        raise ValueError("there are no conversations to begin with")
+        raise ValueError("conversations must not be empty")
     conversations = conversations or ()
-    # Most sequences are about one service. In the others, requests go to services that do not know them.
-    together = _attacks(most_steps, services, conversations, damage)
-    if len(services) == 1:
-        return together
-    alone = [
-        _attacks(most_steps, (service,), [s for s in conversations if Connect(0, service) in s], damage)
-        for service in services
-    ]
-    return st.one_of(*alone, together)
+    excluded = _SHUTDOWN_REQUESTS | _request_ids(declarations, exclude)
+
+    mixed = _sequences(most_steps, declarations, conversations, damage, excluded)
+    if len(declarations) == 1:
+        return mixed
+    # Most sequences stay with one service. Mixed ones also send requests to the wrong service.
+    per_service = []
+    for service in declarations:
+        relevant = [steps for steps in conversations if Connect(0, service.name) in steps]
+        per_service.append(_sequences(most_steps, [service], relevant, damage, excluded))
+    return st.one_of(*per_service, mixed)
 
 
-def _attacks(
-    most_steps: int, services: Collection[str], conversations: Sequence[tuple[Step, ...]], damage: bool
-) -> st.SearchStrategy[tuple[Step, ...]]:
-    correct = _correct(services)
-    lengths = st.integers(0, 2 * 8192 if damage else 8192)
-    resized = st.builds(AlmostValid, correct, st.just(Lie.LENGTH), st.just("length"), lengths)
-    kinds: list[st.SearchStrategy[Step]] = [
-        sends(correct, False),
-        sends(st.one_of(correct, almost_valid(correct), resized, arbitrary()), damage),
-        damages(),
-        connects(services, damage),
-        handshakes(services),
-    ]
-    # `one_of` would draw each kind of damage as often as all requests together.
-    often = [0, 0, 0, 1, 1, 1, 2, 2, 3, 4] if damage else [0, 0, 0, 1, 1, 1, 3]
-    step = st.sampled_from(often).flatmap(lambda index: kinds[index])
-    beginnings: st.SearchStrategy[tuple[Step, ...]] = connects(services, damage).map(lambda first: (first,))
-    if conversations:
-        beginnings |= st.integers(0, len(conversations) - 1).flatmap(
-            lambda number: st.integers(1, len(conversations[number])).map(
-                lambda end: conversations[number][:end]
-            )
-        )
-    # Some clients leave at once, and do not wait until what they sent is done.
-    ends = st.sampled_from([(), (), (), (Close(0),)])
-    parts = st.tuples(beginnings, st.lists(step, min_size=1, max_size=most_steps), ends)
-    # With `map`, hypothesis would print the name of a function.
-    return parts.flatmap(lambda drawn: st.just(without_orders_to_end(tuple(itertools.chain(*drawn)))))
-
-
-def without_orders_to_end(steps: tuple[Step, ...]) -> tuple[Step, ...]:
-    """Remove the requests that tell the daemon to end, and steps on connections that are not open."""
-    opened: dict[int, str] = {}
+def without_excluded(
+    steps: Sequence[Step], excluded: Collection[tuple[str, int]] = _SHUTDOWN_REQUESTS
+) -> tuple[Step, ...]:
+    """Remove excluded requests, given by service and id, and steps on connections that are not open."""
+    open_services: dict[int, str] = {}
     kept: list[Step] = []
     for step in steps:
         if isinstance(step, Connect):
-            opened[step.connection] = step.service
+            open_services[step.connection] = step.service
         elif not isinstance(step, Handshake):
-            service = opened.get(step.connection)
+            service = open_services.get(step.connection)
             if service is None:
                 continue
-            if isinstance(step, Send) and service == "cfg" and step.data.startswith(_ORDERS):
+            if isinstance(step, Send) and (service, raw_id(step.data)) in excluded:
                 continue
             if isinstance(step, Close):
-                del opened[step.connection]
+                del open_services[step.connection]
         kept.append(step)
     return tuple(kept)
+
+
+def raw_id(data: bytes) -> int:
+    """Return the id that a server would read, even from a truncated header."""
+    return int.from_bytes(data[:4], sys.byteorder, signed=True)
+
+
+def describe(message: Frame | AlmostValid | bytes) -> str:
+    """Return the `about` text of a `Send`. The fuzzer's known.json stores these, so they must not change."""
+    match message:
+        case Frame():
+            return f"{message.service} {message.message}"
+        case AlmostValid():
+            return f"{describe(message.frame)} with a false {message.lie.value} ({message.field})"
+    return "arbitrary bytes"
+
+
+def _request_ids(services: list[ServiceMessages], requests: Collection[Layout]) -> set[tuple[str, int]]:
+    owners = {layout: service.name for service, layout in layouts(services=services, kinds=[Kind.REQUEST])}
+    for request in requests:
+        if request not in owners:
+            raise ValueError(f"exclude must contain requests of the given services, got {request!r}")
+    return {(owners[request], request.id) for request in requests}
+
+
+def _sequences(
+    max_steps: int,
+    services: list[ServiceMessages],
+    conversations: Sequence[tuple[Step, ...]],
+    damage: bool,
+    excluded: Collection[tuple[str, int]],
+) -> st.SearchStrategy[tuple[Step, ...]]:
+    names = [service.name for service in services]
+    requests = _valid_requests(services)
+    # libqb clients request a buffer that is large enough for all their messages.
+    buffer_size = HONEST_SIZE
+    for _, layout in layouts(services=services, kinds=[Kind.REQUEST]):
+        buffer_size = max(buffer_size, 2 * layout.least_size)
+    lengths = st.integers(0, 2 * buffer_size if damage else buffer_size)
+    resized = st.builds(AlmostValid, requests, st.just(Lie.LENGTH), st.just("length"), lengths)
+    garbage = arbitrary(services=services)
+    connects = _connects(names, buffer_size, damage)
+
+    steps: st.SearchStrategy[Step]
+    if damage:
+        steps = weighted(
+            (3, _sends(requests, damage=False)),
+            (3, _sends(st.one_of(requests, almost_valid(requests), resized, garbage), damage=True)),
+            (2, _corruptions()),
+            (1, connects),
+            (1, _handshakes(names)),
+        )
+    else:
+        steps = weighted(
+            (3, _sends(requests, damage=False)),
+            (6, _sends(almost_valid(requests), damage=False)),
+            (2, connects),
+            (1, _sends(resized | garbage, damage=False)),
+        )
+        steps = steps.filter(lambda step: not isinstance(step, Send) or len(step.data) <= buffer_size)
+
+    starts: st.SearchStrategy[tuple[Step, ...]] = st.tuples(connects)
+    if conversations:
+        starts |= _prefixes(conversations)
+    return _joined(starts, st.lists(steps, min_size=1, max_size=max_steps), excluded)
+
+
+@st.composite
+def _joined(
+    draw: st.DrawFn,
+    starts: st.SearchStrategy[tuple[Step, ...]],
+    middles: st.SearchStrategy[list[Step]],
+    excluded: Collection[tuple[str, int]],
+) -> tuple[Step, ...]:
+    steps = [*draw(starts), *draw(middles)]
+    # One client in four disconnects right after its last step.
+    if draw(st.sampled_from([False, False, False, True])):
+        steps.append(Close(0))
+    return without_excluded(_on_open_connections(steps), excluded)
+
+
+def _on_open_connections(steps: list[Step]) -> list[Step]:
+    """Move steps from connections that were never opened to the first one, so that they have an effect."""
+    opened: list[int] = []
+    result: list[Step] = []
+    for step in steps:
+        if isinstance(step, Connect):
+            opened.append(step.connection)
+        elif not isinstance(step, Handshake) and opened and step.connection not in opened:
+            result.append(replace(step, connection=opened[0]))
+            continue
+        result.append(step)
+    return result
+
+
+def _prefixes(conversations: Sequence[tuple[Step, ...]]) -> st.SearchStrategy[tuple[Step, ...]]:
+    def prefixes_of(index: int) -> st.SearchStrategy[tuple[Step, ...]]:
+        steps = conversations[index]
+        return st.integers(1, len(steps)).map(lambda end: steps[:end])
+
+    return st.integers(0, len(conversations) - 1).flatmap(prefixes_of)
+
+
+def _connects(services: list[str], buffer_size: int, damage: bool) -> st.SearchStrategy[Connect]:
+    sizes = [buffer_size]
+    if damage:
+        sizes += [buffer_size, buffer_size, 1, _MAX_MSG_SIZE]
+    return st.builds(Connect, _connection_numbers, st.sampled_from(services), st.sampled_from(sizes))
+
+
+def _handshakes(services: list[str]) -> st.SearchStrategy[Handshake]:
+    requests = st.integers(0, HONEST_SIZE).map(
+        lambda size: Frame("setup", str(CONNECTION_REQUEST), {"max_msg_size": size})
+    )
+    data = (
+        st.one_of(almost_valid(requests), requests, arbitrary(64)).map(bytes).filter(_requests_small_buffers)
+    )
+    return st.builds(Handshake, st.sampled_from(services), data, st.booleans())
+
+
+def _requests_small_buffers(handshake: bytes) -> bool:
+    offset = CONNECTION_REQUEST.offset("max_msg_size")
+    requested = handshake[offset : offset + 4].ljust(4, b"\0")
+    return int.from_bytes(requested, sys.byteorder) <= _MAX_MSG_SIZE
+
+
+def _valid_requests(services: list[ServiceMessages]) -> st.SearchStrategy[Frame]:
+    pairs = layouts(services=services, kinds=[Kind.REQUEST])
+    requests = frames_among(pairs)
+    if service_messages("cmap") not in services:
+        return requests
+    with_a_key = [
+        pair for pair in layouts(services="cmap", kinds=[Kind.REQUEST]) if "key_name" in pair[1].fields
+    ]
+    with_an_existing_key = st.builds(
+        lambda frame, key: replace(frame, fields={**frame.fields, "key_name": key}),
+        frames_among(with_a_key),
+        st.sampled_from(_CMAP_KEYS),
+    )
+    return requests | with_an_existing_key
+
+
+@st.composite
+def _sends(draw: st.DrawFn, messages: st.SearchStrategy[Frame | AlmostValid | bytes], damage: bool) -> Send:
+    message = draw(messages)
+    send = Send(draw(_connection_numbers), Encoded.of(message), about=describe(message))
+    if not damage:
+        return send
+    posts, bells = draw(st.sampled_from([(1, 1), (1, 1), (1, 1), (2, 1), (1, 0), (0, 1), (3, 3)]))
+    chunk_size = draw(st.none() | st.none() | _words)
+    return replace(send, posts=posts, bells=bells, chunk_size=chunk_size)
+
+
+def _corruptions() -> st.SearchStrategy[Step]:
+    file_sizes = st.sampled_from([0, 1, 4096, 8192, 12288])
+    strategies: list[st.SearchStrategy[Step]] = [
+        st.builds(Bell, _connection_numbers, st.integers(1, 300)),
+        st.builds(Post, _connection_numbers, _ways, st.integers(1, 60)),
+        st.builds(Poke, _connection_numbers, _ways, st.sampled_from([*HEADER_WORDS, "sent"]), _words),
+        st.builds(PokeData, _connection_numbers, _ways, st.integers(0, 3071), _words),
+        st.builds(Truncate, _connection_numbers, _ways, st.sampled_from(["header", "data"]), file_sizes),
+        st.builds(Close, _connection_numbers),
+    ]
+    return st.one_of(strategies)

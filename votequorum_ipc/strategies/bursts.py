@@ -1,9 +1,8 @@
-"""Many hostile variants of one message or of one ring, from one seed.
+"""Strategies for bursts: many corrupted variants of one message or ring, derived from one seed.
 
-Strategy: hypothesis draws what a burst begins with and its seed. The variants come from a generator of random
-numbers with that seed, because drawing ten million of them one by one would take days. A variant differs from
-the honest original in a few bytes or words, half of them with special values: 0, the edges of integer types,
-sizes that are true for other bytes, counts around a limit.
+hypothesis generates only the original and the seed. The variants come from `random.Random`, because
+generating ten million of them with hypothesis would take days. Each variant differs from the original in a
+few bytes or words, usually with boundary values: zero, integer limits, message sizes and maximum counts.
 """
 
 from __future__ import annotations
@@ -25,9 +24,9 @@ from .messages import Frame, frames_of, layouts, one_layout
 from .rings import MESSAGE_SIZES
 
 STATES: Final = 1000
-"""How many variants a burst has."""
+"""The default number of variants in a burst."""
 
-_SPECIAL: Final = (
+_BOUNDARY_VALUES: Final = (
     0, 1, 2, 3, 4, 7, 8, 15, 16, 23, 24, 31, 32, 255, 256, 4095, 4096, 8191, 8192, 0xFFFF, 0x10000,
     0x7FFFFFFF, 0x80000000, 0xFFFFFFF0, 0xFFFFFFFC, 0xFFFFFFFF, PROCESSOR_COUNT_MAX, PROCESSOR_COUNT_MAX + 1,
     PROCESSOR_COUNT_MAX + 3, 200_000, CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_RECLAIMED,
@@ -39,23 +38,23 @@ _WORD: Final = struct.Struct("=I")
 
 @dataclass(frozen=True)
 class FrameBurst:
-    """Variants of a message that a server sends."""
+    """Corrupted variants of a response or event."""
 
     frame: Frame
     seed: int
     count: int = STATES
 
     def variants(self) -> Iterator[bytes]:
-        """Yield the messages, in the order that the seed determines."""
-        numbers = random.Random(self.seed)
-        honest = self.frame.data
+        """Yield the variants. The same seed always gives the same sequence."""
+        rng = random.Random(self.seed)
+        original = self.frame.data
         for _ in range(self.count):
-            yield _variant(honest, numbers)
+            yield _mutate_message(original, rng)
 
 
 @dataclass(frozen=True)
 class RingBurst:
-    """Variants of a ring that an honest server has written messages to."""
+    """Corrupted variants of a ring that contains some messages."""
 
     max_msg_size: int
     sizes: tuple[int, ...]
@@ -64,73 +63,93 @@ class RingBurst:
     count: int = STATES
 
     def variants(self, words: int) -> Iterator[tuple[tuple[str, int, int], ...]]:
-        """Yield the changes for each variant. A change has a part, a word's number, and its new value.
+        """Yield the changes that make up each variant, as `(part, word index, value)` tuples.
 
-        The part is "header", "data" or "semaphore". `words` is the ring's length. The words of the header are
-        those of libqb's struct.
+        The part is "header" (libqb's `qb_ringbuffer_shared_s`), "data" or "semaphore".
+
+        Args:
+            words: The length of the ring, in words.
         """
-        numbers = random.Random(self.seed)
+        rng = random.Random(self.seed)
         for _ in range(self.count):
-            yield tuple(_overwritten(numbers, words) for _ in range(numbers.randrange(1, 4)))
+            yield tuple(_ring_corruption(rng, words) for _ in range(rng.randrange(1, 4)))
 
 
-def _variant(honest: bytes, numbers: random.Random) -> bytes:
-    """Return a variant of a message. One in three has another length, and most have other words or bytes."""
-    data = bytearray(honest)
-    if numbers.random() < 0.3:
-        length = numbers.choice(_LENGTHS) if numbers.random() < 0.5 else numbers.randrange(len(data) + 64)
-        data = data[:length].ljust(length, numbers.choice((b"\0", b"\x01", b"\xff")))
-        if len(data) >= _SIZE_OFFSET + _WORD.size and numbers.random() < 0.9:
-            _WORD.pack_into(data, _SIZE_OFFSET, len(data))
-    for _ in range(numbers.randrange(4) if len(data) >= _WORD.size else 0):
-        if numbers.random() < 0.7:
-            # The first words matter most.
-            reach = min(len(data), 64) if numbers.random() < 0.8 else len(data)
-            offset = numbers.randrange(reach // _WORD.size) * _WORD.size
-            _WORD.pack_into(data, offset, _value(numbers))
+# Stored failures contain only a seed, so the order of the calls to `rng` below must not change.
+
+
+def _mutate_message(original: bytes, rng: random.Random) -> bytes:
+    data = bytearray(original)
+    if rng.random() < 0.3:
+        if rng.random() < 0.5:
+            length = rng.choice(_LENGTHS)
         else:
-            data[numbers.randrange(len(data))] = numbers.randrange(256)
+            length = rng.randrange(len(data) + 64)
+        data = data[:length].ljust(length, rng.choice((b"\0", b"\x01", b"\xff")))
+        if len(data) >= _SIZE_OFFSET + _WORD.size and rng.random() < 0.9:
+            _WORD.pack_into(data, _SIZE_OFFSET, len(data))
+    if len(data) < _WORD.size:
+        return bytes(data)
+
+    for _ in range(rng.randrange(4)):
+        if rng.random() < 0.7:
+            end = len(data)
+            if rng.random() < 0.8:
+                end = min(end, 64)  # Sizes and counts are near the start.
+            offset = rng.randrange(end // _WORD.size) * _WORD.size
+            _WORD.pack_into(data, offset, _random_word(rng))
+        else:
+            data[rng.randrange(len(data))] = rng.randrange(256)
     return bytes(data)
 
 
-def _overwritten(numbers: random.Random, words: int) -> tuple[str, int, int]:
-    part = numbers.choice(("header", "header", "header", "semaphore", "data", "data"))
-    near = (words + numbers.randrange(-3, 4)) & 0xFFFFFFFF
-    value = near if numbers.random() < 0.2 else _value(numbers)
-    if part == "data":
-        word = numbers.randrange(8) if numbers.random() < 0.8 else numbers.randrange(words)
-        return part, word, value
-    # In the header, change the pointers and the length. In the semaphore, change the count, which comes
-    # first.
-    return part, numbers.randrange(3) if part == "header" else 0, value
+def _ring_corruption(rng: random.Random, words: int) -> tuple[str, int, int]:
+    part = rng.choice(("header", "header", "header", "semaphore", "data", "data"))
+    value = (words + rng.randrange(-3, 4)) & 0xFFFFFFFF
+    if rng.random() >= 0.2:
+        value = _random_word(rng)
+
+    if part == "header":
+        index = rng.randrange(3)  # The two pointers and the length.
+    elif part == "semaphore":
+        index = 0  # The count.
+    elif rng.random() < 0.8:
+        index = rng.randrange(8)
+    else:
+        index = rng.randrange(words)
+    return part, index, value
 
 
-def _value(numbers: random.Random) -> int:
-    return numbers.choice(_SPECIAL) if numbers.random() < 0.7 else numbers.getrandbits(32)
+def _random_word(rng: random.Random) -> int:
+    if rng.random() < 0.7:
+        return rng.choice(_BOUNDARY_VALUES)
+    return rng.getrandbits(32)
 
 
 def frame_bursts() -> st.SearchStrategy[FrameBurst]:
-    """Draw variants of the responses and events of all services."""
-    sent = one_layout(layouts(kinds=(Kind.RESPONSE, Kind.EVENT)))
-    return st.builds(FrameBurst, sent.flatmap(lambda pair: _successful(*pair)), _seeds)
+    """Generate bursts for the responses and events of corosync's services."""
+    messages = one_layout(layouts(kinds=[Kind.RESPONSE, Kind.EVENT]))
+    return st.builds(FrameBurst, messages.flatmap(lambda pair: _successful(pair[0].name, pair[1])), _seeds)
 
 
 def ring_bursts() -> st.SearchStrategy[RingBurst]:
-    """Draw variants of rings of different sizes."""
-    return st.sampled_from(MESSAGE_SIZES).flatmap(
-        lambda most: st.builds(
-            RingBurst, st.just(most), st.lists(st.integers(0, most), max_size=3).map(tuple), _seeds
-        )
-    )
+    """Generate bursts for rings of various sizes."""
+
+    def bursts_for(max_msg_size: int) -> st.SearchStrategy[RingBurst]:
+        sizes = st.lists(st.integers(0, max_msg_size), max_size=3).map(tuple)
+        return st.builds(RingBurst, st.just(max_msg_size), sizes, _seeds)
+
+    return st.sampled_from(MESSAGE_SIZES).flatmap(bursts_for)
 
 
 @functools.cache
 def _successful(service: str, layout: Layout) -> st.SearchStrategy[Frame]:
-    """Draw messages without an error, because clients read nothing after an error. In the response to a
-    connection request, 0 means no error."""
-    if "error" not in layout.record._fields:
+    """Generate messages that report success, because clients ignore the body of an error response."""
+    if "error" not in layout.fields:
         return frames_of(service, layout)
-    return frames_of(service, layout, error=st.just(0 if service == "setup" else CS_OK))
+    # The connection response uses errno values, where 0 means success.
+    success = 0 if service == "setup" else CS_OK
+    return frames_of(service, layout, error=st.just(success))
 
 
 _seeds = st.integers(0, (1 << 32) - 1)

@@ -1,9 +1,8 @@
-"""Calls of the library's clients, valid and not, in sequences over several connections.
+"""Strategies for valid and invalid calls of the library's handles, on several connections.
 
-Strategy: the arguments of a call are the fields of its request, so they come from its layout; a few values
-are drawn more often, because they mean something in the clusters that tests use (node ids from 0 to 4, a
-handful of votes, two device names). A call on a connection opens it first, so any part of a sequence is a
-valid sequence.
+A call's arguments are the fields of its request, so their strategies come from its layout. Some values are
+favored because they are meaningful in the small clusters that tests use. The first call on a connection opens
+it, so every subsequence of a sequence is valid.
 """
 
 from __future__ import annotations
@@ -16,35 +15,36 @@ from hypothesis import strategies as st
 
 from ..types import RingId
 from ..wire import Kind, Layout
-from .messages import chosen, layouts, one_layout
+from .messages import layouts, one_layout
+from .services import select_names
 from .values import as_tuples, named_fields, values_of
 
-_NAMES: Final = st.sampled_from(["device", "other", "x" * 254])
+_DEVICE_NAMES: Final = st.sampled_from(["device", "other", "x" * 254])
 
-_LIKELY: Final[dict[str, st.SearchStrategy[Any]]] = {
+_FAVORED_VALUES: Final[dict[str, st.SearchStrategy[Any]]] = {
     "nodeid": st.integers(0, 4),
     "votes": st.integers(0, 6),
     "expected_votes": st.integers(0, 8),
     "context": st.integers(0, 3),
     "track_flags": st.sampled_from([1, 2, 4]),
-    "name": _NAMES,
-    "oldname": _NAMES,
-    "newname": _NAMES,
+    "name": _DEVICE_NAMES,
+    "oldname": _DEVICE_NAMES,
+    "newname": _DEVICE_NAMES,
     "cast_vote": st.booleans(),
     "allow": st.booleans(),
     "ring_id": st.none() | st.builds(RingId, st.integers(0, 3), st.integers(0, 40)),
 }
-"""Values that mean something in tests. A ring id of None stands for the current one."""
+"""Strategies by field name. A ring id of None stands for the current ring."""
 
 
 @dataclass(frozen=True)
 class Call:
-    """A call of a handle's method."""
+    """A call of a method of a handle."""
 
     connection: int
-    """The number of the connection to this service."""
+    """The number of the connection. Each service has its own numbering."""
     service: str
-    """"votequorum" or "quorum"."""
+    """Either "votequorum" or "quorum"."""
     method: str
     arguments: dict[str, Any] = field(default_factory=dict)
 
@@ -55,26 +55,34 @@ def calls(
     services: Collection[str] = ("votequorum", "quorum"),
     methods: Collection[str] | None = None,
 ) -> st.SearchStrategy[Call]:
-    """Draw a call on one of `connections` connections to each service. `methods` are the methods to choose
-    from: by default, all."""
-    pairs = [
-        (service, layout)
-        for service, layout in layouts(services=services, kinds=(Kind.REQUEST,))
-        # Every corosync has these messages. gettype is sent when a handle opens.
-        if not layout.since and layout.name != "gettype"
-    ]
-    names = chosen("method", methods, [layout.name for _, layout in pairs])
-    fitting = [pair for pair in pairs if pair[1].name in names]
-    return one_layout(fitting).flatmap(lambda pair: _calls_of(*pair, connections))
+    """Generate single calls.
+
+    Args:
+        connections: The number of connections to each service.
+        services: "votequorum", "quorum", or both.
+        methods: The methods to choose from. By default, all that every corosync release supports.
+
+    Raises:
+        ValueError: If a service or method is unknown.
+    """
+    requests = []
+    for service, layout in layouts(services=services, kinds=[Kind.REQUEST]):
+        # A handle sends gettype by itself when it opens.
+        if not layout.since and layout.name != "gettype":
+            requests.append((service, layout))
+    names = select_names("method", methods, [layout.name for _, layout in requests])
+    selected = [(service, layout) for service, layout in requests if layout.name in names]
+    return one_layout(selected).flatmap(lambda pair: _calls_of(pair[0].name, pair[1], connections))
 
 
 def _calls_of(service: str, layout: Layout, connections: int) -> st.SearchStrategy[Call]:
     arguments = {}
-    for name, bare in named_fields(layout).items():
-        likely = _LIKELY.get(name, values_of(bare))
-        arguments["flags" if name == "track_flags" else name] = st.one_of(
-            likely, likely, likely, values_of(bare)
-        )
+    for name, definition in named_fields(layout).items():
+        values = values_of(definition)
+        if name in _FAVORED_VALUES:
+            values = _FAVORED_VALUES[name] | values
+        parameter = "flags" if name == "track_flags" else name
+        arguments[parameter] = values
     numbers = st.integers(0, connections - 1)
     return st.builds(Call, numbers, st.just(service), st.just(layout.name), st.fixed_dictionaries(arguments))
 
@@ -86,6 +94,6 @@ def call_sequences(
     services: Collection[str] = ("votequorum", "quorum"),
     methods: Collection[str] | None = None,
 ) -> st.SearchStrategy[tuple[Call, ...]]:
-    """Draw sequences of calls, each as `calls` draws it. `fuzzing.answers` makes these calls."""
-    one = calls(connections=connections, services=services, methods=methods)
-    return as_tuples(st.lists(one, max_size=most))
+    """Generate up to `most` calls for `fuzzing.answers`. The other arguments are as for `calls`."""
+    single = calls(connections=connections, services=services, methods=methods)
+    return as_tuples(st.lists(single, max_size=most))

@@ -1,4 +1,7 @@
-"""Every name that a printed case may use. Import those that it has: one of them is `Path`."""
+"""Every name that can appear in a printed counterexample.
+
+Import only the names that you need, because `Path` would shadow `pathlib.Path`.
+"""
 
 from ..cluster import ClusterConfig as ClusterConfig
 from ..cluster import DeviceConfig as DeviceConfig
@@ -7,7 +10,6 @@ from ..cluster import TieBreaker as TieBreaker
 from ..types import RingId as RingId
 from ..wire.cpg import MarCpgAddress as MarCpgAddress
 from ..wire.votequorum import NodeEntry as NodeEntry
-from .anatomy import Lie as Lie
 from .bursts import FrameBurst as FrameBurst
 from .bursts import RingBurst as RingBurst
 from .calls import Call as Call
@@ -15,11 +17,13 @@ from .clusters import Happening as Happening
 from .handshakes import Act as Act
 from .handshakes import Damage as Damage
 from .handshakes import Path as Path
+from .handshakes import Reply as Reply
 from .handshakes import Say as Say
 from .handshakes import SendEvent as SendEvent
 from .handshakes import ServerScript as ServerScript
 from .messages import AlmostValid as AlmostValid
 from .messages import Frame as Frame
+from .mutations import Lie as Lie
 from .rings import ControlLie as ControlLie
 from .rings import Fill as Fill
 from .rings import Publish as Publish

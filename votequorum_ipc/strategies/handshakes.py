@@ -1,37 +1,44 @@
-"""What a server may do to a client: the answer to its connection request, and everything after that.
+"""Strategies for hostile servers: their response to the handshake, and their behavior after it.
 
-Strategy: a script says how a server differs from an honest one. Its answer is a valid connection response, or
-one with a lie or a path that leads elsewhere, perhaps cut short. Then it has an action for each request in
-turn, and is honest once they are used up. So a failure shrinks to the one thing that the server did.
+A script lists only the ways in which a server differs from a correct one. It can replace or truncate the
+connection response, or point its paths elsewhere. It then applies one action to each request, and behaves
+correctly once the actions are used up. A counterexample therefore shrinks to the one action that matters.
 """
 
 from __future__ import annotations
 
 import enum
+import errno
 import functools
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import get_args
+from typing import Final, get_args
 
 from hypothesis import strategies as st
 
 from ..types import TransportName
-from ..wire import Kind
-from .messages import AlmostValid, Frame, almost_valid, arbitrary, chosen, frames_of, layouts, valid
+from ..wire import Kind, Layout, ServiceMessages
+from ..wire.setup import CONNECTION_RESPONSE
+from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames_among, frames_of, layouts
+from .mutations import Lie
+from .printing import Printed
 from .rings import ControlLie, RingLie, control_lies, ring_cuts, ring_lies
-from .steps import WAYS, Printed
-from .values import as_tuples
+from .services import Services, is_built_in, resolve_services, select_names
+from .steps import WAYS
+from .values import as_tuples, weighted
+
+_MAX_ACTIONS: Final = 6
 
 
 class Path(enum.Enum):
-    """What a path in the response leads to."""
+    """What a path in the connection response refers to."""
 
     GOOD = "good"
-    """What the server has made."""
+    """The file that the server created."""
     MISSING = "missing"
-    """Nothing, in a directory that exists."""
+    """A missing file in an existing directory."""
     OUTSIDE = "outside"
-    """A place outside shared memory."""
+    """A location outside /dev/shm."""
     DIRECTORY = "directory"
     LINK = "link"
     PIPE = "pipe"
@@ -44,122 +51,210 @@ class Path(enum.Enum):
 
 
 class Act(enum.Enum):
-    """What a server does when it gets a request."""
+    """How a server handles one request."""
 
     ANSWER = "answer"
-    """Answers without an error, and with zeros in all other fields, as after the end of a script."""
+    """Respond with success, and zeros in all other fields. This is the default."""
     LATE = "late"
-    """Answers only when the next request has come, and before answering that one."""
+    """Delay the response until the next request arrives."""
     NEVER = "never"
+    """Do not respond."""
     TWICE = "twice"
+    """Respond twice."""
     SWAP = "swap"
-    """Answers with the response to another request."""
+    """Send the response to a different request."""
     FLOOD = "flood"
-    """Fills the event ring, then answers."""
+    """Send hundreds of events, then respond."""
     CLOSE = "close"
-    """Closes the connection without an answer."""
+    """Disconnect without responding."""
     ANSWER_AND_CLOSE = "answer and close"
+    """Respond, then disconnect immediately. The disconnect races with the client's next action."""
     FLOW_CONTROL = "flow control"
-    """Sets flow control to level 2, then answers."""
+    """Set flow control to level 2, then respond."""
+    ANSWER_LAST = "answer last"
+    """Respond, and make the next request fail with a disconnect. Queued events can still be read."""
 
     __repr__ = enum.Enum.__str__
 
 
 @dataclass(frozen=True)
 class Say(Printed):
-    """The server answers with this message."""
+    """Respond with this message, whatever the request is."""
 
     message: Frame | AlmostValid | bytes
 
 
 @dataclass(frozen=True)
+class Reply(Printed):
+    """Respond with this message to the first request that expects its type.
+
+    Other requests skip this action, so the client never receives a larger response than it has a buffer for.
+    """
+
+    message: Frame | AlmostValid
+
+
+@dataclass(frozen=True)
 class SendEvent(Printed):
-    """The server sends this message as an event, then answers."""
+    """Send this message as an event, then respond normally."""
 
     message: Frame | AlmostValid | bytes
 
 
 @dataclass(frozen=True)
 class Damage:
-    """The server damages the memory that it shares with the client, then answers."""
+    """Corrupt the memory that is shared with the client, then respond normally."""
 
     way: str
     lie: RingLie | ControlLie
 
 
-Action = Act | Say | SendEvent | Damage
+Action = Act | Say | Reply | SendEvent | Damage
 
 
 @dataclass(frozen=True)
 class ServerScript(Printed):
-    """How a server differs from an honest one."""
+    """The ways in which a server differs from a correct one."""
 
     transport: TransportName = "shm"
     response: Frame | AlmostValid | bytes | None = None
-    """The response to the connection request; None for the correct one."""
+    """The response to the connection request, or None for the correct one."""
     paths: tuple[Path, Path, Path] = (Path.GOOD, Path.GOOD, Path.GOOD)
-    """What the response's paths for requests, responses and events lead to."""
+    """What the response's request, response and event paths refer to."""
     cut: int | None = None
-    """The server closes the connection after this many bytes of the response; None to send all."""
+    """Disconnect after sending this many bytes of the connection response. None sends all of it."""
     actions: tuple[Action, ...] = ()
-
-
-def handshake_responses() -> st.SearchStrategy[Frame | AlmostValid | bytes]:
-    """Draw responses to a connection request: refusals, random numbers, one lie, or random bytes."""
-    [(service, layout)] = layouts(services=("setup",), kinds=(Kind.RESPONSE,))
-    any_response = frames_of(service, layout)
-    nothing = dict.fromkeys(layout.fields, st.just(0)) | dict.fromkeys(WAYS, st.just(""))
-    refusals = frames_of(service, layout, **nothing | {"error": st.integers(-150, 150).filter(bool)})
-    return st.one_of(refusals, any_response, almost_valid(any_response), arbitrary(100))
-
-
-def actions(
-    transport: TransportName, services: Collection[str], messages: Collection[str]
-) -> st.SearchStrategy[Action]:
-    """Draw actions that a server takes instead of answering correctly."""
-    known = layouts(services=services, kinds=(Kind.RESPONSE, Kind.EVENT))
-    messages = chosen("message", messages or None, [str(layout) for _, layout in known])
-    responses, events = (
-        valid(
-            services=services,
-            kinds=(kind,),
-            messages=[name for name in messages if name.endswith(kind.value)] or None,
-        )
-        for kind in (Kind.RESPONSE, Kind.EVENT)
-    )
-    words = ring_lies() if transport == "shm" else control_lies()
-    lies = st.one_of(words, words, ring_cuts())
-    kinds: list[st.SearchStrategy[Action]] = [
-        st.sampled_from(list(Act)),
-        st.one_of(responses, responses, almost_valid(responses), arbitrary()).map(Say),
-        st.one_of(events, events, almost_valid(events), arbitrary()).map(SendEvent),
-        st.builds(Damage, st.sampled_from(WAYS), lies),
-    ]
-    # `one_of` would draw each kind of message as often as everything else together.
-    return st.sampled_from([0, 0, 1, 1, 1, 1, 2, 3]).flatmap(lambda index: kinds[index])
+    """One action for each request, in order."""
+    services: tuple[ServiceMessages, ...] = ()
+    """The services to listen for. If empty, corosync's."""
 
 
 def server_scripts(
     transport: TransportName | None = None,
     *,
-    services: Collection[str] = ("votequorum", "quorum"),
+    services: Services = ("votequorum", "quorum"),
     messages: Collection[str] = (),
+    damage: bool = True,
 ) -> st.SearchStrategy[ServerScript]:
-    """Draw servers of one transport, or of any. `fuzzing.hostile_server` runs them.
+    """Generate hostile servers, for `fuzzing.check_client` or `fuzzing.hostile_server`.
 
-    They send messages of these services. If `messages` has the names of those that a client expects, such as
-    ["getinfo response"], the client gets further.
+    Args:
+        transport: "shm" or "socket". By default, both.
+        services: Names of corosync's services, or `wire.ServiceMessages` objects.
+        messages: The responses and events that the client handles, such as "getinfo response". Listing them
+            finds bugs sooner. If no response is listed, all responses are used; likewise for events.
+        damage: Whether to attack the transport too. With False, messages can still be invalid, but shared
+            memory stays intact and each response has the expected type and length. Use False for a client
+            that is built on libqb, which would otherwise crash inside libqb.
+
+    Raises:
+        ValueError: If the transport, a service or a message is unknown.
     """
-    transports = chosen("transport", transport, get_args(TransportName))
+    transports = select_names("transport", transport, get_args(TransportName))
     if transport is None:
-        return st.one_of([server_scripts(t, services=services, messages=messages) for t in transports])
-    steps = actions(transport, services, messages)
-    script = functools.partial(st.builds, ServerScript, st.just(transport))
-    paths = st.tuples(*[st.sampled_from(list(Path))] * 3)
-    bad_setup = st.one_of(
-        script(response=handshake_responses()),
-        script(cut=st.integers(0, 12327)),
-        script(paths=paths, actions=as_tuples(st.lists(steps, max_size=2))),
+        return st.one_of(
+            [server_scripts(each, services=services, messages=messages, damage=damage) for each in transports]
+        )
+
+    declarations = resolve_services(services)
+    listening: tuple[ServiceMessages, ...] = ()
+    if not all(is_built_in(service) for service in declarations):
+        listening = tuple(declarations)
+    scripts = functools.partial(st.builds, ServerScript, st.just(transport), services=st.just(listening))
+    responses, events = _responses_and_events(declarations, messages)
+
+    if not damage:
+        actions = _intact_actions(responses, events)
+        errors = st.sampled_from([-errno.EACCES, -errno.EAGAIN, -errno.ENOMEM])
+        return weighted(
+            (15, scripts(actions=as_tuples(st.lists(actions, min_size=1, max_size=_MAX_ACTIONS)))),
+            (1, scripts(response=_refusals(errors))),
+        )
+
+    actions = _damaging_actions(transport, responses, events, arbitrary(services=declarations))
+    paths = st.sampled_from(Path)
+    bad_handshakes = st.one_of(
+        scripts(response=handshake_responses()),
+        scripts(cut=st.integers(0, CONNECTION_RESPONSE.least_size - 1)),
+        scripts(paths=st.tuples(paths, paths, paths), actions=as_tuples(st.lists(actions, max_size=2))),
     )
-    bad_service = script(actions=as_tuples(st.lists(steps, min_size=1, max_size=6)))
-    return st.booleans().flatmap(lambda early: bad_setup if early else bad_service)
+    return weighted(
+        (1, scripts(actions=as_tuples(st.lists(actions, min_size=1, max_size=_MAX_ACTIONS)))),
+        (1, bad_handshakes),
+    )
+
+
+def handshake_responses() -> st.SearchStrategy[Frame | AlmostValid | bytes]:
+    """Generate responses to a connection request: refusals, random fields, mutations and arbitrary bytes."""
+    responses = frames_of("setup", CONNECTION_RESPONSE)
+    refusals = _refusals(st.integers(-150, 150).filter(bool))
+    return st.one_of(refusals, responses, almost_valid(responses), arbitrary(100))
+
+
+def _refusals(errors: st.SearchStrategy[int]) -> st.SearchStrategy[Frame]:
+    fields = dict.fromkeys(CONNECTION_RESPONSE.fields, st.just(0)) | dict.fromkeys(WAYS, st.just(""))
+    return frames_of("setup", CONNECTION_RESPONSE, **fields | {"error": errors})
+
+
+def _responses_and_events(
+    services: list[ServiceMessages], messages: Collection[str]
+) -> tuple[st.SearchStrategy[Frame] | None, st.SearchStrategy[Frame] | None]:
+    """Return strategies for the selected responses and events, or None if the services declare none."""
+    responses = layouts(services=services, kinds=[Kind.RESPONSE])
+    events = layouts(services=services, kinds=[Kind.EVENT])
+    names = select_names("message", messages or None, [str(layout) for _, layout in responses + events])
+
+    def select(pairs: list[tuple[ServiceMessages, Layout]]) -> st.SearchStrategy[Frame] | None:
+        if not pairs:
+            return None
+        listed = [pair for pair in pairs if str(pair[1]) in names]
+        return frames_among(listed or pairs)
+
+    return select(responses), select(events)
+
+
+def _intact_actions(
+    responses: st.SearchStrategy[Frame] | None, events: st.SearchStrategy[Frame] | None
+) -> st.SearchStrategy[Action]:
+    # These acts keep responses in step with requests. ANSWER_LAST replaces CLOSE: a libqb client gets the
+    # same error from both, but takes two seconds to notice CLOSE.
+    acts = weighted(
+        (4, st.just(Act.ANSWER)),
+        (12, st.just(Act.ANSWER_LAST)),
+        (1, st.just(Act.FLOOD)),
+        (1, st.just(Act.FLOW_CONTROL)),
+    )
+    choices: list[tuple[int, st.SearchStrategy[Action]]] = [(1, acts)]
+    if responses is not None:
+        mutated = almost_valid(responses).filter(_keeps_length)
+        choices.append((2, st.builds(Reply, weighted((1, responses), (2, mutated)))))
+    if events is not None:
+        mutated = almost_valid(events).filter(_keeps_length)
+        choices.append((2, st.builds(SendEvent, weighted((1, events), (2, mutated)))))
+    return weighted(*choices)
+
+
+def _keeps_length(message: AlmostValid) -> bool:
+    # With the socket transport, libqb writes a long response past the end of the client's buffer. A short one
+    # leaves the rest of the buffer uninitialized, so the same case would give different results.
+    return message.lie not in (Lie.LENGTH, Lie.SIZE)
+
+
+def _damaging_actions(
+    transport: TransportName,
+    responses: st.SearchStrategy[Frame] | None,
+    events: st.SearchStrategy[Frame] | None,
+    garbage: st.SearchStrategy[bytes],
+) -> st.SearchStrategy[Action]:
+    def variants(frames: st.SearchStrategy[Frame] | None) -> st.SearchStrategy[Frame | AlmostValid | bytes]:
+        if frames is None:
+            return garbage
+        return st.one_of(frames, almost_valid(frames), garbage)
+
+    overwrites = ring_lies() if transport == "shm" else control_lies()
+    return weighted(
+        (2, st.sampled_from(Act)),
+        (4, st.builds(Say, variants(responses))),
+        (1, st.builds(SendEvent, variants(events))),
+        (1, st.builds(Damage, st.sampled_from(WAYS), overwrites | ring_cuts())),
+    )

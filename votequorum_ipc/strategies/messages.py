@@ -1,13 +1,11 @@
-"""Whole messages: valid ones, almost valid ones, and arbitrary bytes.
+"""Strategies for whole messages: valid, almost valid, and arbitrary bytes.
 
-Strategy: an almost valid message is a valid one with one change to its bytes, and it names the change: the
-kind of lie, the field, and the new content. Everything else in it is true. So a shrunk failure reads like its
-cause: `AlmostValid(Frame('votequorum', 'getinfo response', {...}), Lie.SIZE, 'size', 0)`.
+An almost valid message is a valid one with a single mutation, which it records. A shrunk counterexample
+therefore names its cause: `AlmostValid(Frame('votequorum', 'getinfo response', {...}), Lie.SIZE, 'size', 0)`.
 """
 
 from __future__ import annotations
 
-import difflib
 import functools
 import struct
 from collections.abc import Collection
@@ -17,38 +15,63 @@ from typing import Any, Final
 import construct as c
 from hypothesis import strategies as st
 
-from ..wire import SERVICES, Kind, Layout
+from ..wire import SERVICES, Kind, Layout, ServiceMessages, service_messages
 from ..wire.fields import MarName
 from ..wire.layout import REQUEST_HEADER
-from .anatomy import Lie, Place, places
-from .steps import Printed
+from .mutations import Lie, Site, mutation_sites
+from .printing import Printed
+from .services import Service, Services, is_built_in, resolve_services, select_names
 from .values import RANGES, fields_of, integers, named_fields
 
 MESSAGES: Final = {
     (service, str(layout)): layout for service, layouts in SERVICES.items() for layout in layouts
 }
-"""Every message, by its service and its name with the kind."""
+"""corosync's messages, keyed by pairs such as `("votequorum", "getinfo request")`."""
+
+_HEADER: Final = c.Struct(*REQUEST_HEADER)
+
+_MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5}
+"""Counts and terminators are what C programs most often trust. Other mutations have weight 1."""
 
 
 @dataclass(frozen=True)
 class Frame(Printed):
-    """A valid message."""
+    """A valid message. `bytes(frame)` encodes it."""
 
     service: str
-    """A key of `wire.SERVICES`."""
+    """The name of the service. The constructor also accepts a `wire.ServiceMessages`."""
     message: str
-    """A layout's name and kind, such as "getinfo request"."""
+    """The message's name and kind, such as "getinfo request"."""
     fields: dict[str, Any]
     """The arguments for the layout's `encode`."""
+    declaration: ServiceMessages | None = None
+    """The service's messages, or None for one of corosync's services."""
+
+    def __post_init__(self) -> None:
+        service: Service = self.service
+        if isinstance(service, ServiceMessages):
+            object.__setattr__(self, "service", service.name)
+            if not is_built_in(service):
+                object.__setattr__(self, "declaration", service)
+
+    def __repr__(self) -> str:
+        arguments = f"service={self.service!r}, message={self.message!r}, fields={self.fields!r}"
+        if self.declaration is not None:
+            arguments += f", declaration={self.declaration!r}"
+        return f"Frame({arguments})"
 
     @property
     def layout(self) -> Layout:
         """The declaration of this message."""
-        return MESSAGES[self.service, self.message]
+        service = service_messages(self.service) if self.declaration is None else self.declaration
+        for layout in service.layouts:
+            if str(layout) == self.message:
+                return layout
+        raise KeyError((self.service, self.message))
 
     @property
     def data(self) -> bytes:
-        """The bytes of the message. `bytes` returns them too."""
+        """The encoded message."""
         return self.layout.encode(**self.fields)
 
     def __bytes__(self) -> bytes:
@@ -57,163 +80,202 @@ class Frame(Printed):
 
 @dataclass(frozen=True)
 class AlmostValid(Printed):
-    """A valid message with one lie in it."""
+    """A valid message with one mutation. `bytes(message)` encodes it."""
 
     frame: Frame
     lie: Lie
+    """The kind of mutation."""
     field: str
-    """The place of the lie: the header's `size` or `id`, or a field such as "ring_id.seq". For padding, it is
-    the field before it."""
+    """The mutated field, such as "size" or "ring_id.seq". For padding, the preceding field."""
     value: int | bytes
-    """The wrong value. For `Lie.LENGTH`, it is the number of bytes."""
+    """The new value. For `Lie.LENGTH`, the new length of the message."""
 
     @property
     def layout(self) -> Layout:
-        """The declaration of the message without the lie."""
+        """The declaration of the original message."""
         return self.frame.layout
 
     @property
     def data(self) -> bytes:
-        """The bytes of the message, with the lie. `bytes` returns them too."""
+        """The encoded message, with the mutation applied."""
         data = self.frame.data
         if self.lie is Lie.LENGTH:
             length = int(self.value)
-            header: bytes = _HEADER.build({"id": self.layout.id, "size": length})
+            header = _header(self.layout.id, length)
             return (header + data[len(header) :])[:length].ljust(length, b"\0")
-        [place] = [p for p in places(self.layout, data) if (p.lie, p.name) == (self.lie, self.field)]
-        return data[: place.start] + _packed(place, self.value) + data[place.start + place.size :]
+        for site in mutation_sites(self.layout, data):
+            if site.kind is self.lie and site.name == self.field:
+                return data[: site.start] + _pack(site, self.value) + data[site.start + site.size :]
+        raise ValueError(f"{self.lie} does not apply to the field {self.field!r} of {self.layout}")
 
     def __bytes__(self) -> bytes:
         return self.data
 
 
-def chosen(what: str, given: Collection[Any] | None, known: Collection[Any]) -> Collection[Any]:
-    """Return the given names, or all for None. A text is one name. Raises ValueError for an unknown name."""
-    names = known if given is None else [given] if isinstance(given, str) else given
-    for name in names:
-        if name not in known:
-            nearest = difflib.get_close_matches(str(name), map(str, known), n=5, cutoff=0)
-            raise ValueError(f"there is no {what} {name!r}, but {', '.join(nearest)}")
-    return names
-
-
 def layouts(
     *,
-    services: Collection[str] | None = None,
+    services: Services | None = None,
     kinds: Collection[Kind] | None = None,
     messages: Collection[str] | None = None,
-) -> list[tuple[str, Layout]]:
-    """Return the matching messages, each with its service. Those with the fewest fields come first, because
-    hypothesis shrinks towards the first choice. Raises ValueError as `chosen` does."""
-    services = chosen("service", services, SERVICES)
-    kinds = chosen("kind", kinds, tuple(Kind))
-    messages = chosen("message", messages, [message for _, message in MESSAGES])
-    found = [
-        (service, layout)
-        for (service, message), layout in MESSAGES.items()
-        if service in services and layout.kind in kinds and message in messages
-    ]
-    return sorted(found, key=lambda pair: len(named_fields(pair[1])))
+) -> list[tuple[ServiceMessages, Layout]]:
+    """Return the matching messages with their services; see `valid`.
+
+    Messages with fewer fields come first, because hypothesis shrinks towards the first choice.
+    """
+    selected = resolve_services(list(SERVICES) if services is None else services)
+    candidates = [(service, layout) for service in selected for layout in service.layouts]
+    known_names = [message for _, message in MESSAGES] + [str(layout) for _, layout in candidates]
+    kinds = select_names("kind", kinds, tuple(Kind))
+    messages = select_names("message", messages, list(dict.fromkeys(known_names)))
+    matching = []
+    for service, layout in candidates:
+        if layout.kind in kinds and str(layout) in messages:
+            matching.append((service, layout))
+    return sorted(matching, key=lambda pair: len(named_fields(pair[1])))
 
 
 def valid(
     *,
-    services: Collection[str] | None = None,
+    services: Services | None = None,
     kinds: Collection[Kind] | None = None,
     messages: Collection[str] | None = None,
 ) -> st.SearchStrategy[Frame]:
-    """Draw valid messages: all, or those of some services, of some kinds, or with some names.
+    """Generate valid messages.
 
-    `valid(services=["votequorum"], messages=["getinfo response"])` draws one message with any fields. Raises
-    ValueError for an unknown name, and if no message matches.
+    Args:
+        services: Names of corosync's services, or `wire.ServiceMessages` objects. By default, all of
+            corosync's services and the connection handshake.
+        kinds: Only generate requests, responses or events.
+        messages: Only generate messages with these names, such as "getinfo response".
+
+    Raises:
+        ValueError: If a name is unknown, or no message matches.
+        TypeError: If no strategy can be derived for a field; see `register_strategy`.
     """
-    fitting = layouts(services=services, kinds=kinds, messages=messages)
-    return one_layout(fitting).flatmap(lambda pair: frames_of(*pair))
+    return frames_among(layouts(services=services, kinds=kinds, messages=messages))
 
 
-def one_layout(pairs: list[tuple[str, Layout]]) -> st.SearchStrategy[tuple[str, Layout]]:
-    """Draw one of these layouts, with its service. Raises ValueError if there are none."""
+def frames_among(pairs: list[tuple[ServiceMessages, Layout]]) -> st.SearchStrategy[Frame]:
+    """Generate valid messages for any of these layouts."""
+    # Build every strategy now, so that an unsupported field is reported before the test runs.
+    strategies = {layout: frames_of(service, layout) for service, layout in pairs}
+    return one_layout(pairs).flatmap(lambda pair: strategies[pair[1]])
+
+
+def one_layout(
+    pairs: list[tuple[ServiceMessages, Layout]],
+) -> st.SearchStrategy[tuple[ServiceMessages, Layout]]:
+    """Choose one of the pairs that `layouts` returned.
+
+    Raises:
+        ValueError: If there are none.
+    """
     if not pairs:
-        raise ValueError("no message has this service, kind and name")
-    # Draw a number instead: hypothesis writes down everything that `sampled_from` gets, and a layout is long.
-    return st.integers(0, len(pairs) - 1).map(lambda number: pairs[number])
+        raise ValueError("no message matches the given services, kinds and names")
+    # Draw an index, because `sampled_from` computes the repr of every element, which is slow for layouts.
+    return st.integers(0, len(pairs) - 1).map(lambda index: pairs[index])
 
 
-@functools.cache
-def frames_of(service: str, layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[Frame]:
-    """Draw valid messages of one layout. `chosen` is as in `fields_of`."""
-    # hypothesis prints calls of `builds` so that they can be pasted. It would print the source of a lambda.
-    return st.builds(Frame, st.just(service), st.just(str(layout)), fields_of(layout, **chosen))
+def frames_of(service: Service, layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[Frame]:
+    """Generate valid messages for one layout. `chosen` is as for `fields_of`."""
+    message = str(layout)
+    return fields_of(layout, **chosen).map(lambda fields: Frame(service, message, fields))  # type: ignore[arg-type]
 
 
-def almost_valid(frame: st.SearchStrategy[Frame] | None = None) -> st.SearchStrategy[AlmostValid]:
-    """Draw messages with exactly one lie. `frame` draws those to change: by default, all valid ones."""
-    return _almost_valid(valid() if frame is None else frame)
+def almost_valid(frame: st.SearchStrategy[Frame] | Services | None = None) -> st.SearchStrategy[AlmostValid]:
+    """Generate messages with exactly one mutation.
+
+    Args:
+        frame: A strategy for the messages to mutate, or the services to pass to `valid`. By default, all of
+            corosync's messages.
+    """
+    if not isinstance(frame, st.SearchStrategy):
+        frame = valid(services=frame)
+    return _almost_valid(frame)
 
 
 @st.composite
 def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostValid:
     frame = draw(frames)
     data = frame.data
-    where: dict[Lie, list[Place]] = {Lie.LENGTH: []}
-    for place in places(frame.layout, data):
-        where.setdefault(place.lie, []).append(place)
-    # Draw the kind of lie first, as most fields are numbers. Programs in C trust the few texts.
-    kinds = [lie for lie in Lie if lie in where]
-    lie = draw(st.sampled_from(kinds + [Lie.TERMINATOR] * 4 if Lie.TERMINATOR in where else kinds))
-    if lie is Lie.LENGTH:
+    sites: dict[Lie, list[Site]] = {Lie.LENGTH: []}
+    for site in mutation_sites(frame.layout, data):
+        sites.setdefault(site.kind, []).append(site)
+
+    # Choose the kind before the site. Otherwise nearly every mutation would be to an ordinary number.
+    kinds = [kind for kind in Lie if kind in sites]
+    for kind, weight in _MUTATION_WEIGHTS.items():
+        if kind in sites:
+            kinds += [kind] * (weight - 1)
+    kind = draw(st.sampled_from(kinds))
+
+    if kind is Lie.LENGTH:
         length = draw(st.integers(0, len(data) + 64))
-        return AlmostValid(frame, lie, "length", length + (length == len(data)))
-    place = draw(st.sampled_from(where[lie]))
-    there = data[place.start : place.start + place.size]
-    values = _values_for(lie, place.size, place.letter)
-    value = draw(values.filter(lambda value: _packed(place, value) != there))
-    return AlmostValid(frame, lie, place.name, value)
+        if length == len(data):
+            length += 1
+        return AlmostValid(frame, kind, "length", length)
+    site = draw(st.sampled_from(sites[kind]))
+    original = data[site.start : site.start + site.size]
+    values = _replacements(kind, site.size, site.format)
+    value = draw(values.filter(lambda value: _pack(site, value) != original))
+    return AlmostValid(frame, kind, site.name, value)
 
 
-def arbitrary(max_size: int = 400) -> st.SearchStrategy[bytes]:
-    """Draw any bytes. Half of them begin with a header that has the id of some message and the correct
-    size."""
-    headed = st.builds(
-        lambda pair, rest: _HEADER.build({"id": pair[1].id, "size": _HEADER.sizeof() + len(rest)}) + rest,
-        one_layout(layouts()),
-        st.binary(max_size=max_size - _HEADER.sizeof()),
-    )
-    return st.binary(max_size=max_size) | headed
+def arbitrary(max_size: int = 400, *, services: Services | None = None) -> st.SearchStrategy[bytes]:
+    """Generate arbitrary bytes. Half of the values start with a valid header.
+
+    Args:
+        max_size: The maximum length.
+        services: The services whose message ids appear in the headers, as for `valid`.
+    """
+    bodies = st.binary(max_size=max_size - _HEADER.sizeof())
+    return st.binary(max_size=max_size) | _with_header(one_layout(layouts(services=services)), bodies)
+
+
+@st.composite
+def _with_header(
+    draw: st.DrawFn,
+    pairs: st.SearchStrategy[tuple[ServiceMessages, Layout]],
+    bodies: st.SearchStrategy[bytes],
+) -> bytes:
+    _, layout = draw(pairs)
+    body = draw(bodies)
+    return _header(layout.id, _HEADER.sizeof() + len(body)) + body
 
 
 def frames(
     *,
-    services: Collection[str] | None = None,
+    services: Services | None = None,
     kinds: Collection[Kind] | None = None,
     messages: Collection[str] | None = None,
 ) -> st.SearchStrategy[Frame | AlmostValid | bytes]:
-    """Draw valid messages as `valid` does, almost valid ones, and arbitrary bytes. `bytes` converts all of
-    them."""
-    correct = valid(services=services, kinds=kinds, messages=messages)
-    return st.one_of(correct, almost_valid(correct), arbitrary())
+    """Generate a mix of valid messages, almost valid messages and arbitrary bytes.
 
-
-_HEADER: Final = c.Struct(*REQUEST_HEADER)
+    `bytes()` converts any of them. The arguments are as for `valid`.
+    """
+    valid_frames = valid(services=services, kinds=kinds, messages=messages)
+    return st.one_of(valid_frames, almost_valid(valid_frames), arbitrary(services=services))
 
 
 @functools.cache
-def _values_for(lie: Lie, size: int, letter: str) -> st.SearchStrategy[Any]:
-    match lie:
-        case Lie.TERMINATOR if letter:
-            return st.integers(MarName.LENGTH + 1, RANGES[letter][1])
-        case Lie.TERMINATOR:
-            return _unended(size)
-        case Lie.PADDING:
-            return st.binary(min_size=size, max_size=size)
-    return integers(letter)
+def _replacements(kind: Lie, size: int, integer_format: str) -> st.SearchStrategy[Any]:
+    if kind is Lie.TERMINATOR and integer_format:
+        # The length field of a `mar_name_t`.
+        _, maximum = RANGES[integer_format[-1]]
+        return st.integers(MarName.LENGTH + 1, maximum)
+    if kind is Lie.TERMINATOR:
+        return st.integers(1, 255).map(lambda byte: bytes([byte]) * size)
+    if integer_format:
+        return integers(integer_format[-1])
+    # All bits set is NaN in a float.
+    return st.binary(min_size=size, max_size=size) | st.just(b"\xff" * size)
 
 
-@st.composite
-def _unended(draw: st.DrawFn, size: int) -> bytes:
-    """Draw a text without a NUL. With `map`, hypothesis would print the name of a function."""
-    return bytes([draw(st.integers(1, 255))]) * size
+def _pack(site: Site, value: int | bytes) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    return struct.pack(site.format, value)
 
 
-def _packed(place: Place, value: int | bytes) -> bytes:
-    return value if isinstance(value, bytes) else struct.pack(f"={place.letter}", value)
+def _header(message_id: int, size: int) -> bytes:
+    return bytes(_HEADER.build({"id": message_id, "size": size}))

@@ -1,13 +1,13 @@
-"""What the reader and the writer do with a ring, and lies in a ring or in a control block.
+"""Strategies for ring buffer operations, and for corruption of a ring or control block.
 
-Strategy: for a ring, only the size of a message matters. So a write is a size and a byte to fill the message
-with. Every word of a message is different, so that misplaced data is noticed. Sizes near that of the ring or
-of a word are more frequent. A lie is the place of a word and its new value.
+A ring treats messages as opaque, so a write is described by just a size and a fill byte. All words of a
+message differ, which exposes misplaced data. Sizes close to the word size or the ring size are favored.
 """
 
 from __future__ import annotations
 
 import functools
+import math
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,7 +17,7 @@ from ..wire.setup import CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_RECLAIMED, CONT
 from .values import integers
 
 MESSAGE_SIZES: Final = (1, 24, 100, 4083, 4084, 8192)
-"""Values of `max_msg_size` to try, from one byte to corosync's own. Some of them just fit into a page."""
+"""Values of `max_msg_size` to test. 4083 is the largest for which a ring fits in one 4 KiB page."""
 
 HEADER_WORDS: Final = tuple(field.name for field in RING_HEADER.subcons if field.name and field.sizeof() == 4)
 _CONTROL_WAYS: Final = tuple(field.name for field in CONTROL_BLOCK.subcons)
@@ -27,22 +27,22 @@ _MAGICS: Final = (CHUNK_ALLOCATED, CHUNK_COMMITTED, CHUNK_RECLAIMED)
 
 @dataclass(frozen=True)
 class Write:
-    """The writer adds a message of `size` bytes."""
+    """Write and publish a message of `size` bytes."""
 
     size: int
     fill: int
 
     @property
     def data(self) -> bytes:
-        """The message. No two of its words are equal."""
-        words = -(-self.size // 4)
-        return b"".join((self.fill << 24 | word).to_bytes(4, "little") for word in range(words))[: self.size]
+        """The message. Each word contains `fill` and its own index."""
+        count = math.ceil(self.size / 4)
+        words = [(self.fill << 24 | index).to_bytes(4, "little") for index in range(count)]
+        return b"".join(words)[: self.size]
 
 
 @dataclass(frozen=True)
 class Fill:
-    """The writer adds a message that leaves `slack` bytes free. If `slack` is negative, the message is too
-    long."""
+    """Write a message that leaves `slack` bytes free. With negative `slack`, the message does not fit."""
 
     slack: int
     fill: int
@@ -50,17 +50,17 @@ class Fill:
 
 @dataclass(frozen=True)
 class Put(Write):
-    """The writer adds a message, but does not announce it yet."""
+    """Write a message without publishing it."""
 
 
 @dataclass(frozen=True)
 class Publish:
-    """The writer announces what it has put."""
+    """Publish the messages that were written with `Put`."""
 
 
 @dataclass(frozen=True)
 class Read:
-    """The reader takes a message, if there is one."""
+    """Read a message, if there is one."""
 
 
 RingStep = Write | Fill | Publish | Read
@@ -68,35 +68,35 @@ RingStep = Write | Fill | Publish | Read
 
 @dataclass(frozen=True)
 class RingLie:
-    """A word of a ring that has another value than its owner wrote.
+    """A corruption of a ring: an overwritten word, or a resized file.
 
-    In the header, `where` is the name of a field, or "posted_sem". In the data, it is the word's number. For
-    the part "length", `where` is "header" or "data", and `value` is the new size of that file.
+    For the part "header", `where` is the name of a field. For "data", it is the index of a word. For
+    "length", it is "header" or "data", and `value` is the new size of that file.
     """
 
     part: str
-    """"header", "data", or "length"."""
+    """One of "header", "data" and "length"."""
     where: str | int
     value: int
 
 
 @dataclass(frozen=True)
 class RingScript:
-    """What happens to a ring."""
+    """A sequence of operations on a ring, optionally followed by corruption and more operations."""
 
     max_msg_size: int
     start: int
-    """The word where both pointers begin. Use it modulo the ring's length."""
+    """The initial value of both pointers, modulo the ring's length."""
     steps: tuple[RingStep, ...]
     lies: tuple[RingLie, ...] = ()
-    """Changes that neither the reader nor the writer makes."""
+    """The corruptions to apply after `steps`."""
     after: tuple[RingStep, ...] = ()
-    """What the reader and the writer do after the lies."""
+    """The operations to perform on the corrupted ring."""
 
 
 @dataclass(frozen=True)
 class ControlLie:
-    """A word of the control block of the socket transport."""
+    """An overwritten word in the socket transport's control block."""
 
     way: str
     field: str
@@ -104,9 +104,8 @@ class ControlLie:
 
 
 @functools.cache
-def ring_steps(max_msg_size: int, most: int) -> st.SearchStrategy[tuple[RingStep, ...]]:
-    """Draw what the reader and the writer do with a ring for `max_msg_size` bytes. A few messages are too
-    large."""
+def ring_steps(max_msg_size: int, max_steps: int) -> st.SearchStrategy[tuple[RingStep, ...]]:
+    """Generate sequences of ring operations. A few of the messages exceed `max_msg_size`."""
     edges = [size for size in (0, 1, 3, 4, 5, max_msg_size - 1, max_msg_size) if 0 <= size <= max_msg_size]
     sizes = st.sampled_from(edges) | st.integers(0, max_msg_size + 8)
     fills = st.integers(0, 255)
@@ -117,18 +116,18 @@ def ring_steps(max_msg_size: int, most: int) -> st.SearchStrategy[tuple[RingStep
         st.builds(Fill, st.integers(-13, 13), fills),
         st.builds(Publish),
     )
-    return st.lists(step, max_size=most).map(tuple)
+    return st.lists(step, max_size=max_steps).map(tuple)
 
 
 def ring_scripts(most_steps: int = 40) -> st.SearchStrategy[RingScript]:
-    """Draw rings that only their reader and writer change."""
+    """Generate scripts of up to `most_steps` operations, without corruption."""
     return st.sampled_from(MESSAGE_SIZES).flatmap(
         lambda size: st.builds(RingScript, st.just(size), _starts, ring_steps(size, most_steps))
     )
 
 
 def damaged_ring_scripts(most_steps: int = 10) -> st.SearchStrategy[RingScript]:
-    """Draw rings with lies in them."""
+    """Generate scripts with corruption, and up to `most_steps` operations before and after it."""
     return st.sampled_from(MESSAGE_SIZES).flatmap(
         lambda size: st.builds(
             RingScript,
@@ -145,7 +144,7 @@ _starts = st.just(0) | st.integers(0, 3071)
 
 
 def ring_lies(words: int = 3072) -> st.SearchStrategy[RingLie]:
-    """Draw lies about a ring of `words` words: its pointers, sizes, counts and chunk headers."""
+    """Generate corruptions of the pointers, sizes, counts and chunk headers of a ring of `words` words."""
     near = st.integers(-2, 2).map(lambda delta: (words + delta) & 0xFFFFFFFF)
     values = st.one_of(integers("L"), near, st.sampled_from(_MAGICS))
     return st.one_of(
@@ -155,7 +154,7 @@ def ring_lies(words: int = 3072) -> st.SearchStrategy[RingLie]:
 
 
 def ring_cuts() -> st.SearchStrategy[RingLie]:
-    """Draw files of a ring that are too short or too long. The control block has only one file."""
+    """Generate corruptions that truncate or extend a ring's files, or the control block's single file."""
     return st.builds(
         RingLie,
         st.just("length"),
@@ -165,7 +164,7 @@ def ring_cuts() -> st.SearchStrategy[RingLie]:
 
 
 def control_lies() -> st.SearchStrategy[ControlLie]:
-    """Draw lies in the control block of the socket transport."""
+    """Generate corruptions of the socket transport's control block."""
     return st.builds(
         ControlLie, st.sampled_from(_CONTROL_WAYS), st.sampled_from(_CONTROL_WORDS), integers("l")
     )

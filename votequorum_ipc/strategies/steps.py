@@ -1,58 +1,57 @@
-"""The steps that a hostile client takes, as values that can be drawn, shrunk and written down.
+"""The steps of a hostile client, as plain values that can be generated, shrunk and stored.
 
-Strategy: a step is a frozen dataclass and does nothing by itself. `fuzzing.attack` takes the steps on real
-connections, which have numbers. A step on a connection that is not open does nothing. So any part of a
-sequence is a valid sequence, and a failure can be shrunk. The `repr` of a sequence is the program that
-performs it.
+`fuzzing.attack` performs them. Steps refer to connections by number, and a step on a connection that is not
+open does nothing. Every subsequence of a sequence is therefore valid, which makes shrinking effective. This
+module does not need hypothesis.
 """
 
 from __future__ import annotations
 
-from dataclasses import MISSING, dataclass, fields
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Final
+
+from .printing import Printed
+from .services import service_name
 
 HONEST_SIZE: Final = 8192
-"""The `max_msg_size` of an honest connection: the smallest that corosync grants."""
+"""The `max_msg_size` of a well-behaved client: the minimum that corosync grants."""
 
 WAYS: Final = ("request", "response", "event")
-"""The three directions of a connection. Each has a ring, or a pair of counters in the control block."""
-
-
-class Printed:
-    """A dataclass that hypothesis prints as a call, without the arguments that have their defaults."""
-
-    def _repr_pretty_(self: Any, printer: Any, cycle: bool) -> None:
-        values = [(field, getattr(self, field.name)) for field in fields(self)]
-        needed = [value for field, value in values if field.default is MISSING]
-        others = {field.name: value for field, value in values if field.default not in (MISSING, value)}
-        printer.repr_call(type(self).__name__, needed, others)
+"""The three channels of a connection. Each has a ring, or a pair of counters in the control block."""
 
 
 @dataclass(frozen=True)
 class Connect(Printed):
-    """Open a connection correctly. If the number is in use, that connection is closed first."""
+    """Open a connection with a correct handshake, closing any connection with the same number first."""
 
     connection: int
     service: str
+    """The name of the service. The constructor also accepts a `wire.ServiceMessages`."""
     max_msg_size: int = HONEST_SIZE
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "service", service_name(self.service))
 
 
 @dataclass(frozen=True)
-class Handshake:
-    """Send bytes instead of a connection request. Then close the socket, or keep it open with `stay`."""
+class Handshake(Printed):
+    """Connect, and send `data` instead of a connection request. Then disconnect, unless `stay` is true."""
 
     service: str
     data: bytes
     stay: bool = False
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "service", service_name(self.service))
+
 
 @dataclass(frozen=True)
 class Send(Printed):
-    """Send a request, or something similar.
+    """Send any bytes as a request.
 
-    Over shared memory: write it to the ring, put `chunk_size` into its chunk header unless that is None,
-    raise the semaphore `posts` times, and send `bells` bytes on the setup socket. Over sockets: count `posts`
-    messages and send one datagram.
+    With shared memory, this writes `data` to the ring, overwrites the chunk's size with `chunk_size` if that
+    is not None, posts the semaphore `posts` times, and sends `bells` notification bytes on the setup socket.
+    With sockets, it adds `posts` to the message count and sends one datagram.
     """
 
     connection: int
@@ -61,12 +60,12 @@ class Send(Printed):
     bells: int = 1
     chunk_size: int | None = None
     about: str = "a request"
-    """A description of the bytes, for people."""
+    """A human-readable description of `data`."""
 
 
 @dataclass(frozen=True)
 class Bell:
-    """Send bytes on the setup socket, without a message for them."""
+    """Send notification bytes on the setup socket without a message."""
 
     connection: int
     times: int
@@ -74,7 +73,7 @@ class Bell:
 
 @dataclass(frozen=True)
 class Post:
-    """Announce messages that were not sent."""
+    """Increase the number of queued messages without sending any."""
 
     connection: int
     way: str
@@ -83,8 +82,7 @@ class Post:
 
 @dataclass(frozen=True)
 class Poke:
-    """Overwrite a word in the header of a ring, or in the control block. Does nothing if the transport has no
-    such field."""
+    """Overwrite a field of a ring header or of the control block, if the transport has that field."""
 
     connection: int
     way: str
@@ -104,7 +102,7 @@ class PokeData:
 
 @dataclass(frozen=True)
 class Truncate:
-    """Change the size of a file that the client and the daemon have mapped."""
+    """Change the size of a file that both the client and the server have mapped."""
 
     connection: int
     way: str
@@ -114,7 +112,7 @@ class Truncate:
 
 @dataclass(frozen=True)
 class Close:
-    """Close a connection, even in the middle of an exchange."""
+    """Close a connection without reading its responses."""
 
     connection: int
 

@@ -1,12 +1,10 @@
-"""A client counts requests that it does not send, and leaves: its answer goes to the client that comes next.
+"""A client overstates its request count and disconnects, and its response goes to the next client.
 
-Class: a response for one client is delivered to another, in front of the answer to its connection request,
-so that it is refused. It looks as if the daemon writes to the number of a descriptor that was closed and
-given to the new connection. Before that it serves nobody for up to three seconds, while it tries to connect
-to the socket of the client that has left.
-Reach: any user who may connect. Configuration: `system { qb_ipc_type: socket }`. Cost: one request.
-Whether it happens depends on who is faster.
-Last words: [QB] socket connect-on-send, once a second.
+Effect: the response arrives before the next client's connection response, so that client is refused. The
+daemon appears to write to a closed file descriptor whose number has been reused. Before that, it serves
+nobody for up to three seconds while it tries to connect to the first client's socket.
+Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request. This is a race condition.
+Log: "[QB] socket connect-on-send", once per second.
 """
 
 from __future__ import annotations

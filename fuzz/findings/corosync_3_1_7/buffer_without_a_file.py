@@ -1,9 +1,9 @@
-"""A client asks cpg to map a buffer from a file that is not there: an assertion ends the daemon.
+"""A client asks cpg to map a file that does not exist, and the daemon fails an assertion.
 
-Class: death by assertion: cpg.c: message_handler_req_lib_cpg_zc_alloc: Assertion `res == 0' failed.
-The request belongs to cpg's zero-copy messages, `cpg_zcb_alloc` in C. Its answer could carry an error.
-Reach: any user who may connect. Configuration: any; both transports. Cost: one request.
-Last words: the assertion, and strace: SIGABRT.
+Effect: SIGABRT. The request is part of cpg's zero-copy API (`cpg_zcb_alloc` in C), and its response could
+have reported an error instead.
+Requires: an authorized user and one request, with any configuration and either transport.
+Log: cpg.c: message_handler_req_lib_cpg_zc_alloc: Assertion `res == 0' failed.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""A client asks cmap for a value and says it has 2^64 - 40 bytes of room: the daemon's heap is overwritten.
+"""A client asks cmap for a value with a buffer size of 2^64 - 40, which overflows the daemon's heap.
 
-Class: memory corruption (heap overflow). The room is added to the size of the response's header, which wraps
-around to 0; that is what is allocated, and the header and the value are written behind it. Then the C library
-aborts, the daemon crashes elsewhere, or its own handler of the crash waits for a lock for ever.
-Reach: any user who may connect; any key that is there will do, and `set` makes one of any content.
-Configuration: any; both transports. Cost: one request.
-Last words: malloc(): unaligned tcache chunk detected; or malloc(): invalid size (unsorted). strace: SIGABRT
+Effect: the buffer size plus the size of the response header wraps around to 0. The daemon allocates that
+much, and writes the header and the value to it. Then glibc aborts, the daemon crashes elsewhere, or its crash
+handler deadlocks.
+Requires: an authorized user and one request, with any configuration and either transport. Any existing key
+works, and `set` can create one with any content.
+Log: "malloc(): unaligned tcache chunk detected" or "malloc(): invalid size (unsorted)". strace shows SIGABRT
 or SIGSEGV.
 """
 

@@ -1,11 +1,10 @@
-"""A client registers a quorum device by a name of 255 bytes without a NUL: an assertion ends the daemon.
+"""A client registers a quorum device with a 255-byte name and no NUL, and the daemon fails an assertion.
 
-Class: death by assertion: votequorum.c: votequorum_exec_send_qdevice_reg: Assertion
+Effect: SIGABRT.
+Requires: an authorized user and one request, with either transport. The configuration must allow a quorum
+device (no two_node, last_man_standing, auto_tie_breaker or allow_downscale), but need not define one.
+Log: votequorum.c: votequorum_exec_send_qdevice_reg: Assertion
 `strlen(qdevice_name_req) < sizeof(req_exec_quorum_qdevice_reg.qdevice_name)' failed.
-Reach: any user who may connect. Configuration: any that allows a quorum device (no two_node,
-last_man_standing, auto_tie_breaker or allow_downscale), whether or not one is named; both transports.
-Cost: one request.
-Last words: the assertion, and strace: SIGABRT.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""A client tracks a cmap key whose name begins with a NUL: the daemon reads behind the end of an empty key.
+"""A client tracks a cmap key whose name starts with a NUL, and the daemon reads past the end of the key.
 
-Class: out-of-bounds read of the heap (libqb's `trie_insert`). Without sanitizers nothing is seen of it.
-Reach: any user who may connect. Configuration: any; both transports. Cost: two requests.
-Last words, with sanitizers alone: AddressSanitizer: heap-buffer-overflow, in trie_insert.
+Effect: an out-of-bounds heap read in libqb's `trie_insert`, which is visible only with sanitizers.
+Requires: an authorized user and two requests, with any configuration and either transport.
+Log: "AddressSanitizer: heap-buffer-overflow", in trie_insert.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""A client sends a datagram longer than the size agreed on: it overflows the daemon's heap.
+"""A client sends a datagram that exceeds the negotiated size, which overflows the daemon's heap.
 
-Class: memory corruption (heap overflow), of as many bytes as the client likes, with its content. As many
-bytes are received as the `size` in the request's header says, whatever the buffer's length is.
-Reach: any user who may connect. Configuration: `system { qb_ipc_type: socket }`. Cost: one request.
-Last words: malloc(): unsorted double linked list corrupted, and others. strace: SIGABRT or SIGSEGV.
+Effect: the client controls the length and content of the overflow. libqb receives as many bytes as the `size`
+in the request header, regardless of the size of its buffer.
+Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request.
+Log: "malloc(): unsorted double linked list corrupted", among others. strace shows SIGABRT or SIGSEGV.
 """
 
 from __future__ import annotations

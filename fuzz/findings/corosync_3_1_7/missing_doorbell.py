@@ -1,11 +1,10 @@
-"""A client queues two requests and sends one byte for them: the daemon hangs until that client is gone.
+"""A client queues two requests but sends only one notification byte, and the daemon hangs.
 
-Class: hang of the whole daemon. It takes both requests, then waits without a time limit for the second byte
-on that client's socket; meanwhile it does nothing else, for no other client and for no other node.
-Reach: any user who may connect. Configuration: shared memory, the default on Linux.
-Cost: one connection, held open.
-Last words, once the client has gone: [QB] error receiving from setup sock (...): Transport endpoint is not
-connected (107)
+Effect: the daemon processes both requests, then waits for the second byte without a timeout. It serves no
+other client or node until this client disconnects.
+Requires: an authorized user, the shared memory transport (the default on Linux), and one open connection.
+Log, after the disconnect: "[QB] error receiving from setup sock (...): Transport endpoint is not connected
+(107)".
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""A client asks for messages of at most 1 byte: over sockets, its first request overflows the daemon's heap.
+"""A client negotiates a maximum message size of 1 byte, and its first request overflows the daemon's heap.
 
-Class: memory corruption (heap overflow). The buffer for requests has the size that the client asked for;
-what is received into it is as long as the request says.
-Reach: any user who may connect. Configuration: `system { qb_ipc_type: socket }`. Cost: one request.
-Last words: free(): invalid next size (fast); or munmap_chunk(): invalid pointer. strace: SIGABRT.
+Effect: libqb allocates a receive buffer of the size that the client asked for, but receives as many bytes as
+the request header specifies.
+Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request.
+Log: "free(): invalid next size (fast)" or "munmap_chunk(): invalid pointer". strace shows SIGABRT.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""A client cuts the file behind a request ring, or the control file: the daemon dies of SIGBUS.
+"""A client truncates its request ring or its control file, and the daemon is killed by SIGBUS.
 
-Class: death by signal (SIGBUS), in the main loop; libqb guards only its own disconnecting against it.
-Reach: any user who may connect (uid 0, gid 0, or listed in `uidgid`): the files belong to the client's user.
-Configuration: any; both transports. Cost: one connection and one ftruncate.
-Last words: none in the log. strace: --- SIGBUS {si_signo=SIGBUS, si_code=BUS_ADRERR, ...} ---
+Effect: SIGBUS in the main loop. libqb guards against it only while disconnecting a client.
+Requires: an authorized user (uid 0, gid 0, or listed in `uidgid`), one connection and one ftruncate, with any
+configuration and either transport. The files belong to the client's user.
+Log: nothing. strace shows "--- SIGBUS {si_signo=SIGBUS, si_code=BUS_ADRERR, ...} ---".
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""A client cuts a file of its connection and leaves, twice: the daemon dies of the second.
+"""Two clients each truncate a ring and disconnect, and the second disconnect kills the daemon.
 
-Class: SIGBUS while a connection is closed. libqb expects it there, but leaves its handler by `longjmp`. That
-keeps SIGBUS blocked for the rest of the daemon's life, and a blocked SIGBUS ends a process.
-The two may come hours apart and from different clients, so a fresh daemon does not repeat the last one.
-Reach: any user who may connect. Configuration: any; shared memory.
-Cost: two connections, each with one ftruncate, and no request.
-Last words: none; strace: SIGBUS {si_code=BUS_ADRERR}, then "killed by SIGBUS".
+Effect: SIGBUS while closing the connection. libqb catches the first one, but leaves its handler with
+`longjmp`. SIGBUS then stays blocked, and a blocked SIGBUS kills the process. The two truncations can be hours
+apart and come from different clients, so the second alone does not reproduce it on a fresh daemon.
+Requires: an authorized user, the shared memory transport, and two connections with one ftruncate each. No
+request is needed.
+Log: nothing. strace shows "SIGBUS {si_code=BUS_ADRERR}", then "killed by SIGBUS".
 """
 
 from __future__ import annotations

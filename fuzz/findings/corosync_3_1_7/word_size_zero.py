@@ -1,9 +1,9 @@
-"""A client writes 0 as the length of the request ring: the daemon divides by it and dies of SIGFPE.
+"""A client sets the length of the request ring to 0, and the daemon divides by zero.
 
-Class: death by signal (SIGFPE). Other lengths make it unmap or read what is not the ring's: SIGSEGV.
-Reach: any user who may connect: the ring's header is mapped writable by the client.
-Configuration: shared memory, the default on Linux. Cost: one connection, one store, one request.
-Last words: none in the log. strace: --- SIGFPE {si_signo=SIGFPE, si_code=FPE_INTDIV, ...} ---
+Effect: SIGFPE. Other lengths make the daemon read or unmap memory outside the ring, which causes SIGSEGV.
+Requires: an authorized user, the shared memory transport (the default on Linux), one write to the ring's
+header, and one request. The header is mapped writable in the client.
+Log: nothing. strace shows "--- SIGFPE {si_signo=SIGFPE, si_code=FPE_INTDIV, ...} ---".
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""A client moves the response ring's write pointer: the daemon writes its answer there, and dies of SIGSEGV.
+"""A client moves the response ring's write pointer, and the daemon writes its response out of bounds.
 
-Class: memory corruption; a write by the daemon, which runs as root, at an offset of the client's choice up to
-16 GiB behind the ring, of a response. Where something is mapped there, nothing dies and that is overwritten.
-Reach: any user who may connect. Configuration: shared memory, the default on Linux; the event ring likewise.
-Cost: one connection, one store, one request.
-Last words: none in the log. strace: --- SIGSEGV {si_signo=SIGSEGV, si_code=SEGV_MAPERR, ...} ---
+Effect: the daemon, which runs as root, writes at an offset of the client's choice, up to 16 GiB past the
+ring. This causes SIGSEGV, or silent corruption if the address is mapped. The event ring has the same bug.
+Requires: an authorized user, the shared memory transport (the default on Linux), one write to the ring's
+header, and one request.
+Log: nothing. strace shows "--- SIGSEGV {si_signo=SIGSEGV, si_code=SEGV_MAPERR, ...} ---".
 """
 
 from __future__ import annotations

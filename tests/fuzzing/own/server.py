@@ -1,8 +1,8 @@
-"""A server of one's own, with mistakes: votequorum's getinfo and setvotes for one node.
+"""A one-node server for votequorum's getinfo and setvotes, with bugs.
 
-It needs nothing but protocol_specs/libqb-ipc.md, and sends datagrams. Its arguments are the name where it
-listens, and a directory for its files. It gives away the last vote, which corosync refuses, and ends when a
-request has no header.
+It follows protocol_specs/libqb-ipc.md, and uses the socket transport. Its arguments are the name to listen
+at, and a directory in /dev/shm for its files. It gives up the last vote, which corosync refuses, and crashes
+on a request without a header.
 """
 
 import contextlib
@@ -61,7 +61,7 @@ def answer(request):
         numbers = 1, 1, votes, votes, votes, votes, votes // 2 + 1, 2, 0
         return struct.pack("=i4xi4xi4x9I260x", 1, 320, OK if node in (0, 1) else NOT_EXIST, *numbers)
     if id_ == 2:  # setvotes
-        node, wanted = struct.unpack_from("=II", request, 16)
+        wanted, node = struct.unpack_from("=II", request, 16)
         if node not in (0, 1):
             return struct.pack("=i4xi4xi4x", 0, 24, NOT_EXIST)
         votes = wanted

@@ -1,0 +1,43 @@
+"""Two small C programs with planted bugs, and the tests from the manual that must find those bugs."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from pathlib import Path
+from typing import Any, Final
+
+PROGRAMS: Final = {"client": "-lvotequorum", "server": "-lqb"}
+"""Each program, with the library that it links to."""
+
+BUGS: Final = ("unchecked-count", "missing-nul", "ignored-error", "integer-overflow", "stale-state")
+NO_BUG: Final = "none"
+
+_DIRECTORY: Final = Path(__file__).parent
+_PAGE: Final = _DIRECTORY.parents[1] / "docs" / "howto" / "fuzz-your-own.md"
+
+
+def build(program: str, directory: Path) -> Path:
+    """Compile "client" or "server" with sanitizers, and return the executable."""
+    executable = directory / program
+    source = _DIRECTORY / f"{program}.c"
+    options = ["-g", "-fsanitize=address,undefined", "-o", str(executable)]
+    subprocess.run(["gcc", *options, str(source), PROGRAMS[program]], check=True)
+    return executable
+
+
+def load_recipe(executable: Path, transport: str, bug: str) -> dict[str, Any]:
+    """Execute the manual's example for a client or server, and return its globals.
+
+    Only the command, the address and the transport are replaced. The test is `test_client` or `test_server`.
+    """
+    blocks = re.findall(r"```python\n(.*?)```", _PAGE.read_text(), re.DOTALL)
+    [source] = [block for block in blocks if f"def test_{executable.name}(" in block]
+    namespace: dict[str, Any] = {}
+    exec(source.replace('"shm"', repr(transport)), namespace)
+    prefix = f"planted-{os.getpid()}"
+    namespace["CLIENT"] = [str(executable), bug]
+    namespace["SERVER"] = [str(executable), f"{prefix}-votequorum", transport, bug]
+    namespace["ADDRESS"] = f"@{prefix}-{{service}}"
+    return namespace

@@ -1,0 +1,201 @@
+"""`check_server` and `check_client`, against C programs on the real libqb and libvotequorum."""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+from hypothesis import Phase, assume, given, settings
+from hypothesis import strategies as st
+
+from votequorum_ipc.fuzzing import ProgramFailed, attack, check_client, check_server, serving
+from votequorum_ipc.strategies import attacks, fuzz_settings, server_scripts
+from votequorum_ipc.strategies.cases import (
+    Act,
+    AlmostValid,
+    Close,
+    Connect,
+    Frame,
+    Lie,
+    Reply,
+    Send,
+    SendEvent,
+    ServerScript,
+)
+from votequorum_ipc.wire import votequorum
+
+NAME = f"checks-{os.getpid()}"
+ADDRESS = f"@{NAME}-{{service}}"
+CONNECT = Connect(0, "votequorum")
+GETINFO = Send(0, votequorum.GETINFO.encode(nodeid=0))
+UNKNOWN_NODE = Send(0, votequorum.SETVOTES.encode(nodeid=9, votes=1))
+
+INFO = dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0) | {"error": 1, "qdevice_name": ""}
+NODELIST = Frame(
+    "votequorum", "nodelist_notification event", {"context": 0, "ring_id": (0, 0), "node_list": (1,)}
+)
+
+both_transports = pytest.mark.parametrize("transport", ["shm", "socket"])
+few = settings(fuzz_settings, max_examples=10, phases=[Phase.generate], database=None, derandomize=True)
+
+
+@pytest.fixture(autouse=True)
+def without_symbols(monkeypatch):
+    monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
+
+
+@pytest.fixture
+def private_network(host):
+    """libvotequorum connects to corosync's own address."""
+    with host.namespace():
+        yield
+
+
+def command(server, transport, bug):
+    return [str(server), f"{NAME}-votequorum", transport, bug]
+
+
+def our_files():
+    return {path for path in Path("/dev/shm").glob("qb-*") if str(os.getpid()) in path.name.split("-")[1:3]}
+
+
+def info(**fields):
+    return Frame("votequorum", "getinfo response", INFO | fields)
+
+
+@both_transports
+@pytest.mark.parametrize("last", [CONNECT, Close(0)])
+def test_a_fatal_request_is_reported_although_the_client_then_disconnects(c_server, transport, last):
+    for _ in range(3):
+        with pytest.raises(ProgramFailed, match="server was killed by SIGABRT"):
+            check_server(
+                command(c_server, transport, "ignored-error"), ADDRESS, (CONNECT, GETINFO, UNKNOWN_NODE, last)
+            )
+
+
+@both_transports
+def test_a_disconnect_is_processed_before_the_next_step(c_server, transport):
+    register = Send(0, votequorum.QDEVICE_REGISTER.encode(name="a"))
+    unregister = Send(1, votequorum.QDEVICE_UNREGISTER.encode(name="a"))
+    steps = (CONNECT, Connect(1, "votequorum"), register, Close(0), unregister)
+    with pytest.raises(ProgramFailed) as failure:
+        check_server(command(c_server, transport, "stale-state"), ADDRESS, steps)
+    [note] = failure.value.__notes__
+    assert "heap-use-after-free" in note
+    assert note.splitlines()[-1].startswith("SUMMARY: AddressSanitizer")
+    assert len(note.splitlines()) <= 16
+
+
+@both_transports
+def test_a_crashed_server_leaves_nothing_in_shared_memory(c_server, transport, monkeypatch):
+    monkeypatch.setenv("UBSAN_OPTIONS", "halt_on_error=1")
+    before = our_files()
+    with serving(command(c_server, transport, "ignored-error"), ADDRESS):
+        assert attack(ADDRESS, (CONNECT, UNKNOWN_NODE), patience=30) == "alone: nothing listens any more"
+        assert our_files() - before
+    assert our_files() <= before
+
+
+@both_transports
+def test_a_correct_server_passes(c_server, transport):
+    @few
+    @given(attacks(services=["votequorum"], damage=False))
+    def check(steps):
+        check_server(command(c_server, transport, "none"), ADDRESS, steps)
+
+    check()
+
+
+def test_a_correct_server_passes_although_libqb_misaligns_a_request(c_server):
+    odd_size = Send(0, GETINFO.data + bytes(4))
+    check_server(command(c_server, "shm", "none"), ADDRESS, (CONNECT, odd_size, GETINFO))
+
+
+def test_a_server_that_hangs_is_reported():
+    listen = (
+        "import signal, socket; listener = socket.socket(socket.AF_UNIX); "
+        f"listener.bind('\\0{NAME}'.ljust(108, '\\0')); listener.listen(); signal.pause()"
+    )
+    with pytest.raises(
+        ProgramFailed, match=r"is running, but another client was not served \(not answered\)"
+    ):
+        check_server([sys.executable, "-IS", "-c", listen], f"@{NAME}", (CONNECT,), timeout=0.05)
+
+
+@both_transports
+@pytest.mark.parametrize(
+    ("bug", "actions", "report"),
+    [
+        (
+            "unchecked-count",
+            [SendEvent(AlmostValid(NODELIST, Lie.COUNT, "node_list_entries", 385))],
+            "heap-buffer",
+        ),
+        (
+            "missing-nul",
+            [Reply(AlmostValid(info(), Lie.TERMINATOR, "qdevice_name", b"x" * 255))],
+            "stack-buffer",
+        ),
+        ("ignored-error", [Reply(info(error=12))], "null pointer"),
+        ("integer-overflow", [Reply(info(total_votes=2**30))], "signed integer overflow"),
+        ("stale-state", [SendEvent(NODELIST), Act.ANSWER_LAST], "use-after-free"),
+    ],
+)
+def test_a_script_fails_only_the_client_with_the_bug(
+    c_client, private_network, transport, bug, actions, report
+):
+    script = ServerScript(transport, actions=tuple(actions))
+    before = our_files()
+    check_client([c_client, "none"], script)
+    with pytest.raises(ProgramFailed, match="client was killed by SIGABRT") as failure:
+        check_client([c_client, bug], script)
+    assert report in failure.value.__notes__[0]
+    assert our_files() <= before
+
+
+@both_transports
+def test_a_correct_client_passes(c_client, private_network, transport):
+    @few
+    @given(server_scripts(transport, services=["votequorum"], damage=False))
+    def check(script):
+        check_client([c_client, "none"], script)
+
+    check()
+
+
+@pytest.mark.parametrize(
+    ("shell", "error", "message"),
+    [
+        ("exit 0", RuntimeError, "exited with status 0 without connecting to @checks"),
+        ("exit 3", ProgramFailed, "sh exited with status 3"),
+        ("kill -TERM $$", ProgramFailed, "sh was killed by SIGTERM"),
+    ],
+)
+def test_how_a_client_exited_is_reported(shell, error, message):
+    with pytest.raises(error, match=message):
+        check_client(["sh", "-c", shell], ServerScript(), address=ADDRESS)
+
+
+def test_the_reported_failure_is_symbolized_but_shrinking_is_not(monkeypatch):
+    monkeypatch.delenv("ASAN_OPTIONS")
+    outputs = []
+
+    @settings(few, phases=[Phase.generate, Phase.shrink])
+    @given(st.integers(0, 100))
+    def check(cut):
+        assume(cut > 50)
+        try:
+            check_client(["sh", "-c", "echo $ASAN_OPTIONS; exit 2"], ServerScript(cut=cut), address=ADDRESS)
+        except ProgramFailed as error:
+            outputs.append(error.__notes__[0])
+            raise
+
+    with pytest.raises(ProgramFailed) as failure:
+        check()
+    assert "symbolize=1" in failure.value.__notes__[0]
+    assert any("symbolize=0" in output for output in outputs)
+
+
+def test_a_client_that_hangs_is_reported():
+    with pytest.raises(ProgramFailed, match=r"sleep did not exit within 0\.01 seconds"):
+        check_client(["sleep", "60"], ServerScript(), address=ADDRESS, timeout=0.01)

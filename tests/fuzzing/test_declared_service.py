@@ -1,0 +1,140 @@
+"""Strategies and hostile servers for a service that the user declares."""
+
+import random
+
+import construct as c
+import pytest
+from hypothesis import Phase, find, given, settings
+from hypothesis import strategies as st
+from hypothesis.vendor.pretty import pretty
+
+from votequorum_ipc import ipc, wire
+from votequorum_ipc.fuzzing import attack, hostile_server
+from votequorum_ipc.strategies import (
+    Lie,
+    almost_valid,
+    attacks,
+    cases,
+    fields_of,
+    register_strategy,
+    server_scripts,
+    valid,
+)
+from votequorum_ipc.strategies.cases import AlmostValid, Connect, Frame, Reply, Send, ServerScript
+from votequorum_ipc.strategies.mutations import mutation_sites
+
+few = settings(max_examples=8, phases=[Phase.generate], deadline=None, derandomize=True)
+
+shop = wire.ServiceMessages("shop")
+ORDER = shop.request(
+    "order",
+    1,
+    "name" / c.PaddedString(4, "utf8"),
+    "n" / c.Int16ub,
+    "items" / c.Array(c.this.n, c.Int8ub),
+    "note" / c.PascalString(c.Int8ub, "utf8"),
+    "weight" / c.Float32l,
+)
+PRICE = shop.response("order", 7, "price" / c.Int32un)
+STOP = shop.request("stop", 2)
+ORDER_FIELDS = {"name": "a", "n": 1, "items": [5], "note": "hi", "weight": 0.0}
+
+
+def first(strategy, condition=lambda value: True):
+    quick = settings(phases=[Phase.generate], database=None, max_examples=500)
+    return find(strategy, condition, settings=quick, random=random.Random(0))
+
+
+FIELDS = {
+    "numbers": ["a" / c.Int64sb, "b" / c.Int24ul, "c" / c.VarInt, "d" / c.Float16b, "e" / c.Float64l],
+    "flags": ["a" / c.Flag, "b" / c.Enum(c.Byte, x=1, y=2), "c" / c.FlagsEnum(c.Byte, r=1, w=2)],
+    "strings": ["a" / c.PaddedString(5, "utf8"), "b" / c.CString("utf_16_le"), "c" / c.GreedyString("ascii")],
+    "bytes": [
+        "a" / c.Bytes(3),
+        "n" / c.Byte,
+        "b" / c.Bytes(c.this.n),
+        "c" / c.Prefixed(c.Byte, c.GreedyBytes),
+    ],
+    "nested": ["a" / c.Struct("b" / c.BitStruct("c" / c.Nibble, c.Padding(3), "d" / c.Flag)), c.Const(b"x")],
+    "arrays": ["a" / c.Byte[500], "b" / c.PrefixedArray(c.Byte, c.Sequence(c.Flag, c.Int16ub))],
+    "counts": ["n" / c.Rebuild(c.Byte, c.len_(c.this.a)), "a" / c.Byte[c.this.n], "b" / c.Flag[c.this.n]],
+    "wrappers": ["a" / c.Aligned(4, c.Byte), "b" / c.ByteSwapped(c.Int32ub), "c" / c.Default(c.Byte, 1)],
+}
+
+
+@pytest.mark.parametrize("kind", FIELDS)
+def test_derived_values_survive_a_round_trip_through_plain_construct(kind):
+    service = wire.ServiceMessages("service")
+    service.request("only", 1, *FIELDS[kind])
+
+    @few
+    @given(almost_valid(service))
+    def check(mutated):
+        frame = mutated.frame
+        parsed = c.Struct(*FIELDS[kind]).parse(frame.data[16:])
+        assert {name: parsed[name] for name in frame.fields} == frame.fields
+        assert mutated.data != frame.data
+        assert eval(pretty(mutated), vars(cases) | {"service": service}) == mutated
+
+    check()
+
+
+def test_mutations_follow_the_types_of_the_fields():
+    sites = mutation_sites(ORDER, ORDER.encode(**ORDER_FIELDS))
+    assert [(site.name, site.kind, site.start, site.size) for site in sites if site.start >= 16] == [
+        ("name", Lie.TERMINATOR, 16, 4),
+        ("n", Lie.COUNT, 20, 2),
+        ("note", Lie.COUNT, 23, 1),
+        ("weight", Lie.FIELD, 26, 4),
+    ]
+    big_endian_count = AlmostValid(Frame(shop, "order request", ORDER_FIELDS), Lie.COUNT, "n", 0x0102)
+    assert big_endian_count.data[20:22] == b"\1\2"
+
+
+def test_the_error_for_an_unsupported_field_says_how_to_supply_a_strategy():
+    currency = c.OneOf(c.Int16ub, [840, 978])
+    bank = wire.ServiceMessages("bank")
+    bank.request("pay", 1, "sum" / c.Struct("currency" / currency))
+    with pytest.raises(TypeError, match=r"pay request\.sum\.currency \(ExprValidator\).*register_strategy"):
+        valid(services=[bank])
+    register_strategy(currency, st.just(978))
+    assert first(valid(services=[bank])).data[16:] == b"\x03\xd2"
+
+
+def test_a_strategy_can_be_supplied_for_a_whole_message():
+    bank = wire.ServiceMessages("bank")
+    pay = bank.request("pay", 1, "kind" / c.Byte, "value" / c.Switch(c.this.kind, {1: c.Int16ub}))
+    register_strategy(pay, fields_of(pay, kind=st.just(1), value=st.just(2)))
+    assert first(valid(services=bank)).data[16:] == b"\1\0\2"
+
+
+@few
+@given(attacks(services=[shop], damage=False, exclude=[STOP]))
+def test_attacks_use_the_declared_service_and_omit_excluded_requests(steps):
+    assert {step.service for step in steps if isinstance(step, Connect)} == {"shop"}
+    assert not any(step.data[:4] == STOP.encode()[:4] for step in steps if isinstance(step, Send))
+
+
+def test_a_service_without_events_gets_scripts_that_name_it():
+    for damage in (False, True):
+        script = first(server_scripts(services=[shop], damage=damage), lambda script: script.actions)
+        assert script.services == (shop,)
+        assert eval(pretty(script), vars(cases) | {"shop": shop}) == script
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+async def test_a_reply_waits_for_the_request_that_expects_it(transport):
+    expensive = Reply(Frame(shop, "order response", {"price": 99}))
+    with hostile_server(ServerScript(transport, actions=(expensive,)), services=[shop]) as address:
+        async with ipc.connect("shop", address=address) as connection:
+            requests = [STOP.encode(), ORDER.encode(**ORDER_FIELDS), ORDER.encode(**ORDER_FIELDS)]
+            other, *prices = await connection.request_all(requests)
+    assert len(other) == 24
+    assert [PRICE.decode(data).price for data in prices] == [99, 0]
+
+
+def test_attack_sends_the_given_probe():
+    silent = ServerScript(actions=(cases.Act.NEVER,), services=(shop,))
+    with hostile_server(silent) as address:
+        assert attack(address, (Connect(0, shop),), patience=30) == "served"
+        assert attack(address, (Connect(0, shop),), patience=0.05, probe=STOP.encode()) != "served"

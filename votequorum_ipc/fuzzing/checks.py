@@ -1,0 +1,163 @@
+"""Complete checks of one generated case against a server or client program."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import tempfile
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import Final
+
+from ..strategies import ServerScript
+from ..strategies.steps import Connect, Step
+from .attacker import SERVED, attack
+from .command import Command, serving
+from .processes import describe_exit, output_excerpt
+from .server import running_server
+
+# isort: split
+# This comes last, so that `strategies` reports a missing hypothesis with the name of the extra.
+from hypothesis import currently_in_test_context
+
+_UBSAN_SUPPRESSIONS: Final = Path(__file__).with_name("ubsan.supp")
+
+_SANITIZER_OPTIONS: Final = {
+    "ASAN_OPTIONS": "abort_on_error=1:detect_leaks=0",
+    "UBSAN_OPTIONS": f'abort_on_error=1:halt_on_error=1:suppressions="{_UBSAN_SUPPRESSIONS}"',
+}
+"""By default, AddressSanitizer exits with status 1, which looks like a handled error, and
+UndefinedBehaviorSanitizer lets the program continue."""
+
+_EXIT_TIMEOUT: Final = 1.0
+"""Seconds to wait for the exit status of a server that has stopped responding."""
+
+_failed_cases: dict[str, set[int]] = {}
+"""For each command, the hashes of the cases that it has failed on; see `_is_shrinking`."""
+
+
+class ProgramFailed(AssertionError):
+    """The program under test crashed, hung, or exited with an unexpected status."""
+
+
+def check_server(
+    command: Command,
+    address: str,
+    steps: Sequence[Step],
+    *,
+    probe: bytes | None = None,
+    timeout: float = 5.0,
+) -> None:
+    """Start a server, perform the steps, and check that it still serves another client.
+
+    Sanitizers are configured to abort on the first error. `ASAN_OPTIONS` and `UBSAN_OPTIONS` override this.
+
+    Args:
+        command: The server program and its arguments.
+        address: Where the server listens. "{service}" stands for the name of a service.
+        steps: A case from `strategies.attacks`.
+        probe: The request that the other client sends; see `attack`.
+        timeout: Seconds after which an unresponsive server counts as hung.
+
+    Raises:
+        ProgramFailed: If the server crashed, hung or refused the other client.
+        RuntimeError: If the address is already in use, or the server exits before it listens.
+        TimeoutError: If the server does not listen for every service that the steps connect to.
+    """
+    __tracebackhide__ = True
+    services = sorted({step.service for step in steps if isinstance(step, Connect)})
+    environment = _environment(command, steps)
+    with serving(command, address, services=services or None, env=environment) as process:
+        verdict = attack(address, steps, patience=timeout, probe=probe)
+        if verdict == SERVED:
+            return
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(_EXIT_TIMEOUT)
+        if process.returncode is None:
+            problem = f"is running, but another client was not served ({verdict})"
+        else:
+            problem = describe_exit(process.returncode)
+        _record_failure(command, steps)
+        raise ProgramFailed(f"{command[0]} {problem}")
+
+
+def check_client(
+    command: Command,
+    script: ServerScript,
+    *,
+    address: str = "@{service}",
+    exit_codes: Collection[int] = (0, 1),
+    timeout: float = 15.0,
+) -> None:
+    """Run a client against a hostile server, and check that it exits normally.
+
+    Sanitizers are configured to abort on the first error. `ASAN_OPTIONS` and `UBSAN_OPTIONS` override this.
+
+    Args:
+        command: The client program and its arguments. The client must exit by itself.
+        script: A case from `strategies.server_scripts`.
+        address: Where the server listens. The default is where libqb clients connect, so corosync must not
+            be running in the same network namespace.
+        exit_codes: The exit statuses that count as normal.
+        timeout: Seconds after which the client counts as hung. libqb takes two seconds to notice each
+            disconnect that happens during a call.
+
+    Raises:
+        ProgramFailed: If the client crashed, hung or exited with another status.
+        RuntimeError: If the client never connected, so that nothing was tested.
+        OSError: If the address is already in use.
+    """
+    __tracebackhide__ = True
+    with tempfile.TemporaryFile() as output:
+        with running_server(script, address) as server:
+            try:
+                returncode = subprocess.call(
+                    command,
+                    stdin=subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=subprocess.STDOUT,
+                    env=_environment(command, script),
+                    timeout=timeout,
+                )
+            except subprocess.TimeoutExpired:
+                returncode = None
+
+        error: Exception
+        if returncode is None:
+            error = ProgramFailed(f"{command[0]} did not exit within {timeout:g} seconds")
+        elif returncode not in exit_codes:
+            error = ProgramFailed(f"{command[0]} {describe_exit(returncode)}")
+        elif not server.connections:
+            error = RuntimeError(f"{command[0]} {describe_exit(returncode)} without connecting to {address}")
+        else:
+            return
+        if excerpt := output_excerpt(output):
+            error.add_note(f"the client printed:\n{excerpt}\n")
+    _record_failure(command, script)
+    raise error
+
+
+def _environment(command: Command, case: object) -> dict[str, str]:
+    # Symbolizing a stack trace can take ten times as long as the rest of a case.
+    symbolize = 0 if _is_shrinking(command, case) else 1
+    environment = dict(os.environ)
+    for variable, defaults in _SANITIZER_OPTIONS.items():
+        # Later options take precedence.
+        environment[variable] = f"{defaults}:symbolize={symbolize}:{os.environ.get(variable, '')}"
+    return environment
+
+
+def _is_shrinking(command: Command, case: object) -> bool:
+    """Return whether a failure of this case would go unreported.
+
+    After its first failure, hypothesis reports a case only when it runs that case a second time.
+    """
+    failed = _failed_cases.get(repr(command))
+    if not failed or not currently_in_test_context():
+        return False
+    return hash(repr(case)) not in failed
+
+
+def _record_failure(command: Command, case: object) -> None:
+    _failed_cases.setdefault(repr(command), set()).add(hash(repr(case)))

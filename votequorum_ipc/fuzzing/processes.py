@@ -1,0 +1,67 @@
+"""Inspect the processes under test: their state, exit status and output."""
+
+from __future__ import annotations
+
+import os
+import signal
+from pathlib import Path
+from typing import IO, Final
+
+from .._util.printing import printable
+
+_HEAD_LINES: Final = 6
+_TAIL_LINES: Final = 8
+_MAX_LINE_LENGTH: Final = 160
+_MAX_READ_BYTES: Final = 1 << 16
+"""Number of bytes to read from each end of a program's output."""
+
+_SHADOW_DUMP: Final = "Shadow bytes around the buggy address:"
+"""AddressSanitizer ends its report with about 35 lines that would displace the useful ones."""
+
+
+def process_state(pid: int) -> str | None:
+    """Return the state letter from proc(5), such as "R" or "S", or None if the process is not visible."""
+    try:
+        stat = Path(f"/proc/{pid}/stat").read_bytes()
+    except OSError:
+        return None
+    # The state follows the command name, which can itself contain parentheses.
+    return stat.rpartition(b")")[2].split()[0].decode()
+
+
+def is_busy(pid: int) -> bool:
+    """Return whether a process is running, waiting for a CPU, or waiting for a disk."""
+    return process_state(pid) in ("R", "D")
+
+
+def describe_exit(returncode: int) -> str:
+    """Describe a `Popen.returncode`, for example as "was killed by SIGSEGV"."""
+    if returncode >= 0:
+        return f"exited with status {returncode}"
+    try:
+        name = signal.Signals(-returncode).name
+    except ValueError:
+        name = f"signal {-returncode}"
+    return f"was killed by {name}"
+
+
+def output_excerpt(output: IO[bytes]) -> str:
+    """Return the first and last lines of a program's output, with control characters escaped."""
+    # Use pread(), because the program shares the file offset and may still be writing.
+    size = os.fstat(output.fileno()).st_size
+    data = os.pread(output.fileno(), _MAX_READ_BYTES, 0)
+    tail_start = max(len(data), size - _MAX_READ_BYTES)
+    data += os.pread(output.fileno(), _MAX_READ_BYTES, tail_start)
+
+    text = data.decode(errors="replace").partition(_SHADOW_DUMP)[0]
+    lines = [line for line in text.splitlines() if line.strip()]
+    if len(lines) > _HEAD_LINES + _TAIL_LINES + 1:
+        lines = [*lines[:_HEAD_LINES], "[...]", *lines[-_TAIL_LINES:]]
+    return "\n".join(_shorten(printable(line.expandtabs())) for line in lines)
+
+
+def _shorten(line: str) -> str:
+    if len(line) <= _MAX_LINE_LENGTH:
+        return line
+    half = _MAX_LINE_LENGTH // 2
+    return f"{line[:half]}[...]{line[-half:]}"

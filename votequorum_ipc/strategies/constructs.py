@@ -1,0 +1,63 @@
+"""Recognize common patterns in construct definitions."""
+
+from __future__ import annotations
+
+import functools
+
+import construct as c
+
+from ..wire.fields import CountedField, CountOf, unnamed
+
+
+def is_derived(field: c.Construct) -> bool:
+    """Return whether a field computes its own value when a message is built."""
+    field = unnamed(field)
+    if isinstance(field, c.Padded):
+        return field.subcon is c.Pass
+    return isinstance(field, c.Const | c.Rebuild | c.Computed | c.Check | CountOf)
+
+
+def is_prefixed_array(field: c.Construct) -> bool:
+    """Return whether a field was created by `PrefixedArray`, which is a function and not a class."""
+    return isinstance(field, c.FocusedSeq) and [sub.name for sub in field.subcons] == ["count", "items"]
+
+
+def count_field(field: c.Construct, struct: c.Struct) -> str | None:
+    """Return the name of the member of `struct` that holds a field's length, as in `Array(this.n, ...)`."""
+    field = unnamed(field)
+    if isinstance(field, CountedField):
+        return field.count_field
+    if isinstance(field, c.Array):
+        expression = field.count
+    elif isinstance(field, c.Bytes):
+        expression = field.length
+    else:
+        return None
+    if not callable(expression):
+        return None
+
+    # Evaluate the expression with a unique marker for each member. A plain reference returns the marker.
+    markers = {member.name: object() for member in struct.subcons if member.name}
+    try:
+        result = expression(c.Container(markers))
+    except (TypeError, KeyError, AttributeError):
+        return None
+    for name, marker in markers.items():
+        if result is marker:
+            return str(name)
+    return None
+
+
+@functools.cache
+def count_field_names(struct: c.Struct) -> frozenset[str]:
+    """Return the unqualified names of all count fields in a struct and its nested structs."""
+    names = set()
+    for member in struct.subcons:
+        if name := count_field(member, struct):
+            names.add(name)
+        nested = unnamed(member)
+        while isinstance(nested, c.Subconstruct):
+            nested = nested.subcon
+        if isinstance(nested, c.Struct):
+            names.update(count_field_names(nested))
+    return frozenset(names)

@@ -1,0 +1,112 @@
+"""Find the places in a message where a single mutation can be applied.
+
+`wire.parts.pieces` locates each field in the encoded message, and the field's type determines the mutation.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+import construct as c
+
+from ..wire import Layout
+from ..wire.fields import CharArray, CountOf, MarName, unnamed
+from ..wire.parts import Piece, pieces
+from .constructs import count_field_names, is_prefixed_array
+
+_FLOAT_CODES: Final = "efd"
+
+
+class Lie(enum.Enum):
+    """The kind of mutation in an almost valid message."""
+
+    FIELD = "field"
+    """A number is replaced by another one, which may or may not be valid."""
+    SIZE = "size"
+    """The header's `size` differs from the length of the message."""
+    LENGTH = "length"
+    """The message is truncated or extended, and `size` matches the new length."""
+    COUNT = "count"
+    """A count differs from the number of items that follow."""
+    ID = "id"
+    """The header's `id` is replaced."""
+    TERMINATOR = "terminator"
+    """A string has no NUL terminator, or its length field exceeds its array."""
+    PADDING = "padding"
+    """Padding is not zero. This does not change the meaning of the message."""
+
+    __repr__ = enum.Enum.__str__
+
+
+class Site(NamedTuple):
+    """A range of bytes that can be mutated: `data[start : start + size]`."""
+
+    name: str
+    """The field, such as "ring_id.seq". Padding has the name of the preceding field."""
+    kind: Lie
+    start: int
+    size: int
+    format: str = ""
+    """The `struct` format if the bytes are an integer."""
+
+
+def mutation_sites(layout: Layout, data: bytes) -> Iterator[Site]:
+    """Yield the mutation sites of a valid message, in order."""
+    fields = list(pieces(layout.construct, data))
+    counts = count_field_names(layout.construct)
+    name_lengths = {f"{piece.name}.length" for piece in fields if isinstance(piece.field, MarName)}
+    previous = ""
+    for piece in fields:
+        if piece.name in name_lengths:
+            yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size, piece.field.fmtstr)
+        elif piece.name:
+            yield from _sites_of(piece, is_count=piece.name.rpartition(".")[2] in counts)
+        elif previous and piece.size and isinstance(piece.field, c.Padded):
+            yield Site(previous, Lie.PADDING, piece.start, piece.size)
+        previous = piece.name
+
+
+def _sites_of(piece: Piece, *, is_count: bool) -> Iterator[Site]:
+    field = piece.field
+    if prefix := _length_prefix(field):
+        yield Site(piece.name, Lie.COUNT, piece.start, prefix.length, prefix.fmtstr)
+    elif isinstance(field, CharArray | c.StringEncoded):
+        if piece.size:
+            yield Site(piece.name, Lie.TERMINATOR, piece.start, piece.size)
+    elif number := _underlying_number(field):
+        if piece.name == "id":
+            kind = Lie.ID
+        elif piece.name == "size":
+            kind = Lie.SIZE
+        elif is_count or isinstance(field, CountOf):
+            kind = Lie.COUNT
+        else:
+            kind = Lie.FIELD
+        integer_format = "" if number.fmtstr[-1] in _FLOAT_CODES else number.fmtstr
+        yield Site(piece.name, kind, piece.start, piece.size, integer_format)
+    elif isinstance(field, c.BytesInteger):
+        yield Site(piece.name, Lie.FIELD, piece.start, piece.size)
+
+
+def _underlying_number(field: c.Construct) -> c.FormatField | None:
+    """Return the number that an enum, flag, constant, count or adapter is stored as."""
+    while isinstance(field, c.Adapter | c.Const | c.Default | c.Rebuild | CountOf):
+        field = unnamed(field.subcon)
+    if field is c.Flag:
+        return c.Int8ub
+    if isinstance(field, c.FormatField):
+        return field
+    return None
+
+
+def _length_prefix(field: c.Construct) -> c.FormatField | None:
+    """Return the length field of a `PascalString`, `Prefixed` or `PrefixedArray`."""
+    if isinstance(field, c.StringEncoded):
+        field = field.subcon
+    if isinstance(field, c.Prefixed):
+        return _underlying_number(field.lengthfield)
+    if is_prefixed_array(field):
+        return _underlying_number(unnamed(field.subcons[0]))
+    return None

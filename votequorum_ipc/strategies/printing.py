@@ -1,0 +1,91 @@
+"""Print counterexamples as short Python expressions.
+
+hypothesis prints an object by calling its `_repr_pretty_` method, if it has one.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+import re
+from typing import Any, Final, SupportsBytes
+
+from ..wire import ServiceMessages
+
+_RUN: Final = re.compile(r"(.{1,4}?)\1{15,}", re.DOTALL)
+"""A pattern of up to four characters that occurs at least 16 times in a row."""
+
+
+class Printed:
+    """Base class for dataclasses that print as a constructor call, omitting default arguments."""
+
+    def _repr_pretty_(self: Any, printer: Any, cycle: bool) -> None:
+        positional = []
+        keywords = {}
+        for field in dataclasses.fields(self):
+            value = getattr(self, field.name)
+            if field.default is dataclasses.MISSING:
+                positional.append(_abbreviate(value))
+            elif value != field.default:
+                keywords[field.name] = _abbreviate(value)
+        printer.repr_call(type(self).__name__, positional, keywords)
+
+
+class Encoded(bytes):
+    """The bytes of a message, printed as `bytes(message)` so that its fields are readable."""
+
+    message: SupportsBytes
+
+    @classmethod
+    def of(cls, message: SupportsBytes) -> bytes:
+        """Encode a message. Plain bytes are returned unchanged."""
+        if isinstance(message, bytes):
+            return message
+        encoded = cls(bytes(message))
+        encoded.message = message
+        return encoded
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        printer.text("bytes(")
+        printer.pretty(self.message)
+        printer.text(")")
+
+
+class _Source(str):
+    """Python source code, printed without quotes."""
+
+    __slots__ = ()
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        printer.text(str(self))
+
+
+def _abbreviate(value: Any) -> Any:
+    if isinstance(value, ServiceMessages):
+        # Assume that the test keeps the declaration in a variable that is named after the service.
+        return _Source(re.sub(r"\W", "_", value.name))
+    if type(value) in (str, bytes):
+        return _Source(_run_length_repr(value))
+    if type(value) is dict:
+        return {key: _abbreviate(item) for key, item in value.items()}
+    if type(value) in (tuple, list):
+        return type(value)(_abbreviate(item) for item in value)
+    if type(value) is float and not math.isfinite(value):
+        return _Source(f"float('{value}')")
+    return value
+
+
+def _run_length_repr(value: str | bytes) -> str:
+    """Return an expression for a string in which long runs are products, such as `b'ab' + b'x' * 255`."""
+    text = value if isinstance(value, str) else value.decode("latin-1")
+    terms = []
+    position = 0
+    for run in _RUN.finditer(text):
+        if run.start() > position:
+            terms.append(repr(value[position : run.start()]))
+        pattern = value[run.start() : run.end(1)]
+        terms.append(f"{pattern!r} * {len(run[0]) // len(pattern)}")
+        position = run.end()
+    if position < len(value) or not terms:
+        terms.append(repr(value[position:]))
+    return " + ".join(terms)

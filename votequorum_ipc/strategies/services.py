@@ -1,0 +1,66 @@
+"""Resolve the `services` argument of strategies, which takes names and `wire.ServiceMessages` objects."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Collection
+from typing import Any
+
+from ..wire import SERVICES, ServiceMessages, service_messages
+
+Service = str | ServiceMessages
+"""The name of one of corosync's services, or the declaration of any service."""
+
+Services = Collection[Service] | Service
+"""One service or several."""
+
+
+def select_names(what: str, given: Collection[Any] | None, known: Collection[Any]) -> Collection[Any]:
+    """Validate a selection of names. None selects all known names, and a string selects one.
+
+    Raises:
+        ValueError: If a name is unknown. The message suggests similar names.
+    """
+    if given is None:
+        return known
+    if isinstance(given, str):
+        given = [given]
+    for name in given:
+        if name not in known:
+            similar = difflib.get_close_matches(str(name), map(str, known), n=5, cutoff=0)
+            raise ValueError(f"unknown {what} {name!r}; the closest are {', '.join(similar)}")
+    return given
+
+
+def resolve_services(services: Services, known: Collection[str] = SERVICES) -> list[ServiceMessages]:
+    """Return the declaration of each service.
+
+    Raises:
+        ValueError: If a service is given by a name that is not in `known`.
+    """
+    services = _as_list(services)
+    select_names("service", [service for service in services if isinstance(service, str)], known)
+    return [service_messages(service) for service in services]
+
+
+def service_names(services: Services) -> list[str]:
+    """Return the name of each service."""
+    return [service_name(service) for service in _as_list(services)]
+
+
+def service_name(service: Service) -> str:
+    """Return the name of a service, whether it is given by name or by declaration."""
+    if isinstance(service, str):
+        return service
+    return service.name
+
+
+def is_built_in(service: ServiceMessages) -> bool:
+    """Return whether the name alone identifies this declaration."""
+    return service.name in SERVICES and service_messages(service.name) is service
+
+
+def _as_list(services: Services) -> list[Service]:
+    if isinstance(services, str | ServiceMessages):
+        return [services]
+    return list(services)
