@@ -157,15 +157,19 @@ def test_other_click_programs_in_the_process_keep_their_exit_code() -> None:
     assert CliRunner().invoke(click.Command("other"), ["--nonsense"]).exit_code == 2
 
 
-def test_tools_that_freeze_programs_find_every_subcommand() -> None:
+@pytest.mark.parametrize(
+    ("module", "names"),
+    [("app.py", {*COMMANDS, "fuzz"}), ("qdevice/__init__.py", {"run", "status", "unregister"})],
+)
+def test_tools_that_freeze_programs_find_every_subcommand(module: str, names: set[str]) -> None:
     """PyInstaller looks for imports in bytecode, as modulefinder does."""
-    path = ROOT / "votequorum_ipc" / "cli" / "app.py"
+    path = ROOT / "votequorum_ipc" / "cli" / module
     code = compile(path.read_text(), path, "exec")
     imported = set()
     for kind, arguments in modulefinder.ModuleFinder().scan_opcodes(code):
         if kind == "relative_import" and arguments[0] == 1 and not arguments[2]:
             imported.update(arguments[1])
-    assert imported == {*COMMANDS, "fuzz"}
+    assert imported == names
 
 
 def test_the_version_is_the_librarys() -> None:
@@ -339,7 +343,7 @@ def test_a_report_is_printed_even_if_its_page_cannot_be_written(tmp_path: Path) 
     page, conf = tmp_path / "missing/page.html", ROOT / "examples/qdevice/two-nodes.conf"
     result = without_daemon("check", "--no-remedies", "--html", str(page), str(conf))
     assert (result.returncode, "cold start" in result.stdout) == (1, True)
-    assert result.stderr.endswith(f"{page} cannot be written: No such file or directory\n")
+    assert result.stderr.endswith(f"cannot write {page}: No such file or directory\n")
 
 
 def test_the_name_of_a_file_is_text_in_an_error() -> None:

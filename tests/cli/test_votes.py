@@ -70,7 +70,7 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
             17,
             "unknown node 'nod1'; configured nodes: 1 (node1)",
         ),
-        (["setvotes", "1", "0"], "INVALID_PARAM", 7, "0 votes for node 1 would lose quorum: bring up more"),
+        (["setvotes", "1", "0"], "INVALID_PARAM", 7, "0 votes for node 1 would lose quorum; start more"),
     ],
 )
 def test_a_refusal_is_one_line_with_the_reason_and_exit_code_1(

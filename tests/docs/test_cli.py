@@ -189,7 +189,7 @@ def test_every_subcommand_is_in_the_table_of_commands() -> None:
 
 
 def test_the_addresses_of_other_nodes_are_documented() -> None:
-    assert f"`--address '@{serve._OTHERS_PREFIX}-2-{{service}}'`" in TEXT
+    assert f"`--address '@{serve._DEFAULT_PREFIX}-2-{{service}}'`" in TEXT
 
 
 def test_the_session_of_serve_is_the_documented_one(worker_id: str) -> None:

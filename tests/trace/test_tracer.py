@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
+import resource
 from pathlib import Path
 
 import pytest
@@ -37,6 +39,7 @@ def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon)
     assert not any(each.error for each in seen if isinstance(each, SeenCall))
 
 
+@pytest.mark.real_root
 def test_a_refused_client_is_named_with_its_user(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()
@@ -155,6 +158,21 @@ def test_connections_are_traced_without_optional_system_calls(monkeypatch, restr
             [call] = of(until(tracer, lambda seen: of(seen, GETINFO)), GETINFO)
         until(tracer, lambda _: len(tracer) == 0)
     assert GETINFO.decode(call.request).nodeid == 7
+
+
+def test_it_works_with_file_descriptors_above_the_limit_of_select():
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if limits[1] < 2048:
+        cannot("the limit on open files is too low")
+    with contextlib.ExitStack() as stack:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+        for _ in range(1024):
+            stack.callback(os.close, os.open(os.devnull, os.O_RDONLY))
+        with Talk() as talk, Tracer(os.getpid()) as tracer:
+            tracer.poll()
+            talk.call()
+            assert len(of(until(tracer, lambda seen: of(seen, GETINFO)), GETINFO)) == 1
 
 
 def test_a_limited_number_of_connections_is_followed(monkeypatch):

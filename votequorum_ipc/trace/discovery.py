@@ -111,7 +111,9 @@ class Discovery:
         Raises:
             NoResources: If the helper process failed to start.
         """
-        while not self._initial_scan_done or select.select([self._socket], [], [], timeout)[0]:
+        poll = select.poll()
+        poll.register(self._socket, select.POLLIN)
+        while not self._initial_scan_done or poll.poll(timeout * 1000):
             change = self._receive()
             if change is None:
                 return

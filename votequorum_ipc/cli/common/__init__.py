@@ -36,9 +36,3 @@ else:
     __getattr__, __dir__ = lazy_attributes(
         __name__, {"run": ".long_running", "until_interrupted": ".long_running"}
     )
-
-# Previous names, until all subcommands use the new ones.
-give_up = exit_with_error
-complain = print_error
-done = print_result
-print_answer = print_json_result

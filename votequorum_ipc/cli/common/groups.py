@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
 from collections.abc import Collection, Iterator, Mapping
 from difflib import get_close_matches
 from importlib import import_module
@@ -54,42 +53,30 @@ class Subcommands(CommandGroup):
         package: The package that contains one module per subcommand. Each module defines `command`.
         summaries: The one-line summary of each subcommand, so that `--help` does not have to import them.
         hidden_names: Subcommands that can be invoked but are not listed.
-        names: Subcommands whose summary is the first sentence of their help. `--help` imports these.
     """
 
     def __init__(
         self,
         *args: Any,
         package: str,
-        summaries: Mapping[str, str] | None = None,
+        summaries: Mapping[str, str],
         hidden_names: Collection[str] = (),
-        names: Collection[str] = (),
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
         self._package = package
-        self._summaries = summaries or {}
-        self._names = [*self._summaries, *names]
+        self._summaries = summaries
         self._hidden_names = hidden_names
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(self._names)
+        return list(self._summaries)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in self._names and cmd_name not in self._hidden_names:
+        if cmd_name not in self._summaries and cmd_name not in self._hidden_names:
             return None
-        return self._import_command(cmd_name)
+        command: click.Command = import_module(f"{self._package}.{cmd_name}").command
+        return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        rows = [(name, self._summary(name)) for name in self._names]
         with formatter.section("Commands"):
-            formatter.write_dl(rows)
-
-    def _summary(self, name: str) -> str:
-        if name in self._summaries:
-            return self._summaries[name]
-        return self._import_command(name).get_short_help_str(limit=sys.maxsize)
-
-    def _import_command(self, name: str) -> click.Command:
-        command: click.Command = import_module(f"{self._package}.{name}").command
-        return command
+            formatter.write_dl(list(self._summaries.items()))

@@ -34,8 +34,6 @@ class LossyOutput:
         """Write a message to stderr, with control characters escaped."""
         _try_write(self._stderr, f"votequorum-ipc: {printable(text)}")
 
-    complain = error
-
 
 def _try_write(stream: TextIO, text: str) -> str | None:
     """Write a line without blocking. Return None on success, or the reason why it is incomplete."""

@@ -38,8 +38,6 @@ def seconds_option(
     *short: str,
     minimum: float | None = None,
     maximum: float | None = None,
-    least: float | None = None,
-    most: float | None = None,
 ) -> Callable[[FunctionT], FunctionT]:
     """Return a decorator that adds an option for a duration in seconds.
 
@@ -51,7 +49,6 @@ def seconds_option(
         minimum: The inclusive lower bound. By default, the value must be greater than 0.
         maximum: The inclusive upper bound.
     """
-    minimum, maximum = minimum or least, maximum or most
     value_type = Seconds(minimum or 0, maximum, min_open=minimum is None)
     return click.option(
         *short, name, metavar="SECONDS", type=value_type, default=default, show_default=True, help=help_text
