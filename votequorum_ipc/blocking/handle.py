@@ -12,7 +12,7 @@ import inspect
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 from ..errors import BadHandle, Timeout, TryAgain
 from ..handle import Handle as AsyncHandle
@@ -22,8 +22,6 @@ from ..types import DispatchFlags
 
 T = TypeVar("T")
 EventT = TypeVar("EventT")
-
-call: Final = run_blocking
 
 
 class Handle(Generic[EventT]):

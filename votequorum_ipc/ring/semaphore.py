@@ -119,6 +119,3 @@ def atomic_adder(memory: Memory, word: int, amount: int) -> Callable[[], int]:
         return 0
 
     return add
-
-
-place_of_value = value_offset

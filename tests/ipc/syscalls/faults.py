@@ -44,7 +44,6 @@ FAULTS: Final[Mapping[str, tuple[str, ...]]] = {
     "unlinkat": ("EACCES", "ENOENT", "EROFS"),
     "rmdir": ("EACCES", "ENOENT", "ENOTEMPTY"),
     "kill": ("EPERM", "ESRCH"),
-    "pidfd_open": ("EMFILE", "ESRCH", "ENOSYS"),
 }
 """Errors by kind of call."""
 
