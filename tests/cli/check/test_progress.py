@@ -1,0 +1,19 @@
+"""The progress display of `check`."""
+
+from __future__ import annotations
+
+import pytest
+
+from votequorum_ipc.check import Progress
+from votequorum_ipc.cli.check.progress import ProgressPrinter
+
+
+@pytest.mark.parametrize(("is_terminal", "count"), [(True, 1), (False, 0)])
+def test_a_finding_is_printed_once_and_only_on_a_terminal(is_terminal, count, capsys, monkeypatch):
+    monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal)
+    printer = ProgressPrinter()
+    for states in (10, 20):
+        printer(Progress(states, 5, 3, 1.0, found=(("split brain", "two sides"),)))
+    printed = capsys.readouterr().err
+    assert printed.count("split brain: two sides\n") == count
+    assert printed.count("20 states, 5 queued, depth 3") == count
