@@ -19,7 +19,7 @@ SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
 
 def seeded(program):
     assert "@settings(" in program
-    return program.replace("@settings(", "@settings(derandomize=True, ")
+    return "from hypothesis import seed\n" + program.replace("@settings(", "@seed(0)\n@settings(")
 
 
 def load(program):

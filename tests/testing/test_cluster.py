@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from dataclasses import fields
 
+import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from votequorum_ipc.cluster import ClusterConfig
-from votequorum_ipc.testing import DeviceConfig, simulated_cluster
+from votequorum_ipc import Library
+from votequorum_ipc.cluster import ClusterConfig, ConfigurationError
+from votequorum_ipc.testing import DeviceConfig, Latency, configuration, simulated_cluster
 from votequorum_ipc.testing.cluster import QuorumOptions
 
 
@@ -30,3 +32,17 @@ async def test_a_node_starts_while_a_device_poll_is_overdue(mock_clock):
         cluster.up(2)
         assert (await (await cluster.connect(2)).getinfo()).node_id == 2
         nursery.cancel_scope.cancel()
+
+
+async def test_a_start_with_an_invalid_reloaded_configuration_changes_nothing():
+    device = DeviceConfig(votes=2)
+    async with simulated_cluster(nodes=3, device=device, latency=Latency(seed=1)) as cluster:
+        # Running nodes accept this in a reload, but corosync does not start with it.
+        cluster.reload(configuration(3, {"device": device, "expected_votes": 3}))
+        cluster.leave(3)
+        with pytest.raises(ConfigurationError, match="votes is too high"):
+            cluster.up(3)
+        with pytest.raises(Library):
+            await cluster.connect(3)
+        cluster.settle()
+        assert cluster.model.partitions() == [(1, 2)]

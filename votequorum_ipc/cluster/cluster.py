@@ -140,8 +140,15 @@ class Cluster:
     # Nodes and network
 
     def up(self, *nodeids: int) -> Outputs:
-        """Start nodes. Nodes that are already up are ignored."""
+        """Start nodes. Nodes that are already up are ignored.
+
+        Raises:
+            ConfigurationError: If corosync would not start with a configuration that was reloaded.
+        """
         self._check_ids(nodeids)
+        # Deriving the rules is linear in the cluster size, so nodes with the same configuration share them.
+        if self._startup_rules.config is not self.config and set(nodeids) - self.nodes.keys():
+            self._startup_rules = effective_rules(self.config)
         for nodeid in sorted(set(nodeids) & self._leaving.keys()):
             self._complete_shutdown(nodeid)
         for nodeid in sorted(set(nodeids) - self._nodes.keys()):
@@ -423,9 +430,6 @@ class Cluster:
             raise ValueError(f"no such node: {', '.join(map(str, sorted(unknown)))}")
 
     def _start(self, nodeid: int) -> None:
-        # Deriving the rules is linear in the cluster size, so nodes with the same configuration share them.
-        if self._startup_rules.config is not self.config:
-            self._startup_rules = effective_rules(self.config)
         disk = self.disks[nodeid]
         disk.ring_seq += 1
         self._nodes[nodeid] = NodeModel(nodeid, self.config, disk, self._clock, self._startup_rules)

@@ -100,6 +100,7 @@ class Simulation:
 
         Raises:
             Busy: If a node's address is in use. No node is started in that case.
+            ConfigurationError: If corosync would not start with a configuration that was reloaded.
         """
         self.model.check_groups(set(nodeids))
         listeners: dict[int, _Listeners] = {}
@@ -114,15 +115,16 @@ class Simulation:
                 listeners[nodeid] = self._listen(local_nodes[nodeid], cleanup)
             if groups is not None:
                 self.partition(*groups)
-            cleanup.pop_all()
 
-        def start() -> Outputs:
-            # This must not happen earlier, because `_changed` withdraws the nodes that the model lacks.
-            self._served |= listeners
-            self._local |= local_nodes
-            return self.model.up(*nodeids)
+            def start() -> Outputs:
+                outputs = self.model.up(*nodeids)
+                # This must not happen earlier, because `_changed` withdraws the nodes that the model lacks.
+                self._served |= listeners
+                self._local |= local_nodes
+                cleanup.pop_all()
+                return outputs
 
-        self._engine.apply(start)
+            self._engine.apply(start)
 
     def kill(self, *nodeids: int) -> None:
         """Crash nodes, which disconnects their clients. Nodes that are already down are ignored."""
