@@ -195,7 +195,7 @@ class Handle(Generic[EventT]):
                 except TypeError as error:
                     explain_callback_error(error)
                     raise
-                if inspect.isawaitable(result):
+                if result is not None and inspect.isawaitable(result):
                     await result
             if self._finalized:
                 raise BadHandle("this handle was finalized by a callback")

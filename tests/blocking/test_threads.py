@@ -280,8 +280,15 @@ print(results.count(True), len(events), cluster_status(timeout=60).quorate)
 """
 
 
-@pytest.mark.parametrize("library", ["gevent", "eventlet"])
-@pytest.mark.parametrize("imported", ["after", pytest.param("before", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize(
+    ("library", "imported"),
+    [
+        ("gevent", "before"),
+        ("eventlet", "after"),
+        pytest.param("gevent", "after", marks=pytest.mark.thorough),
+        pytest.param("eventlet", "before", marks=pytest.mark.thorough),
+    ],
+)
 def test_greenlets_share_a_handle_after_monkey_patching(daemon, library, imported):
     if importlib.util.find_spec(library) is None:
         pytest.skip(f"{library} is not installed")

@@ -160,7 +160,7 @@ class Handle(Generic[EventT]):
                 except TypeError as error:
                     explain_callback_error(error)
                     raise
-                if inspect.isawaitable(result):
+                if result is not None and inspect.isawaitable(result):
                     deadline.run(_await(result), None)
             if self._finalized_by == threading.get_ident():
                 raise BadHandle("this handle was finalized by a callback")
