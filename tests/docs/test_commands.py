@@ -32,7 +32,7 @@ FENCE: Final = re.compile(r"^```(\w+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 NOT_CHECKED: Final = {
     **dict.fromkeys(("apt", "pipx", "systemctl"), "it changes the machine"),
     **dict.fromkeys(("podman",), "a container engine needs an image from a registry"),
-    **dict.fromkeys(("curl", "gunicorn", "prometheus", "uvicorn"), "it may not be installed"),
+    **dict.fromkeys(("curl", "gunicorn", "jq", "prometheus", "uvicorn"), "it may not be installed"),
     **dict.fromkeys(("scp", "ssh"), "it needs another machine"),
     **dict.fromkeys(
         (".", "echo", "grep", "printf", "source", "tail", "touch"), "it belongs to the shell or the system"
