@@ -18,6 +18,7 @@
 # make system-calls  inject an error into each system call of the client; about ten minutes
 # make age-of-truth  measure how long a partitioned node still reports quorum; about 40 minutes
 # make campaigns     check that fuzzing rediscovers the known findings in corosync; about ten minutes
+# make planted-bugs    whether the manual's fuzz tests find the bugs planted in two C programs; about 40 minutes
 # make mutants       mutation testing; MODULES=... SAMPLE=25 SEED=0
 # make compat        the tests on other releases, Pythons and architectures; CELLS="debian-13 ..."
 #
@@ -59,7 +60,7 @@ LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connecti
 	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_console.py tests/daemon/test_server.py \
 	tests/test_retry.py
 
-.PHONY: demo test tests quick lowest live-picture soak system-calls age-of-truth campaigns mutants lint pages bench format clean deps \
+.PHONY: demo test tests quick lowest live-picture soak system-calls age-of-truth campaigns planted-bugs mutants lint pages bench format clean deps \
 	model-check compat docs man deb dist pyz
 
 test: tests lint pages
@@ -92,6 +93,9 @@ age-of-truth: $(VENV)/.installed-bench deps
 
 campaigns: $(VENV)/.installed deps
 	$(BIN)/python -m fuzz.campaigns
+
+planted-bugs: $(VENV)/.installed deps
+	unshare --user --map-root-user --net $(BIN)/python -m fuzz.planted $(PLANTED_ARGS)
 
 mutants: $(VENV)/.installed deps
 	$(BIN)/python -m pytest --quiet tools/mutation
