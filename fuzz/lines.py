@@ -30,7 +30,7 @@ _FILES: Final = {
     "ringbuffer.c": "libqb: ring",
     "ringbuffer_helper.c": "libqb: ring",
     "ipc_glue.c": "corosync: IPC",
-    "icmap.c": "corosync: the map behind cmap",
+    "icmap.c": "corosync: icmap",
     "stats.c": "corosync: the statistics map",
 }
 _SERVICES: Final = {

@@ -298,12 +298,21 @@ def run_examples(target: Target, session: Session, examples: int, seed_: int) ->
         run_machine(target.machine(session, lambda case: None), options, seed_)
         return
     unknown_part = getattr(session, "unknown_part", lambda case: case)
+    failed: dict[str, Exception] = {}
 
     @seed(seed_)
     @settings(options)
     @given(target.cases)
     def property_holds(case: Any) -> None:
-        session.check(unknown_part(case))
+        # hypothesis repeats a failing case. Report the original error, even if it was a race condition.
+        key = repr(case)
+        if key in failed:
+            raise failed[key]
+        try:
+            session.check(unknown_part(case))
+        except Exception as error:
+            failed[key] = error
+            raise
 
     property_holds()
 

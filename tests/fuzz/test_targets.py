@@ -10,7 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from hypothesis.errors import FlakyFailure
 
 from fuzz.embedded import embedded
 from fuzz.failures import path_of, replay
@@ -44,16 +43,7 @@ def run(target: Target, session: Session, seed: int, examples: int) -> None:
     try:
         run_examples(replace(target, shrinks=not target.name.startswith("corosync")), session, examples, seed)
     except CorosyncFailed as failure:
-        found: BaseException = failure
-    except FlakyFailure as group:
-        # hypothesis tries what failed once more, and corosync need not fail of it twice.
-        failures = group.subgroup(CorosyncFailed)
-        if failures is None:
-            raise
-        found = failures.exceptions[0]
-    else:
-        return
-    pytest.xfail(f"found in corosync, with seed {seed}: {str(found).splitlines()[0]}")
+        pytest.xfail(f"found in corosync, with seed {seed}: {str(failure).splitlines()[0]}")
 
 
 @pytest.mark.parametrize(
