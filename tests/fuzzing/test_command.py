@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import sys
 
 import pytest
 
+from votequorum_ipc.addresses import abstract
 from votequorum_ipc.fuzzing import command, serving
+from votequorum_ipc.wire import ServiceMessages
 
 NAME = f"command-{os.getpid()}"
 LISTEN = f"""
@@ -65,3 +68,13 @@ def test_a_server_that_does_not_end_is_killed(monkeypatch: pytest.MonkeyPatch) -
     with serving(program(deaf), f"@{NAME}") as process:
         pass
     assert process.returncode == -signal.SIGKILL
+
+
+@pytest.mark.parametrize("services", [None, [ServiceMessages("shop")]])
+def test_a_server_may_offer_a_service_that_is_not_one_of_corosyncs(services) -> None:
+    source = LISTEN.replace(NAME, f"{NAME}-shop") + WAIT
+    with (
+        serving([sys.executable, "-IS", "-c", source], f"@{NAME}-{{service}}", services=services),
+        socket.socket(socket.AF_UNIX) as client,
+    ):
+        assert client.connect_ex(abstract(f"{NAME}-shop")) == 0
