@@ -1,6 +1,6 @@
 """What programs can rely on, an item for each.
 
-Strategy: names come from `__all__` of the public modules, options from click. Everything that only shows at
+Names come from the `__all__` of every public module, options from click. Everything that only shows at
 work (JSON keys, exit codes, metrics, variables of commands) comes from commands on a simulated cluster.
 """
 
@@ -31,11 +31,6 @@ from votequorum_ipc.cli.app import app
 
 PACKAGE: Final = "votequorum_ipc"
 COMMAND: Final = "votequorum-ipc"
-
-MODULES: Final = (
-    *("blocking", "check", "cmap", "daemon", "ipc", "qdevice", "strategies", "testing", "types", "wire"),
-)
-"""Everything in their `__all__` is public, and so is the package's own."""
 
 DOCUMENTED: Final = (
     "cluster.corosync_conf.parse_corosync_conf",
@@ -91,15 +86,26 @@ def names(more: Iterable[str]) -> Iterator[str]:
 
 def public(more: Iterable[str]) -> Iterator[tuple[str, Any]]:
     """Every public name and its value."""
-    for module in ("", *MODULES):
-        home = f"{PACKAGE}.{module}".rstrip(".")
-        with contextlib.suppress(ImportError):
-            found = importlib.import_module(home)
-            yield from ((f"{home}.{name}", getattr(found, name)) for name in getattr(found, "__all__", ()))
+    for home in public_modules():
+        module = importlib.import_module(home)
+        for name in getattr(module, "__all__", ()):
+            yield f"{home}.{name}", getattr(module, name)
     for path in (*(f"{PACKAGE}.{name}" for name in DOCUMENTED), *more):
         home, _, name = path.rpartition(".")
         with contextlib.suppress(ImportError, AttributeError):
             yield path, getattr(importlib.import_module(home), name)
+
+
+def public_modules() -> Iterator[str]:
+    """Every module and package whose name has no private part. All names in their `__all__` are public."""
+    yield PACKAGE
+    root = Path(votequorum_ipc.__file__).parent
+    for file in sorted(root.rglob("*.py")):
+        parts = file.relative_to(root).with_suffix("").parts
+        if parts[-1] == "__init__":
+            parts = parts[:-1]
+        if parts and not any(part.startswith("_") for part in parts) and "__all__" in file.read_text():
+            yield ".".join([PACKAGE, *parts])
 
 
 def members(path: str, value: type) -> Iterator[str]:
