@@ -34,6 +34,7 @@ NOT_CHECKED: Final = {
     **dict.fromkeys(("podman",), "a container engine needs an image from a registry"),
     **dict.fromkeys(("curl", "gunicorn", "jq", "prometheus", "uvicorn"), "it may not be installed"),
     **dict.fromkeys(("scp", "ssh"), "it needs another machine"),
+    **dict.fromkeys(("gcc", "pytest", "unshare"), "the tests of the fuzzing guides run their examples"),
     **dict.fromkeys(
         (".", "echo", "grep", "printf", "source", "tail", "touch"), "it belongs to the shell or the system"
     ),

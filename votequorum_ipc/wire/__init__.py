@@ -9,7 +9,12 @@ from __future__ import annotations
 from typing import Final
 
 from ..errors import InvalidParam, MessageError
-from . import cfg, cmap, cpg, quorum, setup, votequorum
+from . import cfg as cfg
+from . import cmap as cmap
+from . import cpg as cpg
+from . import quorum as quorum
+from . import setup as setup
+from . import votequorum as votequorum
 from .header import message_id, reply_error
 from .layout import Kind, Layout, ServiceMessages
 
@@ -18,16 +23,10 @@ __all__ = [
     "Kind",
     "Layout",
     "ServiceMessages",
-    "cfg",
-    "cmap",
-    "cpg",
     "identify",
     "message_id",
-    "quorum",
     "reply_error",
     "service_messages",
-    "setup",
-    "votequorum",
 ]
 
 _BUILT_IN: Final = {

@@ -10,6 +10,7 @@ tests/wire/test_fast_struct.py compares it with `construct.Struct` on random def
 
 from __future__ import annotations
 
+import functools
 import io
 import itertools
 import struct
@@ -216,9 +217,9 @@ def runs_user_code(step: c.Construct) -> bool:
 class FastStruct(c.Struct):  # type: ignore[misc]
     """A drop-in replacement for `construct.Struct`."""
 
-    def __init__(self, *subcons: c.Construct, **subconskw: c.Construct) -> None:
-        super().__init__(*subcons, **subconskw)
-        self._steps = group_plain_fields(self.subcons)
+    @functools.cached_property
+    def _steps(self) -> list[c.Construct]:
+        return group_plain_fields(self.subcons)
 
     def _parse(self, stream: IO[bytes], context: Context, path: str) -> c.Container:
         context = nested_context(self, context, stream)

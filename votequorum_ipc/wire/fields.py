@@ -33,6 +33,11 @@ def unnamed(field: c.Construct) -> c.Construct:
 
 def fixed_size(field: c.Construct) -> int | None:
     """Return the size of a field in bytes, or None if the size depends on the data."""
+    code = primitive_format(field)
+    if code is not None:
+        return struct.calcsize(
+            f"={code}"
+        )  # `sizeof` is much slower, and importing calls this for every field.
     try:
         return int(field.sizeof())
     except (c.SizeofError, KeyError, AttributeError):  # The last two come from context expressions.

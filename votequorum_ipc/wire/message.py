@@ -115,9 +115,8 @@ class MessageStruct(FastStruct):
         # Most of corosync's messages are a single run, which needs neither a stream nor a context.
         self._only_run: PlainRun | None = None
         self._fixed_header = ID_AND_SIZE.pack(id_, self.min_size)
-        if self.is_fixed_size and not self._needs_container:
-            run = PlainRun(body)
-            if run.names == self.value_names:
+        match self._steps or [PlainRun([])]:
+            case [PlainRun() as run] if run.names == self.value_names:
                 self._only_run = run
 
     # --- construct's interface ---
