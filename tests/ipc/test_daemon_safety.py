@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 
 import pytest
+import trio
+import trio.testing
 
 from tests.ipc.served import AT_ONCE, LATER, request, served_elsewhere
 from tests.real.waiting import DEADLINE, eventually
@@ -77,12 +79,25 @@ async def test_closing_gives_up_on_a_response_that_never_arrives(monkeypatch):
         assert server.service.came == [(LATER, 1)]
 
 
-async def test_closing_does_not_wait_for_a_daemon_that_has_not_read_the_registration(daemon, monkeypatch):
+async def test_closing_does_not_wait_for_a_daemon_that_has_not_read_the_registration(shm_daemon, monkeypatch):
     monkeypatch.setattr(lifetime, "MAX_LINGER", float("inf"))
     vq = await Votequorum.initialize()
-    with daemon.frozen():
+    with shm_daemon.frozen():
         with move_on_after(0.01):
             await vq.qdevice_register("unread")
         await vq.finalize()
     async with Votequorum.initialize() as other:
         assert (await other.getinfo()).qdevice_name != "unread"
+
+
+async def test_over_sockets_closing_waits_for_an_unread_registration(socket_daemon, monkeypatch):
+    monkeypatch.setattr(lifetime, "_MAX_LINGER_UNREAD", 0)
+    vq = await Votequorum.initialize()
+    async with trio.open_nursery() as nursery:
+        with socket_daemon.frozen():
+            with move_on_after(0.01):
+                await vq.qdevice_register("unread")
+            nursery.start_soon(vq.finalize)
+            await trio.testing.wait_all_tasks_blocked()
+            assert "open" in repr(vq)
+    assert "closed" in repr(vq)

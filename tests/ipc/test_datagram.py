@@ -43,7 +43,7 @@ async def test_a_strangers_datagram_is_refused_as_soon_as_a_socket_has_a_name(
         async with await Votequorum.initialize(address=cluster.address(1)) as handle:
             assert told == [PermissionError, PermissionError]
             transport: Any = handle.connection._transport
-            for sock in (transport._socket, transport.event_socket):
+            for sock in (transport.request_socket, transport.event_socket):
                 assert refusal(sock.getsockname()) is PermissionError
                 with pytest.raises(BlockingIOError):
                     sock.recv(1)

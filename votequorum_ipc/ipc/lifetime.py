@@ -41,7 +41,8 @@ MAX_LINGER: Final = 60.0
 membership change in which a quorum device uses up its default `sync_timeout` of 30 seconds."""
 
 _MAX_LINGER_UNREAD: Final = 0.2
-"""The same limit if the daemon has not even read the request. It discards such a request on disconnect."""
+"""The limit if the request is still unread in shared memory, where a disconnect discards it. Over sockets,
+the daemon may read the request before it notices the disconnect."""
 
 
 class Lifetime:
@@ -183,7 +184,8 @@ class Lifetime:
                 # request changed nothing, so that there was nothing to roll back.
                 exchange.schedule_rollback(call)
             was_read = was_read or self._transport.server_has_read_requests()
-            if waited >= (MAX_LINGER if was_read else _MAX_LINGER_UNREAD):
+            is_discardable = not was_read and self._transport.name == "shm"
+            if waited >= (_MAX_LINGER_UNREAD if is_discardable else MAX_LINGER):
                 return
             yield _POLL_INTERVAL
             waited += _POLL_INTERVAL
