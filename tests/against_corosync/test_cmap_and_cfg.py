@@ -17,6 +17,7 @@ import trio
 
 from tests.against_corosync.subjects import as_model, each_transport, served
 from tests.conftest import StartDaemon
+from tests.daemon.events import delivered
 from tests.real import installation
 from tests.real.config import Config, Node
 from tests.real.host import Host
@@ -53,8 +54,7 @@ class Session:
         """Every event since the last call of this, once an answer shows that no more are on their way."""
         found = []
         for handle in (self.cmap, self.stats, self.cfg, self.other):
-            while (raw := handle.connection.next_event_nowait()) is not None:
-                found.append(handle._decode_event(raw))
+            found.extend(delivered(handle))
         return found
 
     async def pause(self) -> None:

@@ -18,6 +18,7 @@ import trio
 
 from tests.against_corosync.subjects import as_model, served
 from tests.conftest import StartCluster, StartDaemon
+from tests.daemon.events import delivered
 from tests.real.config import PATIENT_TOTEM, Config, Device, Node
 from tests.real.daemon import Daemon
 from tests.real.host import Host
@@ -54,8 +55,8 @@ class Subject:
     def take(self) -> None:
         """Take the events that have arrived, without ring sequences, which differ between clusters."""
         for handle in (self.vq, self.quorum):
-            while (raw := handle.connection.next_event_nowait()) is not None:
-                self.events.append((type(handle).__name__, _without_sequence(handle._decode_event(raw))))
+            for event in delivered(handle):
+                self.events.append((type(handle).__name__, _without_sequence(event)))
 
 
 def _without_sequence(event: Any) -> Any:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import trio
 
+from tests.daemon.events import delivered
 from votequorum_ipc import (
     BadHandle,
     Cmap,
@@ -62,14 +63,6 @@ async def pair(transport: TransportName) -> AsyncIterator[SimulatedCluster]:
     """Two nodes, and a quorum device that may vote."""
     async with simulated_cluster(2, transport=transport, device=DeviceConfig(votes=1)) as cluster:
         yield cluster
-
-
-def delivered(handle: Handle[Any]) -> list[Any]:
-    """The events that have already arrived, decoded; does not wait."""
-    found = []
-    while (raw := handle.connection.next_event_nowait()) is not None:
-        found.append(handle._decode_event(raw))
-    return found
 
 
 PAUSED = 2
