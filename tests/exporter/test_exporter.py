@@ -163,6 +163,9 @@ def _change_something(cluster: SimulatedCluster, choose: random.Random) -> None:
 
 async def _vote(cluster: SimulatedCluster, vote: bool) -> None:
     """A device on node 1 votes once, if the node accepts it. Waits only briefly."""
+    if 1 in cluster.model.nodes and cluster.model.is_synchronising(1):
+        # Closing the handle would wait for the response to `qdevice_register`, but virtual time stands still.
+        return
     with contextlib.suppress(CsError), trio.move_on_after(_SHORT):
         async with await cluster.connect(1) as device:
             with contextlib.suppress(CsError):
