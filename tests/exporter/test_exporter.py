@@ -107,7 +107,7 @@ def _metrics_of(overview: Overview) -> Scrape:
     return parsed(generate_latest(CorosyncCollector(lambda: overview)).decode())
 
 
-HOURS = 16 * 3600.0
+HOURS = 24 * 3600.0
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -162,11 +162,24 @@ def _change_something(cluster: SimulatedCluster, choose: random.Random) -> None:
 
 
 async def _vote(cluster: SimulatedCluster, vote: bool) -> None:
-    """A device on node 1 votes once, if the node accepts it. Waits only briefly."""
+    """A device on node 1 votes once, if the node accepts it."""
     if 1 in cluster.model.nodes and cluster.model.is_synchronising(1):
-        # Closing the handle would wait for the response to `qdevice_register`, but virtual time stands still.
-        return
-    with contextlib.suppress(CsError), trio.move_on_after(_SHORT):
+        return  # Advancing time would end the sync, which the test wants to observe.
+
+    async def deliver_messages() -> None:
+        # The response to `qdevice_register` takes virtual time, and closing the handle waits for it.
+        while True:
+            await trio.sleep(0.01)
+            cluster.advance(0.01)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(deliver_messages)
+        await _register_and_poll(cluster, vote)
+        nursery.cancel_scope.cancel()
+
+
+async def _register_and_poll(cluster: SimulatedCluster, vote: bool) -> None:
+    with contextlib.suppress(CsError):
         async with await cluster.connect(1) as device:
             with contextlib.suppress(CsError):
                 await device.qdevice_register("witness")
