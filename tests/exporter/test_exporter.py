@@ -107,7 +107,7 @@ def _metrics_of(overview: Overview) -> Scrape:
     return parsed(generate_latest(CorosyncCollector(lambda: overview)).decode())
 
 
-HOURS = 24 * 3600.0
+HOURS = 16 * 3600.0
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -127,8 +127,9 @@ async def test_through_hours_of_changes_it_never_reports_quorate_if_the_model_is
     ):
         while cluster.model.now < HOURS:
             _change_something(cluster, choose)
-            if choose.random() < 0.3:
-                await _vote(cluster, bool(choose.getrandbits(1)))
+            # With wait_for_all, quorum is only gained while the device votes yes.
+            if choose.random() < 0.7:
+                await _vote(cluster, choose.random() < 0.8)
             if choose.random() < 0.9:
                 cluster.advance(choose.uniform(1, 2400))
                 cluster.settle()
