@@ -1,21 +1,21 @@
-"""A soak test: `make soak MINUTES=60`, or `python -m tools.soak --minutes 60`.
+"""The soak test: `make soak MINUTES=60`, or `python -m tools.soak --minutes 60`.
 
-Three real corosyncs form a cluster in namespaces, two with shared memory and one with sockets. On each node's
-host a process uses this package in every way at once (`client`). Meanwhile `chaos` cuts links, kills, stops
-and freezes daemons, and kills clients. After each round of faults the cluster heals, the clients release
-everything, and these conditions are checked:
+Three real corosync daemons form a cluster in namespaces; two use shared memory and one uses sockets. On each
+node, a client process makes calls, tracks events and watches quorum concurrently. Meanwhile, the test
+partitions the network, kills, stops and freezes daemons, and kills clients. After each round of faults, the
+cluster is healed, the clients close their connections, and the following invariants are checked:
 
-- each client holds no more descriptors, mappings and tasks than after its first round, no files, and only a
-  little more
-  memory than after its second;
-- each tracker's history is what its daemon logged while it was connected: the same events, in the same order,
-  none
-  missing and none twice (`history`); the same holds for what `watch_quorum` showed;
-- no answer and no event called a node quorate that had too few votes;
-- the clients have removed what a dead daemon left in /dev/shm.
+- No client holds more file descriptors, mappings or tasks than after its first round, or any files. Its
+  memory use stays close to that after its second round.
+- Each tracker received exactly the events that its daemon logged while it was connected, in the same order.
+  The same applies to the changes that `watch_quorum` reported.
+- No response or event reported quorum for a node with too few votes.
+- The clients have removed the files that dead daemons left in /dev/shm.
 
-client    one node's user of this package, as a process
-history   a daemon's log, read as the events it must have sent, and the comparison
-chaos     faults, rounds, checks
-report    counts, the display during the run, and the report at the end
+Modules:
+
+client    the client process that runs on each node
+history   derives the expected events from a daemon's log, and compares histories with them
+chaos     injects the faults and checks the invariants
+report    the counters, the progress display and the final report
 """

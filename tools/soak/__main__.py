@@ -1,4 +1,4 @@
-"""`python -m tools.soak --minutes 60`: soak, show progress, and report. Exit code 1 with violations."""
+"""Run the soak test and print a report. Exits with status 1 if an invariant was violated."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ from .report import Report, display
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tools.soak", description=__doc__)
-    parser.add_argument("--minutes", type=float, default=1.0)
-    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
-    parser.add_argument("--keep", type=Path, help="a directory for logs and the clients' reports")
-    chosen = parser.parse_args()
+    parser.add_argument("--minutes", type=float, default=1.0, help="duration of the test")
+    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="seed for the faults")
+    parser.add_argument("--keep", type=Path, help="keep the logs and client reports in this directory")
+    args = parser.parse_args()
     os.environ["PATH"] = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
     if reason := requirements.missing():
-        print(f"no soak: {reason}", file=sys.stderr)
+        print(f"cannot run the soak test: {reason}", file=sys.stderr)
         return 2
     leftovers.reap()
-    report = Report(chosen.minutes, chosen.seed)
+    report = Report(args.minutes, args.seed)
     with tempfile.TemporaryDirectory() as temporary, display(report):
-        directory = chosen.keep or Path(temporary)
+        directory = args.keep or Path(temporary)
         directory.mkdir(parents=True, exist_ok=True)
         soak(report, directory)
     print(report.text())
-    return int(bool(report.violations))
+    return 1 if report.violations else 0
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
-"""Rounds of faults on a real cluster, with checks after each round.
+"""Injects rounds of faults into a real cluster, and checks the invariants after each round.
 
-A round applies a few random faults, lets the cluster heal, and waits until all nodes agree again. Then each
-client releases everything and reports what it still holds, and the clients' histories are compared with the
-daemons' logs. The random choices come from a seed, which the report prints; the timing does not.
+A round injects a few random faults, heals the cluster, and waits until all nodes agree on the membership.
+Each client then closes its connections and reports its resource usage, and the clients' histories are
+compared with the daemons' logs. The seed determines the faults, but not the timing of the daemons.
 """
 
 from __future__ import annotations
@@ -30,18 +30,24 @@ from .report import Report
 
 DEVICE_NODE = 1
 MEMORY_MARGIN = 16 * 1024
-"""Kilobytes that a client may have grown by the end, compared with its second round."""
+"""Maximum growth of a client's resident memory after its second round, in KiB."""
 
-TOKEN = 2000
-"""Milliseconds. With the 800 of other tests, nodes on an overloaded machine may not agree for minutes."""
+TOKEN_TIMEOUT = 2000
+"""The totem token timeout, in milliseconds.
 
-NOTHING_LEFT = "dead daemons that left nothing"
-SOMETHING_LEFT = "dead daemons that left something"
-ENOUGH_DEAD = 10
-"""Fewer prove nothing: on a busy machine a daemon often takes longer to die than clients wait."""
+With the 800 ms that other tests use, nodes on an overloaded machine can take minutes to form a membership.
+"""
 
-AGREED_WITHIN = 120.0
-CHECKED_WITHIN = 60.0
+FILES_REMOVED = "dead daemons whose files were removed"
+FILES_REMAINED = "dead daemons whose files remained"
+MIN_DEAD_DAEMONS = 10
+"""Minimum sample size for the cleanup check.
+
+On a busy machine, a daemon often takes longer to exit than its clients wait for it.
+"""
+
+MEMBERSHIP_TIMEOUT = 120.0
+CHECK_TIMEOUT = 60.0
 
 
 class Client:
@@ -68,51 +74,51 @@ class Client:
             )
 
     def reports(self) -> Iterator[dict[str, Any]]:
-        """Its new reports."""
+        """Yield the reports that the client has written since the last call."""
         with self._output.open("rb") as output:
             output.seek(self._read)
             new = output.read()
         complete = new[: new.rfind(b"\n") + 1]
         self._read += len(complete)
         for line in complete.splitlines():
-            said = json.loads(line)
-            if said["kind"] == "check":
-                self.checks.append(said)
-            yield said
+            message = json.loads(line)
+            if message["kind"] == "check":
+                self.checks.append(message)
+            yield message
 
-    def order_check(self) -> None:
+    def request_check(self) -> None:
         assert self.process.stdin
         self.process.stdin.write(b"check\n")
         self.process.stdin.flush()
 
     def errors(self) -> str:
-        """Its stderr, which should be empty."""
+        """Return the client's stderr output, which should be empty."""
         return self._errors.read_text().strip()
 
     def kill(self) -> None:
-        """SIGKILL; what it has not reported is lost."""
+        """Kill the client with SIGKILL. Any history that it has not reported yet is lost."""
         self.process.kill()
         self.end()
 
     def end(self) -> None:
-        """Close its input, which ends it, and wait."""
+        """Close the client's stdin, and wait for it to exit."""
         assert self.process.stdin
         self.process.stdin.close()
         try:
-            self.process.wait(CHECKED_WITHIN)
+            self.process.wait(CHECK_TIMEOUT)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
 
 
 class Soak:
-    """A cluster, its clients, and the results."""
+    """The state of one soak test: the cluster, its clients and the report."""
 
     def __init__(self, nodes: Cluster, directory: Path, report: Report) -> None:
         self.cluster = nodes
         self.report = report
         self._directory = directory
-        self._chance = random.Random(report.seed)
+        self._random = random.Random(report.seed)
         self._logs = {node.nodeid: Log(node.log) for node in nodes}
         self._pids = {node.nodeid: [node.pid] for node in nodes}
         self._clients: dict[int, Client] = {}
@@ -125,10 +131,10 @@ class Soak:
     # --- rounds ---
 
     def round(self) -> None:
-        """Faults, healing, checks."""
+        """Inject a few random faults, heal the cluster, and check the invariants."""
         self._client_was_killed = False
         weights = {
-            self._cut: 3,
+            self._partition: 3,
             self._isolate: 3,
             self._flap: 2,
             self._freeze: 3,
@@ -136,16 +142,16 @@ class Soak:
             self._stop: 1,
             self._kill_client: 1,
         }
-        for fault in self._chance.choices([*weights], [*weights.values()], k=self._chance.randrange(2, 5)):
+        for fault in self._random.choices([*weights], [*weights.values()], k=self._random.randrange(2, 5)):
             fault()
-            self._pause(0.1, 2.5)
+            self._random_sleep(0.1, 2.5)
             self._take_reports()
         self._heal()
         self._check()
         self.report.rounds += 1
 
     def end(self) -> None:
-        """Let the clients end, and check their last reports."""
+        """Stop the clients, and check their final reports."""
         for client in self._clients.values():
             client.end()
         self._take_reports()
@@ -153,12 +159,12 @@ class Soak:
             self._judge_check(client)
         self._judge_histories()
         checked = self.report.checked
-        dead = checked[SOMETHING_LEFT] + checked[NOTHING_LEFT]
-        if dead >= ENOUGH_DEAD and checked[SOMETHING_LEFT] > checked[NOTHING_LEFT]:
-            self._violated("clients do not remove what dead daemons leave")
+        dead = checked[FILES_REMAINED] + checked[FILES_REMOVED]
+        if dead >= MIN_DEAD_DAEMONS and checked[FILES_REMAINED] > checked[FILES_REMOVED]:
+            self._violated("the clients did not remove the files of most dead daemons")
 
-    def _pause(self, least: float, most: float) -> None:
-        time.sleep(self._chance.uniform(least, most))
+    def _random_sleep(self, minimum: float, maximum: float) -> None:
+        time.sleep(self._random.uniform(minimum, maximum))
 
     def _violated(self, text: str) -> None:
         self.report.violations.append(f"round {self.report.rounds + 1}: {text}")
@@ -169,12 +175,12 @@ class Soak:
         self.report.faults[fault] += 1
 
     def _any_node(self) -> Daemon:
-        return self.cluster[self._chance.choice([1, 2, 3])]
+        return self.cluster[self._random.choice([1, 2, 3])]
 
-    def _cut(self) -> None:
+    def _partition(self) -> None:
         self._count("partitions")
-        one, two, three = self._chance.sample([1, 2, 3], 3)
-        self.cluster.partition(*self._chance.choice([[[one], [two, three]], [[one], [two], [three]]]))
+        one, two, three = self._random.sample([1, 2, 3], 3)
+        self.cluster.partition(*self._random.choice([[[one], [two, three]], [[one], [two], [three]]]))
 
     def _isolate(self) -> None:
         self._count("links taken down")
@@ -185,16 +191,16 @@ class Soak:
         node = self._any_node().nodeid
         for _ in range(5):
             self.cluster.isolate(node)
-            self._pause(0.05, 0.5)
+            self._random_sleep(0.05, 0.5)
             self.cluster.heal()
-            self._pause(0.05, 0.5)
+            self._random_sleep(0.05, 0.5)
 
     def _freeze(self) -> None:
         node = self._any_node()
         if node.alive:
             self._count("daemons frozen for up to 4 s")
             with node.frozen():
-                self._pause(0.05, 4)
+                self._random_sleep(0.05, 4)
 
     def _kill(self) -> None:
         node = self._any_node()
@@ -229,21 +235,22 @@ class Soak:
         for node in stopped:
             node.start()
             self._pids[node.nodeid].append(node.pid)
-        eventually(self._agreed, within=AGREED_WITHIN, otherwise=self.cluster.describe)
+        eventually(self._agreed, within=MEMBERSHIP_TIMEOUT, otherwise=self.cluster.describe)
 
     def _agreed(self) -> bool:
-        """Whether all nodes are in one membership. (`Cluster.agreed` needs equal votes; one node has a
-        device.)
+        """Return whether all nodes are in the same membership.
+
+        `Cluster.agreed` cannot be used, because it requires equal vote counts and only one node has a device.
         """
         statuses = [node.status() if node.answers() else None for node in self.cluster]
         rings = {status.ring_id if status else None for status in statuses}
         return len(rings) == 1 and all(status and status.members == (1, 2, 3) for status in statuses)
 
     def _check_leftovers(self) -> None:
-        """Count the dead daemons that left something, unless a client of theirs may have been killed.
+        """Count the dead daemons whose files remain in /dev/shm. Skip rounds in which a client was killed.
 
-        A leftover is possible: a client gives up, as libqb's does, when a dying daemon's process still exists
-        after 30 ms, and it knows of no files before its connection is made. But it is the exception.
+        Occasional leftovers are expected. Like libqb, a client skips the cleanup if the daemon's process
+        still exists after 30 ms, and it only learns the file names when the handshake completes.
         """
         for node in self.cluster:
             pid = self._pids[node.nodeid][-1]
@@ -252,7 +259,7 @@ class Soak:
             with contextlib.suppress(DeadlineError):
                 eventually(lambda: not list(Path("/dev/shm").glob(f"qb-{pid}-*")), within=5)  # noqa: B023
             left = list(Path("/dev/shm").glob(f"qb-{pid}-*"))
-            self.report.checked[SOMETHING_LEFT if left else NOTHING_LEFT] += 1
+            self.report.checked[FILES_REMAINED if left else FILES_REMOVED] += 1
 
     # --- checks ---
 
@@ -260,123 +267,127 @@ class Soak:
         clients = self._clients.values()
         expected = {client: len(client.checks) + 1 for client in clients}
         for client in clients:
-            client.order_check()
+            client.request_check()
 
         def checked() -> bool:
             self._take_reports()
             return all(len(client.checks) >= count for client, count in expected.items())
 
         try:
-            eventually(checked, within=CHECKED_WITHIN)
+            eventually(checked, within=CHECK_TIMEOUT)
         except DeadlineError:
             late = [client for client in clients if len(client.checks) < expected[client]]
             for client in late:
-                client.process.send_signal(signal.SIGUSR1)  # makes it print where it is
-            self._violated(f"not checked in time: {[client.name for client in late]}")
+                client.process.send_signal(signal.SIGUSR1)  # triggers a traceback on its stderr
+            self._violated(
+                f"timed out waiting for the resource reports of {[client.name for client in late]}"
+            )
         for client in clients:
             self._judge_check(client)
         self._judge_histories()
 
     def _judge_check(self, client: Client) -> None:
         if errors := client.errors():
-            self._violated(f"{client.name} wrote: {errors}")
+            self._violated(f"{client.name} wrote to stderr: {errors}")
         if not client.checks:
             return
         first, last = client.checks[0], client.checks[-1]
-        for what in ("descriptors", "mappings", "tasks"):
-            if last[what] > first[what]:
-                self._violated(f"{client.name} holds {last[what]} {what}, at first {first[what]}")
+        for resource in ("descriptors", "mappings", "tasks"):
+            if last[resource] > first[resource]:
+                self._violated(f"{client.name} holds {last[resource]} {resource}, up from {first[resource]}")
         if not last["files_gone"]:
             self._violated(f"{client.name} left files in /dev/shm")
         sizes = [check["kilobytes"] for check in client.checks]
         self.report.memory[client.name] = sizes
         if len(sizes) > 1 and sizes[-1] > sizes[1] + MEMORY_MARGIN:
-            self._violated(f"{client.name} grew to {sizes[-1]} KiB, from {sizes[1]}")
-        self.report.checked["checks of what clients hold"] += 1
+            self._violated(f"{client.name} grew from {sizes[1]} KiB to {sizes[-1]} KiB")
+        self.report.checked["resource checks"] += 1
 
     def _take_reports(self) -> None:
         for nodeid, client in self._clients.items():
-            for said in client.reports():
-                self._take(nodeid, client, said)
+            for message in client.reports():
+                self._take(nodeid, client, message)
 
-    def _take(self, nodeid: int, client: Client, said: dict[str, Any]) -> None:
-        match said["kind"]:
+    def _take(self, nodeid: int, client: Client, message: dict[str, Any]) -> None:
+        match message["kind"]:
             case "violation":
-                self._violated(f"{client.name}: {said['text']}")
+                self._violated(f"{client.name}: {message['text']}")
             case "history" | "watched" | "too few":
-                self._pending.append((nodeid, said))
+                self._pending.append((nodeid, message))
             case "check":
-                self.report.counts.update(said["counts"])
-                self.report.slowest = max(self.report.slowest, said["slowest"])
+                self.report.counts.update(message["counts"])
+                self.report.slowest = max(self.report.slowest, message["slowest"])
 
     def _judge_histories(self) -> None:
         for log in self._logs.values():
             log.update()
-        for nodeid, said in self._pending:
+        for nodeid, message in self._pending:
             judges = {
                 "history": self._judge_tracked,
                 "watched": self._judge_watched,
                 "too few": self._judge_too_few,
             }
-            if reason := judges[said["kind"]](nodeid, said):
+            if reason := judges[message["kind"]](nodeid, message):
                 self._violated(f"node {nodeid}: {reason}")
         self._pending.clear()
 
-    def _judge_tracked(self, nodeid: int, said: dict[str, Any]) -> str | None:
-        if len(said["events"]) < 2:
-            return None  # lost before the current state was reported
-        run = self._run(nodeid, said)
+    def _judge_tracked(self, nodeid: int, message: dict[str, Any]) -> str | None:
+        if len(message["events"]) < 2:
+            return None  # The connection was lost before the initial state arrived.
+        run = self._run(nodeid, message)
         self.report.checked["histories"] += 1
-        self.report.checked["events in histories"] += len(said["events"])
-        return _misfit(run, said["events"], said)
+        self.report.checked["events in histories"] += len(message["events"])
+        return _gap_in_history(run, message["events"], message)
 
-    def _run(self, nodeid: int, said: dict[str, Any]) -> Run:
-        return self._logs[nodeid].runs[self._pids[nodeid].index(said["pid"])]
+    def _run(self, nodeid: int, message: dict[str, Any]) -> Run:
+        return self._logs[nodeid].runs[self._pids[nodeid].index(message["pid"])]
 
-    def _judge_too_few(self, nodeid: int, said: dict[str, Any]) -> str | None:
-        if self._run(nodeid, said).synchronises(said["since"], said["until"]):
+    def _judge_too_few(self, nodeid: int, message: dict[str, Any]) -> str | None:
+        if self._run(nodeid, message).synchronizes(message["since"], message["until"]):
             return None
-        return f"quorate with too few votes, and no synchronisation was under way: {said}"
+        return f"quorate with too few votes outside a synchronization: {message}"
 
-    def _judge_watched(self, nodeid: int, said: dict[str, Any]) -> str | None:
-        connected, *events = said["events"]
+    def _judge_watched(self, nodeid: int, message: dict[str, Any]) -> str | None:
+        connected, *events = message["events"]
         quorate = connected[2]
         for turn in [event for event in events if event[0] == "turn"]:
             if turn[1] == quorate:
-                return f"reported twice that quorate is {quorate}: {said}"
+                return f"two consecutive QuorumChanged events have quorate={quorate}: {message}"
             quorate = turn[1]
         nodelists = [["nodelist", connected[1]], *[event for event in events if event[0] == "nodelist"]]
         reasons = []
         for run in self._logs[nodeid].runs:
-            reason = _gap_in_nodelists(run, nodelists, said)
+            reason = _gap_in_nodelists(run, nodelists, message)
             if reason is None:
                 self.report.checked["watched histories"] += 1
                 return None
             reasons.append(reason)
-        return f"watched: {reasons}"
+        return f"the watcher's history matches no daemon log: {reasons}"
 
 
-def _misfit(run: Run, events: list[list[Any]], said: dict[str, Any]) -> str | None:
+def _gap_in_history(run: Run, events: list[list[Any]], message: dict[str, Any]) -> str | None:
     quorum = [event for event in events if event[0] == "quorum"]
     nodelists = [event for event in events if event[0] == "nodelist"]
-    lost = said["ended"] != "closed"
-    reason = gap(quorum, run.quorum, said["until"], lost=lost) if quorum else None
-    return reason or _gap_in_nodelists(run, nodelists, said)
+    lost = message["ended"] != "closed"
+    reason = gap(quorum, run.quorum, message["until"], lost=lost) if quorum else None
+    return reason or _gap_in_nodelists(run, nodelists, message)
 
 
-def _gap_in_nodelists(run: Run, nodelists: list[list[Any]], said: dict[str, Any]) -> str | None:
-    return gap(nodelists, run.nodelists, said["until"], lost=said["ended"] != "closed", told_early=True)
+def _gap_in_nodelists(run: Run, nodelists: list[list[Any]], message: dict[str, Any]) -> str | None:
+    return gap(
+        nodelists, run.nodelists, message["until"], lost=message["ended"] != "closed", starts_early=True
+    )
 
 
 def soak(report: Report, directory: Path) -> None:
-    """Soak a new cluster until the report's time is over; the report gets all results."""
-    # Without expected_votes corosync 3.1.7 does not count the device. A node that then starts again alone is
-    # quorate with it: 2 votes of 3.
+    """Start a cluster, run rounds for `report.minutes`, and record the results in `report`."""
+    # Without expected_votes corosync 3.1.7 leaves the device out of the expected votes. A node that restarts
+    # alone would then be quorate with the device, with 2 of 3 votes.
     config = Config(
         nodes=three_nodes(),
         quorum={"expected_votes": 4},
         device=Device(timeout=4000, sync_timeout=4000),
-        totem={"token": TOKEN},
+        totem={"token": TOKEN_TIMEOUT},
     )
     with cluster(config, directory, transports={2: "socket"}) as nodes:
         report.began = time.monotonic()
@@ -385,6 +396,6 @@ def soak(report: Report, directory: Path) -> None:
             while report.elapsed < report.minutes * 60:
                 run.round()
         except (AssertionError, OSError) as error:
-            report.violations.append(f"round {report.rounds + 1} ended with {error!r}")
+            report.violations.append(f"round {report.rounds + 1} failed with {error!r}")
         finally:
             run.end()

@@ -1,9 +1,11 @@
-"""One node's user of the package: callers, trackers, a watcher and maybe a quorum device, in one process.
+"""The client process of one node. It runs callers, trackers, a watcher and optionally a quorum device.
 
-Commands are lines on standard input: "check" closes all connections, reports what is still held, and starts
-again. End of file does the same and then ends the process. With the argument "asyncio" everything runs under
-asyncio, otherwise under trio. Reports are lines of JSON on standard output: "check", "history", "watched",
-"too few", "violation".
+A line on stdin makes the process close all connections, report its resource usage, and reconnect. At end of
+file, it reports once more and exits. The argument "asyncio" selects asyncio instead of trio, and "device"
+enables the quorum device.
+
+Reports are JSON lines on stdout. Their "kind" is "began", "check", "history", "watched", "too few" or
+"violation".
 """
 
 from __future__ import annotations
@@ -46,40 +48,39 @@ from votequorum_ipc import (
 )
 from votequorum_ipc.ipc.backend import current, move_on_after, sleep
 
-FEWEST_QUORATE = 2
-"""With three nodes of one vote, and maybe a device with one, a quorate partition has two nodes or more.
-"""
+MIN_QUORATE_NODES = 2
+"""Minimum number of nodes in a quorate partition. The three nodes and the device have one vote each."""
 
 DEVICE = "soak"
 POLL_INTERVAL = 1.0
 
 
 def report(kind: str, **values: Any) -> None:
-    """Report to the process that started this one."""
+    """Send a report to the parent process."""
     print(json.dumps({"kind": kind, **values}), flush=True)
 
 
 class Client:
-    """Everything that runs at once, until it is cancelled."""
+    """Runs the callers, the trackers, the watcher and the device concurrently until cancelled."""
 
     def __init__(self, *, device: bool) -> None:
         self.counts: Counter[str] = Counter()
         self.slowest = 0.0
         self._too_few: dict[str, Any] = {}
-        """The answers since the last good one that were quorate with too few votes."""
+        """Describes the current run of responses that report quorum with too few votes."""
         self._roles: list[Callable[[], Awaitable[None]]] = [
             *[self._call] * 3,
             *[self._track] * 2,
             self._watch,
-            *([self._be_device] if device else []),
+            *([self._run_device] if device else []),
         ]
 
     async def run(self) -> None:
         async with task_group() as group:
             for role in self._roles:
-                group.start(self._again_and_again, role)
+                group.start(self._repeat, role)
 
-    async def _again_and_again(self, role: Callable[[], Awaitable[None]]) -> None:
+    async def _repeat(self, role: Callable[[], Awaitable[None]]) -> None:
         while True:
             try:
                 await role()
@@ -96,7 +97,7 @@ class Client:
                     for _ in range(random.randrange(1, 6)):
                         group.start(self._one_call, partial(self._getinfo, votequorum))
                     group.start(self._one_call, quorum.getquorate)
-                # A call may have ended because the daemon is gone: let the connection find out.
+                # `_one_call` suppresses errors. This raises if the daemon has disconnected.
                 votequorum.connection.queued_events()
                 await sleep(random.uniform(0, 0.1))
 
@@ -104,7 +105,7 @@ class Client:
         start = time.perf_counter()
         with move_on_after(random.choice([0.0005, 0.005, 5])) as scope, contextlib.suppress(CsError):
             await call()
-            self.counts["calls answered"] += 1
+            self.counts["calls completed"] += 1
             self.slowest = max(self.slowest, time.perf_counter() - start)
         if scope.cancelled_caught:
             self.counts["calls cancelled"] += 1
@@ -113,8 +114,8 @@ class Client:
         sent = time.time()
         info = await votequorum.getinfo()
         if InfoFlags.QUORATE in info.flags and info.total_votes < info.quorum:
-            # While nodes synchronise, the votes are the new membership's and the flag is the old one's.
-            self.counts["answers during a synchronisation"] += 1
+            # During synchronization, the votes are already updated but the quorate flag is not.
+            self.counts["responses during synchronization"] += 1
             first = {"pid": votequorum.connection.server_pid, "since": time.time(), "info": str(info)}
             self._too_few = (self._too_few or first) | {"until": sent}
         elif self._too_few:
@@ -131,24 +132,24 @@ class Client:
             try:
                 await quorum.trackstart()
                 async for event in quorum.events():
-                    history.append(self._noted(event))
+                    history.append(self._history_entry(event))
             except CsError as error:
                 lost = type(error).__name__
                 raise
             finally:
                 until = time.time()
-                # Events that came before the end and were not taken yet belong to the history.
+                # Events that are still queued are part of the history.
                 with contextlib.suppress(CsError):
-                    while (raw := quorum.connection.next_event_nowait()) is not None:
-                        history.append(self._noted(quorum._decode_event(raw)))
+                    while (queued := quorum.next_event_nowait()) is not None:
+                        history.append(self._history_entry(queued))
                 pid = quorum.connection.server_pid
                 report("history", pid=pid, since=since, until=until, ended=lost, events=history)
 
-    def _noted(self, event: object) -> list[Any]:
+    def _history_entry(self, event: object) -> list[Any]:
         self.counts["events"] += 1
         if isinstance(event, QuorumV1Notification):
-            if event.quorate and len(event.members) < FEWEST_QUORATE:
-                report("violation", text=f"quorate alone: {event}")
+            if event.quorate and len(event.members) < MIN_QUORATE_NODES:
+                report("violation", text=f"an event reports quorum for a single node: {event}")
             return ["quorum", str(event.ring_id), event.quorate, sorted(event.members)]
         assert isinstance(event, QuorumNodelistNotification)
         lists = [sorted(nodes) for nodes in (event.members, event.joined, event.left)]
@@ -160,22 +161,22 @@ class Client:
             try:
                 async for view in watcher:
                     self.counts["views"] += 1
-                    if view.state and len(view.members) < FEWEST_QUORATE:
-                        report("violation", text=f"a view is quorate alone: {view}")
+                    if view.state and len(view.members) < MIN_QUORATE_NODES:
+                        report("violation", text=f"a view reports quorum for a single node: {view}")
                     if view.dropped:
                         report("violation", text=f"{view.dropped} changes were dropped")
                     for change in view.changes:
-                        self._watched(history, change, view)
+                        self._record_change(history, change, view)
             finally:
-                # Changes that came before the end and were not taken yet belong to the history.
+                # Changes that are not in any view yet are part of the history.
                 with contextlib.suppress(CsError):
                     if watcher._follower.current is not None:
                         watcher._follower.current.drain()
                 for change in watcher._changes:
-                    self._watched(history, change, None)
+                    self._record_change(history, change, None)
                 self._report_watched(history, "closed")
 
-    def _watched(self, history: list[Any], change: Change, view: QuorumView | None) -> None:
+    def _record_change(self, history: list[Any], change: Change, view: QuorumView | None) -> None:
         match change:
             case Connected():
                 assert view is not None
@@ -198,7 +199,7 @@ class Client:
 
     # --- a quorum device ---
 
-    async def _be_device(self) -> None:
+    async def _run_device(self) -> None:
         async with await Votequorum.initialize() as votequorum:
             await votequorum.qdevice_register(DEVICE)
             await votequorum.trackstart(flags=TrackFlags.CHANGES)
@@ -214,14 +215,14 @@ class Client:
 
 
 def living_tasks() -> int:
-    """The number of tasks in the running loop."""
+    """Return the number of tasks in the running event loop."""
     if current().name == "asyncio":
         return len(asyncio.all_tasks())
     return trio.lowlevel.current_statistics().tasks_living
 
 
-def holdings() -> dict[str, int]:
-    """What this process holds while it has no connection."""
+def resource_usage() -> dict[str, int]:
+    """Return the resource usage of this process. All connections must be closed."""
     gc.collect()
     status = Path("/proc/self/status").read_text()
     rss = next(line for line in status.splitlines() if line.startswith("VmRSS"))
@@ -234,7 +235,7 @@ def holdings() -> dict[str, int]:
 
 
 async def files_gone() -> bool:
-    """Whether the daemons remove this process's files in time."""
+    """Wait up to 10 seconds for the daemon to remove this process's files. Return whether it did."""
     for _ in range(200):
         if not list(Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")):
             return True
@@ -243,18 +244,18 @@ async def files_gone() -> bool:
 
 
 async def main(device: bool) -> None:
-    """Serve commands until input ends."""
+    """Run the client, and report its resource usage for each line on stdin."""
     client = Client(device=device)
     in_thread = asyncio.to_thread if current().name == "asyncio" else trio.to_thread.run_sync
-    order = b"begin"
+    command = b"begin"
     report("began", pid=os.getpid())
-    while order:
+    while command:
         async with task_group() as group:
             group.start(client.run)
-            order = await in_thread(os.read, 0, 4096)
+            command = await in_thread(os.read, 0, 4096)
             group.cancel()
         gone = await files_gone()
-        report("check", files_gone=gone, counts=client.counts, slowest=client.slowest, **holdings())
+        report("check", files_gone=gone, counts=client.counts, slowest=client.slowest, **resource_usage())
         client.counts.clear()
 
 

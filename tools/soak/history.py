@@ -1,10 +1,11 @@
-"""A daemon's log, read as the events it must have sent, and the comparison with a tracker's history.
+"""Derives the events that a daemon must have sent from its log, and compares a tracker's history with them.
 
-corosync logs "Members[...]" right before it sends a quorum notification. It logs the contents of a node list
-as "Sync members", "Sync joined" and "Sync left", before "A new membership" with its ring. It sends the list
-early in the following synchronisation. So if that synchronisation completed, the list was sent; if another
-membership interrupted it, the list may have been sent. The log therefore gives the list of events for each
-corosync that ran. A history must be a contiguous piece of it, from the state at its beginning to its end.
+corosync logs "Members[...]" immediately before it sends a quorum notification. It logs the contents of a node
+list as "Sync members", "Sync joined" and "Sync left", followed by "A new membership" with the ring ID. The
+node list is sent early in the synchronization that follows. It was therefore certainly sent if that
+synchronization completed, and possibly sent if another membership change interrupted it.
+
+This yields a sequence of events for each run of corosync. A history must be a contiguous subsequence of it.
 """
 
 from __future__ import annotations
@@ -26,11 +27,11 @@ _NOT_PRIMARY = "This node is within the non-primary component"
 _COMPLETED = "Completed service synchronization"
 
 MARGIN = 0.25
-"""Seconds by which the log's clock and the end of a history may differ."""
+"""Tolerance for comparing the log's timestamps with a client's, in seconds."""
 
 
 class _Unknown:
-    """Equal to anything."""
+    """A wildcard that compares equal to any value."""
 
     def __eq__(self, _: object) -> bool:
         return True
@@ -55,15 +56,15 @@ class Logged:
 
 @dataclass
 class Run:
-    """One corosync's events."""
+    """The events of one corosync process."""
 
     quorum: list[Logged] = field(default_factory=list)
     nodelists: list[Logged] = field(default_factory=list)
     syncs: list[list[float]] = field(default_factory=list)
-    """Start and end of each time when nodes synchronised; consecutive ones are merged."""
+    """The start and end time of each synchronization. Consecutive synchronizations are merged."""
     ring: str = "0.0"
     primary: bool = False
-    turned: int = 0
+    changed_at: int = 0
     """The number of quorum events up to the last change of `primary`; 0 before the first change."""
     sync: dict[str, list[int]] = field(default_factory=dict)
 
@@ -75,19 +76,19 @@ class Run:
         elif found := _LIST.match(text):
             self._read_list(at, found[1], sorted(int(node) for node in found[2].split()))
         elif text.startswith((_PRIMARY, _NOT_PRIMARY)):
-            self._read_turn(primary=text.startswith(_PRIMARY))
+            self._read_quorum_change(primary=text.startswith(_PRIMARY))
         elif text.startswith(_COMPLETED):
             self.nodelists[-1].certain = True
             self.syncs[-1][1] = at
 
-    def _read_turn(self, *, primary: bool) -> None:
-        # corosync logs only changes (`quorum_api_set_quorum`). The same line has been seen twice; then the
-        # log lacks the opposite one, and says nothing about the memberships between the two.
-        if primary == self.primary and self.turned:
-            for logged in self.quorum[self.turned :]:
+    def _read_quorum_change(self, *, primary: bool) -> None:
+        # corosync logs only changes (`quorum_api_set_quorum`). If the same line appears twice, which has been
+        # observed, a change is missing from the log and the quorum state in between is unknown.
+        if primary == self.primary and self.changed_at:
+            for logged in self.quorum[self.changed_at :]:
                 logged.event[2] = UNKNOWN
         self.primary = primary
-        self.turned = len(self.quorum) + 1
+        self.changed_at = len(self.quorum) + 1
 
     def _read_list(self, at: float, name: str, nodes: list[int]) -> None:
         if name == "Members":
@@ -100,13 +101,13 @@ class Run:
             self.syncs[-1][1] = math.inf
         self.sync[name] = nodes
 
-    def synchronises(self, since: float, until: float) -> bool:
-        """Whether one synchronisation covers this time."""
+    def synchronizes(self, since: float, until: float) -> bool:
+        """Return whether a single synchronization covers the whole interval."""
         return any(begin - MARGIN <= since and until <= end + MARGIN for begin, end in self.syncs)
 
 
 class Log:
-    """A node's log file, to which several corosyncs have written, one after another."""
+    """A node's log file, which may span several restarts of corosync."""
 
     def __init__(self, path: Path) -> None:
         self.runs: list[Run] = []
@@ -114,7 +115,7 @@ class Log:
         self._offset = 0
 
     def update(self) -> None:
-        """Read the new lines."""
+        """Parse the lines that were appended since the last call."""
         with self._path.open("rb") as file:
             file.seek(self._offset)
             new = file.read()
@@ -132,7 +133,7 @@ class Log:
 
 
 def _seconds(text: bytes, milliseconds: bytes) -> float:
-    """A log's time, which has no year, as seconds since the epoch."""
+    """Convert a log timestamp to seconds since the epoch, assuming the current year."""
     year = time.localtime().tm_year
     return (
         time.mktime(time.strptime(f"{year} {text.decode()}", "%Y %b %d %H:%M:%S")) + int(milliseconds) / 1000
@@ -145,41 +146,47 @@ def gap(
     until: float,
     *,
     lost: bool,
-    told_early: bool = False,
+    starts_early: bool = False,
 ) -> str | None:
-    """Why a history, which starts with the current state, is not a piece of the log; None if it is.
+    """Check that a history is a contiguous subsequence of the logged events.
 
-    With `told_early`, that state may belong to an event still to come: corosync knows a ring when its quorum
-    service starts to synchronise (`quorum_sync_init`), and announces it when all nodes have done so
-    (`quorum_sync_activate`). On a busy machine a tracker may start between the two.
+    Args:
+        history: The events that a tracker received. The first is the state when tracking started.
+        logged: The events derived from the log.
+        until: The time at which the history ended.
+        lost: Whether the history ended because the connection was lost. The daemon may then have died between
+            logging an event and sending it, or before flushing its log.
+        starts_early: Whether the initial state may belong to a later event. corosync stores a new ring ID in
+            `quorum_sync_init`, but only announces it in `quorum_sync_activate`, after all nodes have
+            synchronized. On a busy machine, a tracker can start in between.
 
-    If the history ended because the daemon was `lost`, the daemon may have died between writing the log and
-    sending the event, or before the log was written out.
+    Returns:
+        A description of the mismatch, or None if the history matches.
     """
     first, rest = history[0], history[1:]
     reasons = []
     for start in range(len(logged), -1, -1):
-        coming = told_early and start < len(logged) and logged[start].event[1] == first[1]
+        coming = starts_early and start < len(logged) and logged[start].event[1] == first[1]
         if start and logged[start - 1].event[1] != first[1] and not coming:
             continue
         reason = _gap_from(start, rest, logged, until, lost)
         if reason is None:
             return None
         reasons.append(reason)
-    return f"{history} is nowhere in the log: {reasons[:3]}"
+    return f"{history} does not match the log: {reasons[:3]}"
 
 
 def _gap_from(
     start: int, rest: Sequence[list[Any]], logged: Sequence[Logged], until: float, lost: bool
 ) -> str | None:
-    place = start
+    index = start
     for event in rest:
-        while place < len(logged) and logged[place].event != event:
-            if logged[place].certain:
-                return f"from {start}: {event} instead of {logged[place].event}"
-            place += 1
-        if place == len(logged) and not lost:
+        while index < len(logged) and logged[index].event != event:
+            if logged[index].certain:
+                return f"from {start}: {event} instead of {logged[index].event}"
+            index += 1
+        if index == len(logged) and not lost:
             return f"from {start}: {event} was not logged"
-        place += 1
-    missing = [one.event for one in logged[place:] if one.certain and one.at < until - MARGIN]
+        index += 1
+    missing = [one.event for one in logged[index:] if one.certain and one.at < until - MARGIN]
     return f"from {start}: {missing} are missing at the end" if len(missing) > int(lost) else None

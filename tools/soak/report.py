@@ -1,4 +1,4 @@
-"""A soak's counts, a display of them during the run if rich is installed, and the final report."""
+"""The counters of a soak test, its progress display, and its final report."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from statistics import median_low
 
 @dataclass
 class Report:
-    """The results of one soak so far."""
+    """The accumulated results of a soak test."""
 
     minutes: float
     seed: int
@@ -26,9 +26,9 @@ class Report:
     counts: Counter[str] = field(default_factory=Counter)
     checked: Counter[str] = field(default_factory=Counter)
     memory: dict[str, list[int]] = field(default_factory=dict)
-    """Kilobytes of each client process, after each of its rounds."""
+    """The resident memory of each client process after each of its rounds, in KiB."""
     slowest: float = 0.0
-    """Seconds of the slowest answered call."""
+    """The duration of the slowest successful call, in seconds."""
     violations: list[str] = field(default_factory=list)
 
     @property
@@ -36,9 +36,9 @@ class Report:
         return time.monotonic() - self.began
 
     def summary(self) -> str:
-        """One line about the current state."""
+        """Return a one-line progress summary."""
         return (
-            f"round {self.rounds}, {self.faults.total()} faults, {self.counts['calls answered']:,} calls, "
+            f"round {self.rounds}, {self.faults.total()} faults, {self.counts['calls completed']:,} calls, "
             f"{self.counts['events']:,} events, {self.checked['histories']:,} histories, "
             f"{len(self.violations)} violations"
         )
@@ -51,59 +51,61 @@ class Report:
         longest = max(kept, key=len)
         return {
             "clients": f"{len(kept)}",
-            "growth": f"median {median_low(growth):,} KiB, most {growth[-1]:,} KiB",
-            "the one that lived longest": f"{len(longest)} rounds, {longest[1]:,} to {longest[-1]:,} KiB",
+            "growth": f"median {median_low(growth):,} KiB, maximum {growth[-1]:,} KiB",
+            "longest-lived client": f"{len(longest)} rounds, {longest[1]:,} to {longest[-1]:,} KiB",
         }
 
     def text(self) -> str:
-        """The report, in Markdown."""
+        """Format the report as Markdown."""
         sections: dict[str, Mapping[str, object]] = {
             "Faults": self.faults,
             "Clients": self.counts,
-            "Compared": self.checked,
+            "Checks": self.checked,
             "Resident memory, from a client's second round to its last": self._growth(),
         }
         lines = [
             f"{self.elapsed / 60:.1f} minutes, {self.rounds} rounds, Python {platform.python_version()}, "
-            f"seed {self.seed}; slowest answer {self.slowest:.2f} s",
+            f"seed {self.seed}; slowest call {self.slowest:.2f} s",
             "",
         ]
         for title, values in sections.items():
             lines += [f"**{title}**", ""]
-            lines += [f"- {name}: {_figure(value)}" for name, value in sorted(values.items())]
+            lines += [f"- {name}: {_format_value(value)}" for name, value in sorted(values.items())]
             lines.append("")
         lines += ["**Violations**", ""]
         lines += [f"- {violation}" for violation in self.violations] or ["none"]
         return "\n".join(lines)
 
 
-def _figure(value: object) -> str:
+def _format_value(value: object) -> str:
     return f"{value:,}" if isinstance(value, int) else str(value)
 
 
 @contextlib.contextmanager
 def display(report: Report) -> Iterator[None]:
-    """Show progress on the terminal within the block; without a terminal or rich, print a line per minute."""
+    """Show a progress bar during the block. Without a terminal or rich, print one line per minute."""
     ended = threading.Event()
-    shower = threading.Thread(target=_shown_in_lines if _is_plain() else _shown_as_bar, args=(report, ended))
-    shower.start()
+    thread = threading.Thread(
+        target=_print_progress if _is_plain() else _show_progress_bar, args=(report, ended)
+    )
+    thread.start()
     try:
         yield
     finally:
         ended.set()
-        shower.join()
+        thread.join()
 
 
 def _is_plain() -> bool:
     return not sys.stdout.isatty() or importlib.util.find_spec("rich") is None
 
 
-def _shown_in_lines(report: Report, ended: threading.Event) -> None:
+def _print_progress(report: Report, ended: threading.Event) -> None:
     while not ended.wait(60):
         print(f"{report.elapsed / 60:.0f} of {report.minutes:g} minutes: {report.summary()}", flush=True)
 
 
-def _shown_as_bar(report: Report, ended: threading.Event) -> None:
+def _show_progress_bar(report: Report, ended: threading.Event) -> None:
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
     with Progress(TextColumn("{task.description}"), BarColumn(), TimeElapsedColumn()) as progress:

@@ -1,6 +1,6 @@
-"""A soak of half a minute in every run of the tests, and tests of its judgement.
+"""A 30-second soak test, and unit tests for the history comparison.
 
-`make soak` takes an hour. A quiet machine does five rounds a minute, each with about seven histories.
+An idle machine completes about five rounds per minute, each with about seven histories.
 """
 
 from __future__ import annotations
@@ -43,10 +43,10 @@ def test_a_contiguous_piece_up_to_the_end_fits(numbers: tuple[int, ...]) -> None
     ("numbers", "lost"),
     [
         ((1, 2, 4), False),  # the last one is missing
-        ((1, 2, 3), True),  # two are missing, but a daemon that died may owe only one
-        ((0, 2, 4, 5), False),  # one is missing inside
-        ((2, 2, 4, 5), False),  # one came twice
-        ((2, 4, 3, 5), False),  # two changed places
+        ((1, 2, 3), True),  # two are missing, but a crash can only explain one
+        ((0, 2, 4, 5), False),  # one is missing in the middle
+        ((2, 2, 4, 5), False),  # one is duplicated
+        ((2, 4, 3, 5), False),  # two are swapped
     ],
 )
 def test_missing_repeated_or_reordered_events_do_not_fit(numbers: tuple[int, ...], lost: bool) -> None:
@@ -55,17 +55,17 @@ def test_missing_repeated_or_reordered_events_do_not_fit(numbers: tuple[int, ...
 
 def test_events_that_a_lost_daemon_may_owe_fit() -> None:
     assert gap(events(1, 2, 4), LOG, until=6, lost=True) is None
-    # The daemon sent an event that it had no time to log.
+    # The daemon sent an event, but died before logging it.
     assert gap([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
     # Events logged after the end do not belong to the history.
     assert gap(events(1, 2), LOG, until=3.5, lost=False) is None
 
 
 def test_a_history_may_begin_with_a_ring_that_is_announced_later() -> None:
-    assert gap(events(2, 2, 4, 5), LOG, until=6, lost=False, told_early=True) is None
-    assert gap(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, told_early=True)
-    assert gap(events(2, 1, 2, 4, 5), LOG, until=6, lost=False, told_early=True)
-    assert gap(events(2, 4), LOG, until=6, lost=False, told_early=True)
+    assert gap(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
+    assert gap(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
+    assert gap(events(2, 1, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
+    assert gap(events(2, 4), LOG, until=6, lost=False, starts_early=True)
 
 
 def test_memberships_between_two_equal_lines_about_quorum_may_have_been_either() -> None:
