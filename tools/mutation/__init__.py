@@ -1,18 +1,20 @@
-"""Mutation: small changes to the modules that decide, which the tests must notice.
+"""Mutation testing for the modules that contain the core logic.
 
   make mutants MODULES="ipc/waiting.py cluster/votes.py" SAMPLE=20 SEED=1
 
-Strategy: parse a module, list every mutant that the operators can make, choose a sample by seed, and run the
-module's tests on a copy of the tree with one mutant in place. A mutant that no test notices survives: it
-needs a test, or a judgement in `judged.toml` that says why the change does not matter.
+The tool parses a module, generates all of its mutants, and draws a seeded sample. For each mutant, it runs
+the module's tests on a copy of the source tree. A mutant is killed if a test fails. A surviving mutant needs
+either a new test or an entry in `judged.toml` that explains why the change is harmless.
 
-Why no existing tool: mutmut 3.8 and cosmic-ray 8.7 cannot remove a statement, and a forgotten call is the
-most important change here; nor can they choose a sample by seed. mutmut forks pytest for each mutant, but
-these tests count descriptors and forks. cosmic-ray takes additional operators only from an entry point of an
-installed package.
+mutmut 3.8 and cosmic-ray 8.7 were not suitable. Neither can delete a statement, although a missing call is
+the most important mutation here, and neither can draw a seeded sample. mutmut also forks pytest for each
+mutant, which disturbs tests that count file descriptors and forks. cosmic-ray only loads additional operators
+from an entry point of an installed package.
 
-operators   the possible changes to a module
-plan        the modules that decide, and the tests for each
-running     copies of the tree, and pytest on them
-report      the outcome of each mutant
+Modules:
+
+operators   generates the mutants of a module
+plan        lists the modules to mutate, and the tests for each
+running     runs pytest on a copy of the source tree
+report      summarizes the outcomes
 """

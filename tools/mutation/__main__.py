@@ -1,4 +1,4 @@
-"""`python -m tools.mutation`: run mutants and report; exit code 1 if the tests notice less than the goal."""
+"""Run mutation tests and print a report. Exits with status 1 if the mutation score is below the goal."""
 
 from __future__ import annotations
 
@@ -13,41 +13,42 @@ from rich.progress import Progress
 
 from .operators import Mutant, mutants
 from .plan import PLAN
-from .report import GOAL, Result, noticed, text
-from .running import PACKAGE, ROOT, Copy, Fate
+from .report import GOAL, Result, score, text
+from .running import PACKAGE, ROOT, Copy, Outcome
 
 
 @click.command()
 @click.argument("modules", nargs=-1, type=click.Choice(list(PLAN)))
 @click.option("--sample", default=25, show_default=True, help="Mutants per module; 0 for all.")
-@click.option("--seed", default=0, show_default=True, help="Seed of the sample.")
-@click.option("--match", default="", help="Only mutants whose name contains this.")
+@click.option("--seed", default=0, show_default=True, help="Random seed for the sample.")
+@click.option("--match", default="", help="Only run mutants whose name contains this string.")
 @click.option("--report", "file", type=click.Path(path_type=Path), help="Also write the report to this file.")
 def main(modules: tuple[str, ...], sample: int, seed: int, match: str, file: Path | None) -> None:
-    """Change the modules that decide in small ways, and check that the tests notice."""
+    """Make small changes to MODULES, and check that the tests detect them."""
     results: list[Result] = []
     with tempfile.TemporaryDirectory() as directory, Progress(console=Console(stderr=True)) as progress:
         copy = Copy(Path(directory))
         for module in modules or PLAN:
             tests = PLAN[module]
-            limit = 3 * copy.baseline(tests) + 10
-            for mutant in progress.track(_chosen(module, sample, seed, match), description=module):
-                fate = copy.fate(module, mutant.source, tests, limit)
-                results.append(Result(module, mutant, fate))
-                if fate is Fate.SURVIVED:
+            timeout = 3 * copy.baseline(tests) + 10
+            for mutant in progress.track(_sample(module, sample, seed, match), description=module):
+                outcome = copy.outcome(module, mutant.source, tests, timeout)
+                results.append(Result(module, mutant, outcome))
+                if outcome is Outcome.SURVIVED:
                     progress.console.print(f"survived: {module}:{mutant.line} {mutant.name}", markup=False)
     report = text(results, seed)
     click.echo(report)
     if file:
         file.write_text(f"# Mutants\n\n{report}\n")
-    sys.exit(int(noticed(results) < GOAL))
+    if score(results) < GOAL:
+        sys.exit(1)
 
 
-def _chosen(module: str, sample: int, seed: int, match: str) -> list[Mutant]:
-    every = [each for each in mutants((ROOT / PACKAGE / module).read_text()) if match in each.name]
-    if not sample or sample >= len(every):
-        return every
-    chosen = random.Random(f"{seed} {module}").sample(every, sample)
+def _sample(module: str, sample: int, seed: int, match: str) -> list[Mutant]:
+    candidates = [each for each in mutants((ROOT / PACKAGE / module).read_text()) if match in each.name]
+    if not sample or sample >= len(candidates):
+        return candidates
+    chosen = random.Random(f"{seed} {module}").sample(candidates, sample)
     return sorted(chosen, key=lambda mutant: mutant.line)
 
 

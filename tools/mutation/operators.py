@@ -1,8 +1,8 @@
-"""The possible changes to a module: one small change at a time, which alters what the code does.
+"""Generates the mutants of a module. Each mutant makes one small change to the module's behavior.
 
-Strategy: a table of swaps for operators, and a few rules for statements. The module is parsed again for each
-mutant and written by `ast.unparse`, so that mutants do not affect one another. Docstrings, annotations,
-texts, `__repr__` and code for the type checker are not changed.
+Operators are swapped according to a table, and a few rules cover constants and statements. The module is
+parsed again for each mutant, so that mutants cannot affect one another. Docstrings, annotations, strings,
+`__repr__` methods and `TYPE_CHECKING` blocks are not mutated.
 """
 
 from __future__ import annotations
@@ -44,35 +44,35 @@ class Mutant:
     """One change to one module."""
 
     where: str
-    """The function or class, as a dotted name."""
+    """The qualified name of the enclosing function or class."""
     line: int
     what: str
-    """The code before and after."""
+    """A description with the original and the mutated code."""
     source: str
-    """The whole module with the change."""
+    """The source code of the mutated module."""
 
     @property
     def name(self) -> str:
-        """A name that stays the same as long as the surrounding code does."""
+        """An identifier that does not depend on line numbers."""
         return f"{self.where}: {self.what}"
 
 
 def mutants(source: str) -> list[Mutant]:
-    """Every mutant of a module, in line order. Mutants with the same name are numbered."""
+    """Return all mutants of a module in line order. Duplicate names get a numeric suffix."""
     found: list[Mutant] = []
-    alike: Counter[tuple[str, str]] = Counter()
-    for number, (node, where) in enumerate(_places(ast.parse(source))):
+    occurrences: Counter[tuple[str, str]] = Counter()
+    for number, (node, where) in enumerate(_walk(ast.parse(source))):
         for change in _changes(node):
             tree = ast.parse(source)
-            target = [each for each, _ in _places(tree)][number]
+            target = [each for each, _ in _walk(tree)][number]
             before = _text(target)
             replacement = change(target)
             changed = _Replace(target, replacement).visit(tree)
             text = ast.unparse(ast.fix_missing_locations(changed))
             what = f"`{before}` becomes `{_text(replacement)}`"
-            alike[where, what] += 1
-            if alike[where, what] > 1:
-                what += f", {alike[where, what]}"
+            occurrences[where, what] += 1
+            if occurrences[where, what] > 1:
+                what += f", {occurrences[where, what]}"
             found.append(Mutant(where, getattr(node, "lineno", 0), what, text))
     return sorted(found, key=lambda mutant: mutant.line)
 
@@ -86,8 +86,8 @@ class _Replace(ast.NodeTransformer):
         return self._replacement if node is self._target else self.generic_visit(node)
 
 
-def _places(node: ast.AST, where: str = "module") -> Iterator[tuple[ast.AST, str]]:
-    """The nodes that run, each with its function or class."""
+def _walk(node: ast.AST, where: str = "module") -> Iterator[tuple[ast.AST, str]]:
+    """Yield each executable node with the name of its enclosing function or class."""
     for child in _children(node):
         inside = where
         if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
@@ -95,20 +95,20 @@ def _places(node: ast.AST, where: str = "module") -> Iterator[tuple[ast.AST, str
                 continue
             inside = child.name if where == "module" else f"{where}.{child.name}"
         yield child, inside
-        yield from _places(child, inside)
+        yield from _walk(child, inside)
 
 
 def _children(node: ast.AST) -> Iterator[ast.AST]:
-    """The child nodes without annotations, docstrings, decorators, texts and code for the type checker."""
+    """Yield the child nodes, except annotations, docstrings, decorators, f-strings and typing-only code."""
     for name, value in ast.iter_fields(node):
         if name in {"annotation", "returns", "decorator_list", "bases", "type_params"}:
             continue
         for child in value if isinstance(value, list) else [value]:
-            if isinstance(child, ast.AST) and not _is_passive(child):
+            if isinstance(child, ast.AST) and not _is_excluded(child):
                 yield child
 
 
-def _is_passive(node: ast.AST) -> bool:
+def _is_excluded(node: ast.AST) -> bool:
     if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
         return True
     if isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING":

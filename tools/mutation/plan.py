@@ -1,7 +1,7 @@
-"""The modules that decide, and the tests for each: small files first, as the first failure is enough.
+"""The modules to mutate, and the tests to run for each.
 
-A module's name leads to its tests: those of `node/watch.py` are `tests/node/test_watch*.py`. `_ALSO` adds
-tests with other names.
+Tests are found by name: `node/watch.py` is tested by `tests/node/test_watch*.py`. The smallest files run
+first, because pytest stops at the first failure. `_EXTRA_TESTS` lists the modules and their other tests.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _DEVICE: Final = (
     "tests/qdevice/test_withdrawal.py",
     "tests/qdevice/test_schedule.py",
 )
-_ALSO: Final[Mapping[str, tuple[str, ...]]] = {
+_EXTRA_TESTS: Final[Mapping[str, tuple[str, ...]]] = {
     "node/follow.py": ("tests/node/test_watch_timing.py", "tests/node/test_watch.py"),
     "node/announced.py": (
         "tests/node/test_follow.py",
@@ -32,6 +32,7 @@ _ALSO: Final[Mapping[str, tuple[str, ...]]] = {
         "tests/against_corosync/test_reload.py",
     ),
     "node/watch.py": (),
+    "node/sharing.py": ("tests/node/test_watch_shared.py",),
     "ipc/exchange.py": ("tests/ipc/test_requests.py", "tests/ipc/test_connection.py"),
     "ipc/waiting.py": ("tests/ipc", "tests/test_handle.py", "tests/test_teardown.py"),
     "cluster/votes.py": _MODEL,
@@ -52,6 +53,6 @@ def _named_after(module: str) -> list[str]:
 
 
 PLAN: Final[Mapping[str, tuple[str, ...]]] = {
-    module: tuple(dict.fromkeys([*_named_after(module), *also])) for module, also in _ALSO.items()
+    module: tuple(dict.fromkeys([*_named_after(module), *extra])) for module, extra in _EXTRA_TESTS.items()
 }
-"""Paths below votequorum_ipc, with their tests."""
+"""Maps each module's path, relative to votequorum_ipc/, to its tests."""

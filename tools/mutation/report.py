@@ -1,7 +1,6 @@
-"""The outcome of each mutant, by module, and what is known about the survivors.
+"""Summarizes the outcomes of a mutation run by module, and lists the surviving mutants.
 
-Strategy: `judged.toml` lists survivors that need no test, each with the reason. Any other survivor needs a
-test, and counts against the goal.
+`judged.toml` lists the survivors that need no test, with the reasons. All other survivors lower the score.
 """
 
 from __future__ import annotations
@@ -14,54 +13,54 @@ from pathlib import Path
 from typing import Final
 
 from .operators import Mutant
-from .running import Fate
+from .running import Outcome
 
 JUDGED: Final = Path(__file__).parent / "judged.toml"
 
 GOAL: Final = 0.95
-"""The share of mutants that tests must notice, not counting those judged harmless."""
+"""The fraction of mutants that the tests must kill, excluding those judged harmless."""
 
-_COLUMNS: Final = ("noticed", "judged", "to be tested")
+_COLUMNS: Final = ("killed", "harmless", "survived")
 
 
 @dataclass(frozen=True)
 class Result:
-    """The fate of one mutant."""
+    """The outcome of one mutant."""
 
     module: str
     mutant: Mutant
-    fate: Fate
+    outcome: Outcome
 
 
-def judgements() -> dict[tuple[str, str], str]:
-    """Why a survivor needs no test, by module and name."""
+def judgments() -> dict[tuple[str, str], str]:
+    """Return the reason why each harmless mutant needs no test, keyed by module and mutant name."""
     entries = tomllib.loads(JUDGED.read_text()).get("survivor", [])
     return {(entry["module"], entry["mutant"]): entry["why"] for entry in entries}
 
 
-def noticed(results: Iterable[Result]) -> float:
-    """The share of noticed mutants, not counting those judged harmless; 1 if there are none."""
-    known = judgements()
+def score(results: Iterable[Result]) -> float:
+    """Return the fraction of mutants killed, excluding those judged harmless, or 1 if there are none."""
+    known = judgments()
     counted = [each for each in results if (each.module, each.mutant.name) not in known]
-    return sum(each.fate is not Fate.SURVIVED for each in counted) / len(counted) if counted else 1.0
+    return sum(each.outcome is not Outcome.SURVIVED for each in counted) / len(counted) if counted else 1.0
 
 
 def text(results: list[Result], seed: int) -> str:
-    """The report, in Markdown."""
-    known = judgements()
+    """Format the report as Markdown."""
+    known = judgments()
     lines = [f"Seed {seed}.", "", f"| module | mutants | {' | '.join(_COLUMNS)} |", "|---|--:|--:|--:|--:|"]
     for module in dict.fromkeys(each.module for each in results):
         count = Counter(_column(each, known) for each in results if each.module == module)
         cells = [count.total(), *(count[column] for column in _COLUMNS)]
         lines.append(f"| `{module}` | {' | '.join(map(str, cells))} |")
     for each in results:
-        if each.fate is Fate.SURVIVED:
+        if each.outcome is Outcome.SURVIVED:
             why = known.get((each.module, each.mutant.name), "**needs a test**")
             lines += ["", f"`{each.module}` line {each.mutant.line}, {each.mutant.name}: {why}"]
-    return "\n".join([*lines, "", f"Noticed, not counting judged ones: {noticed(results):.1%}"])
+    return "\n".join([*lines, "", f"Mutation score, excluding harmless mutants: {score(results):.1%}"])
 
 
 def _column(result: Result, known: dict[tuple[str, str], str]) -> str:
-    if result.fate is not Fate.SURVIVED:
-        return "noticed"
-    return "judged" if (result.module, result.mutant.name) in known else "to be tested"
+    if result.outcome is not Outcome.SURVIVED:
+        return "killed"
+    return "harmless" if (result.module, result.mutant.name) in known else "survived"

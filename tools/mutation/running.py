@@ -1,8 +1,7 @@
-"""Copies of the tree, and pytest on them.
+"""Runs pytest on a copy of the source tree, so that mutants never touch the working tree.
 
-Strategy: each worker has a copy of the files that git knows, so that mutants never touch the working tree.
-The tests run once without a mutant. That run must succeed, and gives the time limit. A run beyond the limit
-counts as noticed: the mutant hangs.
+The copy contains the files that git tracks. The tests first run without a mutant. That run must pass, and its
+duration determines the timeout. A mutant whose tests time out counts as killed.
 """
 
 from __future__ import annotations
@@ -28,16 +27,16 @@ _TESTS_FAILED: Final = (1, 2)
 """pytest's exit codes for failed tests, and for modules that cannot be imported."""
 
 
-class Fate(Enum):
+class Outcome(Enum):
     """The outcome of a mutant."""
 
-    NOTICED = "noticed"
-    HANGS = "noticed: hangs"
+    KILLED = "killed"
+    TIMED_OUT = "timed out"
     SURVIVED = "survived"
 
 
 class Copy:
-    """A copy of the tree."""
+    """A temporary copy of the source tree."""
 
     def __init__(self, directory: Path) -> None:
         self._root = directory / "tree"
@@ -50,30 +49,34 @@ class Copy:
                 shutil.copy2(ROOT / name, target)
 
     def baseline(self, tests: Sequence[str]) -> float:
-        """Seconds that the tests take without a mutant. Raises `RuntimeError` if they fail."""
+        """Run the tests without a mutant, and return the duration in seconds.
+
+        Raises:
+            RuntimeError: If the tests fail.
+        """
         began = time.monotonic()
         code = self._pytest(tests, None)
         if code != 0:
-            raise RuntimeError(f"pytest {' '.join(tests)} ends with {code} without any mutant")
+            raise RuntimeError(f"pytest {' '.join(tests)} exited with status {code} on the unmodified code")
         return time.monotonic() - began
 
-    def fate(self, module: str, source: str, tests: Sequence[str], limit: float) -> Fate:
-        """Run the tests on a mutant, for at most `limit` seconds."""
+    def outcome(self, module: str, source: str, tests: Sequence[str], timeout: float) -> Outcome:
+        """Run the tests on a mutant, for at most `timeout` seconds."""
         file = self._root / PACKAGE / module
         original = file.read_text()
         file.write_text(source)
         try:
-            code = self._pytest(tests, limit)
+            code = self._pytest(tests, timeout)
         finally:
             file.write_text(original)
         if code is None:
-            return Fate.HANGS
+            return Outcome.TIMED_OUT
         if code not in (0, *_TESTS_FAILED):
-            raise RuntimeError(f"pytest ends with {code}")
-        return Fate.NOTICED if code else Fate.SURVIVED
+            raise RuntimeError(f"pytest exited with unexpected status {code}")
+        return Outcome.KILLED if code else Outcome.SURVIVED
 
-    def _pytest(self, tests: Sequence[str], limit: float | None) -> int | None:
-        """pytest's exit code; None if it exceeds the limit."""
+    def _pytest(self, tests: Sequence[str], timeout: float | None) -> int | None:
+        """Run pytest and return its exit status, or None if it times out."""
         argv = [sys.executable, "-B", "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", *tests]
         environment = {**os.environ, "PYTHONPATH": str(self._root)}
         process = subprocess.Popen(
@@ -85,7 +88,7 @@ class Copy:
             start_new_session=True,
         )
         try:
-            return process.wait(limit)
+            return process.wait(timeout)
         except subprocess.TimeoutExpired:
             return None
         finally:
@@ -93,4 +96,4 @@ class Copy:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
-            remove_files(process.pid)  # of embedded daemons in a run that hung
+            remove_files(process.pid)  # left by embedded daemons if the run timed out

@@ -1,4 +1,4 @@
-"""The operators make the right mutants, and the report judges survivors correctly."""
+"""Tests for the mutation operators, the plan and the report."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import pytest
 
 from .operators import mutants
 from .plan import PLAN
-from .report import Result, noticed, text
-from .running import PACKAGE, ROOT, Fate
+from .report import Result, judgments, score, text
+from .running import PACKAGE, ROOT, Outcome
 
 SOURCE = '''
 def least(values: list[int], other: bool = True) -> int:
@@ -57,8 +57,15 @@ def test_every_planned_module_and_its_tests_exist() -> None:
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-def test_a_survivor_without_a_judgement_needs_a_test() -> None:
+@pytest.mark.parametrize("module", sorted({module for module, _ in judgments()}))
+def test_every_judgment_names_an_existing_mutant(module: str) -> None:
+    existing = {mutant.name for mutant in mutants((ROOT / PACKAGE / module).read_text())}
+    judged = {name for judged_module, name in judgments() if judged_module == module}
+    assert judged - existing == set()
+
+
+def test_a_survivor_without_a_judgment_needs_a_test() -> None:
     mutant = mutants(SOURCE)[0]
-    results = [Result("ipc/waiting.py", mutant, fate) for fate in (Fate.SURVIVED, Fate.NOTICED)]
-    assert noticed(results) == 0.5
+    results = [Result("ipc/waiting.py", mutant, outcome) for outcome in (Outcome.SURVIVED, Outcome.KILLED)]
+    assert score(results) == 0.5
     assert "**needs a test**" in text(results, seed=0)
