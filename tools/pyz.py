@@ -1,4 +1,4 @@
-"""Makes one executable file of a directory into which pip has installed the command: `make pyz`."""
+"""Build a zipapp from a directory into which pip has installed the package. Used by `make pyz`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ main()
 
 
 def pack(directory: Path, file: Path) -> None:
-    """Pack a directory, which gets the file that Python runs first."""
+    """Add `__main__.py` to `directory`, and archive the directory as the executable `file`."""
     (directory / "__main__.py").write_text(_MAIN)
     file.parent.mkdir(exist_ok=True)
     zipapp.create_archive(directory, file, interpreter="/usr/bin/env python3", compressed=True)

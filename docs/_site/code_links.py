@@ -1,8 +1,8 @@
-"""Code in a page that names something of the library becomes a link to its place in the reference.
+"""Turns inline code that names a library object into a link to the API reference.
 
-Strategy: pages are plain Markdown, with names in backticks, so that they read well in the repository. After
-Sphinx has collected the names, each literal that is exactly one of them is wrapped in a reference. A name may
-be written without the package, and with "()" or "await" around it.
+The pages are plain Markdown without Sphinx roles, so that they also read well in the repository. After Sphinx
+has collected the documented objects, each literal that matches one is wrapped in a reference. The name may
+omit the package, and may have a leading "await" or a trailing "()".
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ _PACKAGES: Final = (
     "votequorum_ipc.qdevice.",
     "votequorum_ipc.testing.",
 )
-"""What a name may leave out, the most likely first."""
+"""The prefixes that a name may omit, in lookup order."""
 
 
 def link_code(app: Any, doctree: nodes.document, docname: str) -> None:
-    """A handler of `doctree-resolved`."""
+    """Add the links to a page. This is a handler for Sphinx's `doctree-resolved` event."""
     known = app.env.get_domain("py").objects
     for literal in list(doctree.findall(nodes.literal)):
         name = re.sub(r"^await |^types\.|\(\)$", "", literal.astext())
         if _is_inside(literal, nodes.entry):
-            _let_break(literal)
+            _allow_line_breaks(literal)
         if _is_inside(literal, nodes.reference, nodes.title, nodes.FixedTextElement):
             continue
         entry = next((known[package + name] for package in _PACKAGES if package + name in known), None)
@@ -39,12 +39,12 @@ def link_code(app: Any, doctree: nodes.document, docname: str) -> None:
             reference += literal
 
 
-def _let_break(literal: nodes.literal) -> None:
-    """Long names in tables may break after an underscore or a dot."""
+def _allow_line_breaks(literal: nodes.literal) -> None:
+    """Allow line breaks after underscores and dots, so that long names fit in table cells."""
     name = literal.astext()
     literal.clear()
-    for at, part in enumerate(re.split(r"(?<=[_.])(?=\w)", name)):
-        if at:
+    for index, part in enumerate(re.split(r"(?<=[_.])(?=\w)", name)):
+        if index > 0:
             literal += nodes.raw("", "<wbr>", format="html")
         literal += nodes.Text(part)
 

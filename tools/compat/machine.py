@@ -1,9 +1,9 @@
-"""A cell that boots: its chroot on an emulated machine, with a kernel of that architecture.
+"""Boots a cell's chroot in an emulated machine, with a kernel for the cell's architecture.
 
-Strategy: qemu-user hands system calls to this machine's kernel. A little-endian kernel that adds to a count
-of a big-endian process, as futex(FUTEX_WAKE_OP) does, adds to its wrong end. So the whole chroot becomes the
-initramfs of Debian's kernel, which qemu-system boots. No disk and no network are attached. The console is
-the cell's log, and the report comes out through it, between two marks.
+qemu-user is not sufficient, because it passes system calls to the host kernel. When a little-endian kernel
+increments a counter of a big-endian process, as futex(FUTEX_WAKE_OP) does, it modifies the wrong byte. The
+whole chroot is therefore packed into an initramfs, and qemu-system boots Debian's kernel with it. The machine
+has no disk and no network. Its console goes to the cell's log, and carries the report between two markers.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t devtmpfs dev /dev
 mkdir -p /dev/shm /dev/pts
-for memory in /dev/shm /tmp /run; do mount -t tmpfs tmpfs $memory; done
+for memory in /dev/shm /tmp /run; do mount -t tmpfs tmpfs $memory; result
 mount -t devpts devpts /dev/pts
 ln -sf /proc/self/fd /dev/fd
 ip link set lo up
@@ -76,7 +76,11 @@ class Machine:
         self._initramfs = directory / f"{cell.name}.initramfs"
 
     def make(self) -> None:
-        """Unpack Debian's newest kernel, unless an earlier run has. Raises `CannotMake`."""
+        """Download and unpack Debian's latest kernel, unless it is cached.
+
+        Raises:
+            CannotMake: If a required program is missing, or the kernel cannot be downloaded.
+        """
         for program in (_EMULATORS[self._cell.arch][0], "cpio"):
             if not shutil.which(program):
                 raise CannotMake(f"{program} is not installed")
@@ -91,19 +95,20 @@ class Machine:
         self._apt("apt-get", "update")
         depends = self._apt("apt-cache", "depends", self._cell.kernel)
         if not (newest := re.search(r"Depends: (linux-image-\S+)", depends)):
-            raise CannotMake(f"{self._cell.suite} has no {self._cell.kernel}")
+            raise CannotMake(f"package {self._cell.kernel} not found in {self._cell.suite}")
         self._apt("apt-get", "download", newest[1])
         for package in self._kernel.glob("*.deb"):
             subprocess.run(["dpkg-deb", "--extract", str(package), str(self._kernel)], check=True)
         if not self._images():
-            raise CannotMake(f"{newest[1]} has no kernel")
+            raise CannotMake(f"{newest[1]} contains no kernel image")
 
     def command(
         self, argv: Sequence[str], binds: Mapping[Path, str], environment: Mapping[str, str], report: Path
     ) -> list[str]:
-        """What boots the machine, runs `argv` in /checkout, prints `report` and ends.
+        """Build the initramfs, and return the qemu command line that boots it.
 
-        `binds` are directories of this machine and their places; what is written to them is lost.
+        The guest runs `argv` in /checkout, prints the file `report`, and powers off. `binds` maps host
+        directories to paths in the guest. They are copied, so the guest's changes are discarded.
         """
         checkout = next(source for source, place in binds.items() if place == "/checkout")
         init = checkout / "init"
@@ -125,9 +130,9 @@ class Machine:
         return sorted(self._kernel.glob("boot/vmlinuz-*"))
 
     def _apt(self, *command: str) -> str:
-        # Not as apt's own user, who may not write there.
+        # apt's sandbox user has no write access to the download directory.
         sandbox = ["--option", "APT::Sandbox::User=root"]
-        done = subprocess.run(
+        result = subprocess.run(
             [*command, *sandbox],
             cwd=self._kernel,
             env={"PATH": "/usr/bin:/bin:/usr/sbin:/sbin", "APT_CONFIG": str(self._kernel / "apt.conf")},
@@ -135,13 +140,13 @@ class Machine:
             text=True,
             check=False,
         )
-        if done.returncode:
-            raise CannotMake(f"{shlex.join(command)}: {done.stderr.strip()}")
-        return done.stdout
+        if result.returncode:
+            raise CannotMake(f"{shlex.join(command)}: {result.stderr.strip()}")
+        return result.stdout
 
 
 def init_script(argv: Sequence[str], environment: Mapping[str, str], report: Path) -> str:
-    """The first process of the machine."""
+    """Return the guest's init script."""
     return _INIT.format(
         environment=shlex.join(f"{name}={value}" for name, value in environment.items()),
         command=shlex.join(argv),
@@ -152,11 +157,11 @@ def init_script(argv: Sequence[str], environment: Mapping[str, str], report: Pat
 
 
 def last_report(console: bytes) -> bytes | None:
-    """The last report that a machine printed; None where it ended before."""
+    """Extract the last report from the console output. Return None if it is missing or corrupt."""
     found = re.findall(
         rb"^%s\r?\n(.*?)^%s" % (_BEGIN.encode(), _END.encode()), console, re.MULTILINE | re.DOTALL
     )
     try:
         return gzip.decompress(base64.b64decode(found[-1])) if found else None
     except (ValueError, EOFError, OSError, zlib.error):
-        return None  # the kernel wrote to the console meanwhile
+        return None  # Kernel messages were interleaved with the report.

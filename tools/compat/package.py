@@ -1,8 +1,8 @@
-"""`make deb`: build the Debian package, check it with lintian, install it, and run what it brings.
+"""Build the Debian packages, check them with lintian, then install and test them. Used by `make deb`.
 
-Strategy: one chroot of Debian 13 has what debian/control names under Build-Depends, another one only what the
-finished packages depend on, so a dependency that is not declared fails here. Debian 12's trio (0.22) is too
-old.
+The packages are built in a Debian 13 chroot that contains only the Build-Depends, and installed in another
+that contains only their runtime dependencies, so an undeclared dependency causes a failure. Debian 12 is not
+supported, because its trio (0.22) is too old.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ _TOOLS = ("build-essential", "lintian")
 _RELATION = re.compile(r"^ *([a-z0-9][a-z0-9.+-]+)")
 _LINTIAN = "lintian --allow-root --fail-on error,warning *.changes"
 
-_TRIED = """
+_SMOKE_TEST = """
 set -eu
 dpkg -i /build/*.deb >/dev/null
 cd /
 votequorum-ipc --version
 python3 -c 'import votequorum_ipc.blocking, votequorum_ipc.testing'
-mkfifo /tmp/words
-votequorum-ipc serve --immediate </tmp/words >/tmp/served &
+mkfifo /tmp/commands
+votequorum-ipc serve --immediate </tmp/commands >/tmp/served &
 serve=$!
-exec 3>/tmp/words
-until grep -q 'quorate ' /tmp/served; do sleep 0.1; done
+exec 3>/tmp/commands
+until grep -q 'quorate ' /tmp/served; do sleep 0.1; result
 votequorum-ipc status
 kill $serve
 systemd-analyze verify /usr/lib/systemd/system/votequorum-exporter.service
@@ -51,23 +51,23 @@ man -w votequorum-ipc
 dpkg -r votequorum-ipc python3-votequorum-ipc >/dev/null
 test ! -e /usr/bin/votequorum-ipc
 """
-"""What a user does first, in a network namespace where nothing else listens."""
+"""Exercises the installed packages. It runs in an empty network namespace."""
 
 
 def build_depends(control: str) -> list[str]:
-    """The packages in Build-Depends, without debhelper's virtual ones."""
+    """Return the packages in Build-Depends, except the virtual dh-sequence-* packages."""
     return [name for name in _relations(control, "Build-Depends") if not name.startswith("dh-sequence-")]
 
 
 def _relations(control: str, field: str) -> list[str]:
-    """The packages named in a field of a control file; versions and substitutions are dropped."""
+    """Return the package names in a control field, without versions and substitution variables."""
     found = re.search(rf"^{field}:((?:.*\n)(?: .*\n)*)", control, re.MULTILINE)
     relations = found[1].replace("\n", " ").split(",") if found else []
     return [name[1] for relation in relations if (name := _RELATION.match(relation))]
 
 
 class Builder:
-    """Makes the packages in a directory."""
+    """Builds and tests the packages in a working directory."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -75,27 +75,35 @@ class Builder:
         self._built = directory / "package"
 
     def build(self) -> list[Path]:
-        """Build and check. Raises `CannotMake`."""
+        """Build the packages, run lintian, and return the .deb files.
+
+        Raises:
+            CannotMake: If the build or lintian fails.
+        """
         control = (ROOT / "debian/control").read_text()
-        needs = ["debhelper", "dh-python", *_TOOLS]
-        needs += [name for name in build_depends(control) if name != "debhelper-compat"]
-        chroot = self._chroot("package-build", needs)
+        required = ["debhelper", "dh-python", *_TOOLS]
+        required += [name for name in build_depends(control) if name != "debhelper-compat"]
+        chroot = self._chroot("package-build", required)
         shutil.rmtree(self._built, ignore_errors=True)
         export(self._built / "votequorum-ipc")
         script = f"cd /build/votequorum-ipc && dpkg-buildpackage -us -uc && cd .. && {_LINTIAN}"
-        self._run(chroot, script, "the package cannot be built")
+        self._run(chroot, script, "the package build failed")
         return sorted(self._built.glob("*.deb"))
 
     def install(self, packages: Sequence[Path]) -> str:
-        """Install and run them; what the run printed. Raises `CannotMake`."""
+        """Install the packages, run the smoke test, and return its output.
+
+        Raises:
+            CannotMake: If the installation or the test fails.
+        """
         ours = {package.name.split("_")[0] for package in packages}
-        needs = {"man-db", "systemd"}
+        required = {"man-db", "systemd"}
         for package in packages:
             field = ["dpkg-deb", "--field", str(package), "Depends", "Recommends"]
-            said = subprocess.run(field, capture_output=True, text=True, check=True).stdout
-            needs |= {*_relations(said + "\n", "Depends"), *_relations(said + "\n", "Recommends")}
-        chroot = self._chroot("package-install", sorted(needs - ours))
-        return self._run(chroot, _TRIED, "the package cannot be used")
+            output = subprocess.run(field, capture_output=True, text=True, check=True).stdout
+            required |= {*_relations(output + "\n", "Depends"), *_relations(output + "\n", "Recommends")}
+        chroot = self._chroot("package-install", sorted(required - ours))
+        return self._run(chroot, _SMOKE_TEST, "the smoke test failed")
 
     def _chroot(self, name: str, packages: Sequence[str]) -> Chroot:
         cell = Cell(name, "Debian 13", Way.PACKAGE, (), SUITE, packages=tuple(packages))
@@ -108,7 +116,7 @@ class Builder:
         command = chroot.command(["sh", "-c", script], {self._built: "/build"})
         with self._log.open("a+") as log:
             start = log.seek(0, os.SEEK_END)
-            done = subprocess.run(
+            result = subprocess.run(
                 ["unshare", "--net", *command],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -116,16 +124,16 @@ class Builder:
                 check=False,
             )
             log.seek(start)
-            said = log.read()
-        if done.returncode:
-            raise CannotMake(f"{problem}; see {self._log}:\n{said}")
-        return said
+            output = log.read()
+        if result.returncode:
+            raise CannotMake(f"{problem}; see {self._log}:\n{output}")
+        return output
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tools.compat.package", description=__doc__)
-    parser.add_argument("--directory", type=Path, default=ROOT / ".compat", help="where the chroots are kept")
-    parser.add_argument("--out", type=Path, default=ROOT / "dist", help="where the packages go")
+    parser.add_argument("--directory", type=Path, default=ROOT / ".compat", help="directory for the chroots")
+    parser.add_argument("--out", type=Path, default=ROOT / "dist", help="output directory for the packages")
     arguments = parser.parse_args()
     arguments.directory.mkdir(parents=True, exist_ok=True)
     builder = Builder(arguments.directory.resolve())
