@@ -68,7 +68,7 @@ def register_strategy(
 def fields_of(layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]:
     """Generate the arguments for a layout's `encode`.
 
-    Half of the responses report success, because programs ignore the other fields of an error response.
+    Most responses report success, because programs ignore the other fields of an error response.
 
     Args:
         layout: The message.
@@ -82,7 +82,7 @@ def fields_of(layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStra
     fields = named_fields(layout)
     for name, default in layout.defaults.items():
         if name not in chosen:
-            chosen[name] = st.just(default) | values_of(fields[name])
+            chosen[name] = weighted((3, st.just(default)), (1, values_of(fields[name])))
     return _members(layout.construct, fields, chosen, str(layout))
 
 
