@@ -180,9 +180,9 @@ def _sequences(
         )
     else:
         steps = weighted(
-            (3, _sends(requests, damage=False)),
+            (5, _sends(requests, damage=False)),
             (6, _sends(almost_valid(requests), damage=False)),
-            (2, connects),
+            (4, connects),
             (1, _sends(resized | garbage, damage=False)),
         )
         steps = steps.filter(lambda step: not isinstance(step, Send) or len(step.data) <= buffer_size)

@@ -7,7 +7,7 @@ from typing import Final
 from hypothesis import HealthCheck, Phase, settings
 
 fuzz_settings: Final = settings(
-    max_examples=500,
+    max_examples=1000,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
     # The explain phase would start hundreds of additional processes.
@@ -17,6 +17,6 @@ fuzz_settings: Final = settings(
 )
 """A decorator for tests that call `fuzzing.check_server` or `fuzzing.check_client`.
 
-It runs 500 cases without a deadline, stops at the first bug, and reports one shrunk counterexample. To change
+It runs 1,000 cases without a deadline, stops at the first bug, and reports one shrunk counterexample. To change
 a value, derive new settings: `@settings(fuzz_settings, max_examples=5000)`.
 """
