@@ -194,13 +194,13 @@ class Machines:
 
     def node(self, name: str, transport: Transport = "shm", device: Device | None = None) -> Daemon:
         """Start a single node."""
-        config = Config(transport=transport, device=device)
+        config = Config(transport=transport, device=device, knet=True)
         return self._stack.enter_context(one_node(config, self.directory(name)))
 
     def cluster(self) -> Cluster:
         """Return the shared three-node cluster."""
         if self._cluster is None:
-            whole = cluster(Config(nodes=three_nodes()), self.directory("cluster"))
+            whole = cluster(Config(nodes=three_nodes(), knet=True), self.directory("cluster"))
             self._cluster = self._stack.enter_context(whole)
         return self._cluster
 
