@@ -156,7 +156,9 @@ def test_one_file_runs_by_itself(one_file: Path) -> None:
         assert "Quorate:          Yes" in run("status", "--address", cluster.address(1))
         assert "ha_cluster_corosync_quorate 1.0" in run("exporter", "--once", "--address", cluster.address(1))
     assert "split brain cannot happen" in run("check", "--no-remedies", str(conf))
-    assert "getinfo" in run("demo", "--pace", "0")
+    tour = run("demo", "--pace", "0")
+    assert "getinfo" in tour
+    assert f"{one_file} serve" in tour
     assert run("exporter", "--print", "alerts") == (ROOT / "contrib/monitoring/alerts.yml").read_text()
 
 

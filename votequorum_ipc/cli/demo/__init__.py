@@ -11,6 +11,7 @@ import shlex
 import shutil
 import sys
 import textwrap
+import zipfile
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -127,4 +128,6 @@ def _program_name() -> str:
     python = Path(sys.executable)
     if python.is_relative_to(Path.cwd()):
         python = python.relative_to(Path.cwd())
+    if zipfile.is_zipfile(sys.argv[0]):  # built with `make pyz`
+        return shlex.join([str(python), sys.argv[0]])
     return f"{shlex.quote(str(python))} -m votequorum_ipc"
