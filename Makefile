@@ -121,9 +121,10 @@ docs: man pages
 man: $(VENV)/.installed
 	$(BIN)/python -m sphinx -c docs -b man -t man -d build/doctrees/man --fail-on-warning --keep-going --quiet . build/man
 
-bench: $(VENV)/.installed-bench deps
+bench: $(VENV)/.installed deps
 	tools/with-namespaces $(BIN)/python -m bench $(BENCH_ARGS)
 	tools/with-namespaces $(BIN)/python -m bench.tracing
+	tools/with-namespaces $(BIN)/python -m bench.threads
 	tools/with-namespaces $(BIN)/python -m bench.watcher
 
 format: $(VENV)/.installed

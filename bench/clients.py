@@ -1,8 +1,10 @@
-"""A benchmark client: `python bench/clients.py BACKEND`, with trio, asyncio, blocking, logging or ctypes.
+"""A benchmark client: `python bench/clients.py BACKEND`, for one way of calling corosync.
 
-It reads commands such as "getinfo 500" from standard input, and prints an empty line after each. With `once`
-as the second argument, it makes one call and exits. Each backend imports only what it uses, as a user's
-program would. Only released names are used, so that the same file can measure an earlier commit.
+BACKEND is trio, asyncio, blocking, logging, unlocked or ctypes.
+
+The client reads commands such as "getinfo 500" from standard input, and prints an empty line after each.
+With `once` as the second argument, it makes one call and exits. Each backend imports only what it uses, as a
+user's program would. The same file also measures earlier commits, so it sticks to released names.
 """
 
 from __future__ import annotations
@@ -58,6 +60,20 @@ def blocking() -> Commands:
             vq.trackstop()
 
     return {"getinfo": getinfo, "batch": batch, "connect": connect, "trackstart": trackstart}
+
+
+def unlocked() -> Commands:
+    """The blocking client's coroutines, without the lock that makes it thread-safe."""
+    from votequorum_ipc import Votequorum
+    from votequorum_ipc.ipc.blocking_backend import run_blocking
+
+    vq = run_blocking(Votequorum.initialize())
+
+    def getinfo(count: int) -> None:
+        for _ in range(count):
+            run_blocking(vq.getinfo())
+
+    return {"getinfo": getinfo}
 
 
 def device_and_events() -> Commands:
@@ -217,6 +233,8 @@ def main(backend: str, *once: str) -> None:
         under_trio()
     elif backend == "asyncio":
         under_asyncio()
+    elif backend == "unlocked":
+        serve(unlocked())
     else:
         if backend == "logging":
             import logging

@@ -27,7 +27,7 @@ BACKENDS: Final = ("blocking", "logging", "asyncio", "trio")
 
 CTYPES_COMMANDS: Final = ("getinfo", "connect", "once", "memory")
 
-SLOWER: Final = {"connect": 20, "trackstart": 5, "once": 200}
+SLOWER: Final = {"mcast": 3, "connect": 20, "trackstart": 5, "once": 200}
 """Slow commands are repeated less often than `getinfo`, by these factors."""
 
 
@@ -45,6 +45,7 @@ class Clients:
     ) -> None:
         self._daemon = daemon
         self._argv = {"C": [c_client], "ctypes": _python_client(ROOT, "ctypes")}
+        self._argv["unlocked"] = _python_client(ROOT, "unlocked")
         for backend in BACKENDS:
             self._argv[backend] = _python_client(ROOT, backend)
             if baseline:

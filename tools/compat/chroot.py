@@ -1,6 +1,6 @@
 """A Debian release in a directory: made once, kept for the next run, entered in its own namespaces.
 
-Strategy: mmdebstrap makes the directory, from the mirror that this machine's apt uses. A command runs in a
+mmdebstrap creates the directory, from the mirror that this machine's apt uses. A command runs in a
 private mount namespace whose root is that directory. (pivot_root does that; inside a plain chroot the tests
 could not make mount namespaces themselves.) Python packages come from a directory that this machine fills, so
 nothing inside needs a network.

@@ -1,0 +1,30 @@
+"""`python -m bench.threads`: what thread safety adds to a call in a single-threaded program.
+
+It compares the blocking client with the same coroutines run without the handle's lock.
+"""
+
+from __future__ import annotations
+
+import functools
+import statistics
+
+from .measure import alternate, clients_of_a_daemon
+
+ROUNDS = 40
+CALLS = 960
+
+
+def main() -> None:
+    """Print the median of the per-round ratios."""
+    with clients_of_a_daemon() as clients:
+        sides = {
+            name: functools.partial(clients.run, name, "getinfo", CALLS) for name in ("blocking", "unlocked")
+        }
+        results = alternate(ROUNDS, sides)
+    pairs = zip(results["blocking"], results["unlocked"], strict=True)
+    ratio = statistics.median(locked / unlocked for locked, unlocked in pairs)
+    print(f"getinfo with the handle's lock takes {ratio:.2f} times as long as without")
+
+
+if __name__ == "__main__":
+    main()
