@@ -1,8 +1,9 @@
 """The command-line wrapper that the examples share.
 
-If SIGTERM killed the program, its vote would count until corosync's timeout. The signal therefore cancels the
-device, which withdraws the vote and unregisters. While the callback fails, for example because a directory is
-missing or a server is down, the device does not vote and logs the error once.
+If SIGTERM simply killed the program, corosync would keep counting its vote until the timeout. We therefore
+catch the signal and cancel `run_qdevice`, which withdraws the vote and unregisters the device. If the
+callback keeps failing, for example because a directory is missing or a server is down, the device does not
+vote, and the error is logged once.
 """
 
 from __future__ import annotations

@@ -11,8 +11,8 @@ import signal
 from typing import Final
 
 _REQUIRED_SIGNALS: Final = (signal.SIGTERM, signal.SIGCHLD)
-"""Signals that must not stay ignored. SIGHUP and SIGINT may: `nohup` ignores the former on purpose, and
-shells ignore the latter for background jobs."""
+"""Signals that we restore if the parent ignored them. We leave SIGHUP and SIGINT alone, because `nohup`
+ignores SIGHUP on purpose, and shells ignore SIGINT for background jobs."""
 
 _SYSTEMD_VARIABLES: Final = ("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC")
 

@@ -30,7 +30,7 @@ _STOP_MARGIN: Final = 0.5
 """Seconds by which the supervisor may exceed `Job.stop_within` before it is considered hung."""
 
 _HANDOVER_TIMEOUT: Final = 5.0
-"""Extra seconds for a supervisor that has no children left. It may be running `Job.on_parent_lost`."""
+"""Extra seconds to wait for a supervisor with no children left, which may be running `Job.on_parent_lost`."""
 
 _POLL_INTERVAL: Final = 0.1
 """Seconds between polls of the channel when the event loop cannot watch it."""
@@ -172,7 +172,7 @@ class SupervisedProcess:
     def _handle_supervisor_death(self) -> None:
         self._result = Result(exited=False, returncode=None, stop_error="the supervisor was killed")
         self._reap_supervisor()
-        # A reusable supervisor starts commands without a parent death signal.
+        # A reusable supervisor doesn't set a parent death signal, so we have to kill the command ourselves.
         if self._command_pid is not None:
             send_signal(-self._command_pid, signal.SIGKILL)
 

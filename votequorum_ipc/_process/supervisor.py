@@ -95,7 +95,7 @@ class Result(NamedTuple):
     leftovers: int = 0
     """The number of processes that outlived the command and were terminated."""
     start_error: str = ""
-    """Why the command could not be started. `exited` is true if exec failed, and false if fork did."""
+    """Why the command could not be started. `exited` is true if exec failed, and false if fork failed."""
     stop_error: str = ""
     """Why parts of the command may still be running. Empty if it has stopped completely."""
 
@@ -105,9 +105,9 @@ class NextState(enum.StrEnum):
 
     EXITING = "exiting"
     IDLE = "idle"
-    """It waits for a "start" message."""
+    """Wait for a "start" message."""
     REAPING = "reaping"
-    """It stays until the command's daemons exit. Its parent is pid 1, and would not reap them."""
+    """Wait for the command's daemons to exit. Used if our parent is pid 1, which would not reap them."""
 
 
 def send_message(channel: socket.socket, *message: object) -> None:
@@ -212,7 +212,8 @@ class _Supervisor:
                 return
 
     def _next_state(self) -> NextState:
-        # Exiting hands the remaining children over to init, so that a later timeout does not kill them.
+        # If children remain, we exit so that init adopts them. Otherwise, the timeout of a later run would
+        # kill them too.
         if self._tree.has_children():
             if self._job.keep_daemons and os.getppid() == 1 and not self._parent_died:
                 return NextState.REAPING

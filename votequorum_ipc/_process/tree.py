@@ -21,10 +21,10 @@ from .procfs import own_descendants, own_proc_pid
 Process = subprocess.Popen[bytes]
 
 _MAX_WAIT: Final = 1.0
-"""The maximum timeout for poll(2), in seconds. Its timeout does not count time spent in suspend."""
+"""The maximum timeout for poll(2), in seconds. We keep it short because poll(2) ignores time in suspend."""
 
 _RESCAN_INTERVAL: Final = 0.05
-"""Seconds between scans for remaining processes. A process may fork between a scan and the signal."""
+"""Seconds between scans for remaining processes. We rescan because a process may fork before we signal it."""
 
 
 class ProcessTree:
@@ -70,7 +70,7 @@ class ProcessTree:
         parent = os.getpid()
 
         def prepare_child() -> None:
-            # This only matters if the supervisor is killed, so it may be unavailable.
+            # The parent death signal only matters if the supervisor is killed, so we can do without it.
             with contextlib.suppress(OSError):
                 die_with_parent()
             reset_signal_handlers()
@@ -135,7 +135,8 @@ class ProcessTree:
     def terminate_all(self, kill_deadline: float) -> None:
         """Send SIGTERM to all descendants now, and SIGKILL at `kill_deadline`. Wait until all have exited.
 
-        Without /proc or a subreaper, only the process group of each running command is certain to be found.
+        If /proc is missing or we are not a subreaper, we may miss descendants that have left the process
+        group of a running command.
         """
         if not self._finds_all_descendants:
             for process in list(self._running.values()):
@@ -172,7 +173,7 @@ class ProcessTree:
         return True
 
     def _session_members(self, session: int) -> list[int]:
-        """Return the members of a session as arguments for kill(2): its leader's group, and other pids."""
+        """Return kill(2) targets for a session: the leader's process group, and each member outside it."""
         members = []
         # timeout(1) and shells with job control put their children into separate process groups.
         for pid in self.descendants():

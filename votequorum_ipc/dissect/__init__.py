@@ -49,7 +49,8 @@ _MUTATING_REQUESTS: Final = frozenset(
 )
 
 _MAX_SHOWN_BYTES: Final = 40
-"""Longer data is summarized by its size and its first ASCII string, which identifies Pacemaker's messages."""
+"""For longer data, we show only the size and the first ASCII string. That string is enough to identify
+Pacemaker's messages."""
 
 _ASCII_STRING: Final = re.compile(rb"[ -~]{12,60}")
 
@@ -64,7 +65,7 @@ def describe(message: Layout, data: bytes) -> str:
 
     Args:
         message: The layout of the message.
-        data: The bytes of the message. Malformed data is described as such and does not raise.
+        data: The bytes of the message. If they are malformed, the description says so. No error is raised.
 
     Returns:
         For example, "getinfo(nodeid 1)" for a request, "OK, quorate, 3 of 4 votes" or "NOT_EXIST" for a

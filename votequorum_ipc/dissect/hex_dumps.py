@@ -1,6 +1,7 @@
 """Parses plain hex and hex dumps.
 
-Each line is recognized on its own. Offsets show where a new dump starts and how many rows a `*` replaces.
+We detect the format of each line separately. The offsets tell us where a new dump starts, and how many rows a
+`*` stands for.
 """
 
 from __future__ import annotations
@@ -266,7 +267,7 @@ def _is_mostly_digits(text: str) -> bool:
 
 
 def _guess_base(digits: str, expected: int) -> int:
-    """Return the base in which `digits` is the expected offset, or 16. od also prints octal and decimal."""
+    """Guess the base of an offset by comparing it with `expected`. od can also print octal and decimal."""
     for base in (16, 8, 10):
         if _parse_offset(digits, base) == expected:
             return base

@@ -10,7 +10,7 @@ from typing import Final
 from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, iter_lines, line_error
 
 _MIN_MESSAGE_SIZE: Final = 16
-"""The size of a request header. Shorter strings are skipped, such as libqb's one-byte notifications."""
+"""The size of a request header. We skip shorter strings, such as libqb's one-byte notifications."""
 
 _SIZE_FIELD: Final = slice(8, 12)
 

@@ -20,7 +20,7 @@ class Certificates:
         certificate: Path of the certificate chain.
         key: Path of the private key.
         client_ca: Path of the CA certificates. If given, clients must present a certificate.
-        warn: Called with a message if changed files cannot be loaded.
+        warn: Called with a message if the files have changed but cannot be loaded.
 
     Raises:
         OSError: If a file cannot be loaded.
@@ -57,7 +57,7 @@ class Certificates:
     def _file_versions(self) -> list[tuple[int, ...]] | None:
         """Return a value that changes whenever a file is modified or replaced.
 
-        Returns None if a file is a pipe or a device, which can be read only once.
+        If a file is a pipe or a device, we can read it only once, so we return None to prevent a reload.
         """
         versions: list[tuple[int, ...]] = []
         for path in (self._certificate, self._key, self._client_ca):

@@ -1,8 +1,10 @@
 """Defines the metrics, and extracts their samples from an `Overview`.
 
-An unknown value has no sample. "Not quorate" is therefore 0, whereas "unknown" is an absent sample with
-`ha_cluster_scrape_success` set to 0. Labels hold only stable IDs and names; anything that changes with a
-membership or a reload is a value. Five names come from the corosync collector of ha_cluster_exporter.
+If a value is unknown, we export no sample for it. For example, `quorate` is 0 if the node has no quorum. If
+quorum is unknown, `quorate` is absent and `ha_cluster_scrape_success` is 0.
+
+Labels hold only stable IDs and names. Anything that changes with the membership or on a reload is exported as
+a value instead. Five metric names come from the corosync collector of ha_cluster_exporter.
 """
 
 from __future__ import annotations

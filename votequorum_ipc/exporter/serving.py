@@ -1,8 +1,10 @@
 """Publishes the metrics over HTTP, or in a file that is rewritten periodically.
 
 trio accepts connections, handles TLS and disconnects slow clients. The standard library parses each request,
-and `prometheus_client` generates the response. Scrapes that arrive during a query share the next query, so if
-corosync hangs, no scrape waits for more than two timeouts, regardless of the number of clients.
+and `prometheus_client` generates the response.
+
+All scrapes that arrive while we are querying corosync share the next query. If corosync hangs, a scrape
+therefore waits for at most two timeouts, no matter how many clients there are.
 """
 
 from __future__ import annotations
@@ -60,7 +62,7 @@ class Poller:
         self.registry.register(CorosyncCollector(lambda: self._latest, ring_id=ring_id))
 
     async def poll(self) -> Overview:
-        """Return an overview that was requested after this call. Concurrent callers share one query."""
+        """Return the result of a query that began after this call. Concurrent callers share one query."""
         called_at = trio.current_time()
         async with self._lock:
             if self._polled_at < called_at:
@@ -189,7 +191,7 @@ async def write_forever(poller: Poller, path: Path, interval: float, warn: Calla
     """Write the metrics to a file every `interval` seconds.
 
     The file is removed on exit, and whenever it cannot be updated (on a full disk, for example). Otherwise
-    node_exporter would keep serving stale values, including a quorum that may have been lost.
+    node_exporter would keep serving stale values, and could report quorum after it has been lost.
 
     Raises:
         OSError: If the first write fails. Later failures are passed to `warn` and retried.

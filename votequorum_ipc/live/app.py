@@ -115,7 +115,8 @@ class LiveApp(App[None]):
         scenes: Iterator[str] | None = None,
         clock: ScreenClock | None = None,
     ) -> None:
-        # With NO_COLOR, textual drops ANSI colors but turns its own into grays, some too dark to read.
+        # If NO_COLOR is set, textual turns its own colors into grays, and some of those are too dark to read.
+        # It drops ANSI colors entirely, so we use those instead.
         super().__init__(ansi_color=bool(os.environ.get("NO_COLOR")) or None)
         self.timeline = Timeline()
         self.displayed = INITIAL_VIEW
@@ -137,7 +138,7 @@ class LiveApp(App[None]):
     # --- Updates ---
 
     async def _watch(self, observer: Observer) -> None:
-        """Watch quorum until cancelled. Links are polled in a separate task, so that they cannot delay it."""
+        """Watch quorum until cancelled. Links are polled in another task, so they can't delay updates."""
         async with observer, asyncio.TaskGroup() as tasks:
             self.update_view(await observer.watcher.current())
             tasks.create_task(self._poll_links(observer))
@@ -146,7 +147,7 @@ class LiveApp(App[None]):
                     async with asyncio.timeout(self.poll_interval):
                         view = await anext(observer.watcher)
                 except TimeoutError:
-                    # Some changes cause no notification, and the displayed view must stay fresh.
+                    # Poll as well, because some changes send no notification and the view would go stale.
                     view = await observer.watcher.current()
                 self.update_view(view)
 

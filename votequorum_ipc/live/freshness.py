@@ -1,6 +1,7 @@
 """Decides whether a view is recent enough to be displayed as the current state.
 
-Only the age of the view matters. This covers a frozen daemon, a stuck watcher and a suspended process alike.
+We check only the age of the view. That way, it doesn't matter whether the daemon is frozen, the watcher is
+stuck or this process was suspended.
 """
 
 from __future__ import annotations

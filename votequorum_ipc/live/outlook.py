@@ -1,4 +1,4 @@
-"""Predicts the effect of the failure of a node or of the quorum device."""
+"""Predicts what would happen to quorum if a node or the quorum device failed."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def _verdict(survives: bool) -> str:
 
 
 def _remaining_votes(status: ClusterStatus, node_id: int) -> str:
-    """Describe the votes that would remain. Empty unless quorum depends on node votes alone."""
+    """Describe the votes that would remain, or return "" if quorum depends on more than node votes."""
     info = status.info
     if info is None or info.qdevice_votes or info.flags & CONFIGURED_FLAGS:
         return ""

@@ -53,7 +53,7 @@ LEGEND: Final = Text(" " * 10 + "█ quorate   x not quorate   ? unknown   · no
 _MAX_REASON_LINES: Final = 2
 
 _LATE_AFTER: Final = 2 * POLL_INTERVAL + 0.5
-"""The age, in seconds, above which the heading shows how old the view is."""
+"""If the view is older than this many seconds, the heading shows its age."""
 
 _MIN_COUNTS_WIDTH: Final = 20
 """Columns reserved for the vote counts, so that the bar keeps its length when they change."""
@@ -120,7 +120,7 @@ def _bar_lengths(info: NodeInfo, length: int) -> tuple[int, int, int]:
 
 
 def reason(view: QuorumView, width: int) -> Lines:
-    """Render the margin if the partition is quorate, or else why quorum is lost or unknown."""
+    """Render the margin if the partition is quorate. Otherwise, explain why quorum is lost or unknown."""
     if view.status is None:
         text = f"Why     retrying: {why(view)}"
     elif view.state is QuorumState.QUORATE:

@@ -1,7 +1,7 @@
 """Saves the whole timeline as an SVG image and as JSON.
 
-The files are created exclusively, so saving never overwrites a file or follows a symbolic link. If a name is
-taken, a number is appended.
+The files are created with O_EXCL, so saving never overwrites a file or follows a symbolic link. If a file
+name is taken, we append a number to it.
 """
 
 from __future__ import annotations

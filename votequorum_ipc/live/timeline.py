@@ -1,7 +1,7 @@
 """A bounded history of changes and quorum states.
 
-An interval without responses is recorded as an UNKNOWN period. It starts at the last successful query, so a
-gap is never attributed to the previous state.
+If corosync stops responding, we record an UNKNOWN period. The period starts at the last successful query, so
+the timeline never shows the previous state as lasting through the gap.
 """
 
 from __future__ import annotations
@@ -64,13 +64,14 @@ class Timeline:
         self._tracker.state = QuorumState.UNKNOWN
         text = "quorum unknown: no response from corosync"
         self._add(notice("unknown", text, Severity.UNKNOWN, error=None), since)
-        # `since` is the time of the last query, and the last period may have started with its response.
+        # `since` is when the last query was sent. The last period may have started later, when the response
+        # arrived, and the periods must stay in order.
         if self.periods:
             since = max(since, self.periods[-1].since)
         self._enter(QuorumState.UNKNOWN, since)
 
     def record_links(self, links: Sequence[Link] | None, statistics: Statistics | None, at: float) -> None:
-        """Record link changes, token losses and scheduling misses. All three require statistics."""
+        """Record link changes, token losses and scheduling misses. Does nothing if `statistics` is None."""
         if statistics is None:
             return
         if links is not None:

@@ -40,8 +40,8 @@ class Command:
         On timeout or cancellation, every process that the command started is terminated. If the command exits
         on its own, daemons that it started in new sessions keep running.
 
-        If the event loop was blocked until well past the timeout, a success may be outdated, so the command
-        is run again.
+        If the command succeeded but the event loop was blocked until well past the timeout, the result may be
+        outdated. In that case, the command is run again.
         """
         while True:
             timeout = min(self._timeout, _TIME_FRACTION * view.time_left)

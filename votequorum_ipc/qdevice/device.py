@@ -57,11 +57,11 @@ class View:
 class QuorumDevice:
     """An async context manager that registers this node's quorum device, and unregisters it on exit.
 
-    Exiting normally takes at most two seconds, even if corosync is not responding. If the task is cancelled
-    while the registration is pending, exiting first waits for it to complete, for up to 80 seconds.
-    `left_behind` lists any state that could not be removed.
+    Exiting usually takes at most two seconds, even if corosync is not responding. However, if the task is
+    cancelled while the registration is pending, the device first waits up to 80 seconds for the registration
+    to complete. `left_behind` lists any state that could not be removed.
 
-    If the daemon exits, every method raises `Library`. Enter the device again to register it again.
+    If the daemon exits, every method raises `Library`. To register again, re-enter the context manager.
 
     Args:
         name: The device's name, 1 to 254 bytes. It must be the same on all nodes, because corosync supports
@@ -145,8 +145,8 @@ class QuorumDevice:
         A decision is due immediately after registration and after each membership change.
 
         Args:
-            interval: Otherwise, the seconds between the start of two decisions. It is limited to a third of
-                quorum.device.timeout.
+            interval: Seconds between the start of two decisions while the membership is stable. It is limited
+                to a third of quorum.device.timeout.
         """
         with move_on_after(self._schedule.due(interval) - current_time()):
             await self.changed()
@@ -180,19 +180,20 @@ class QuorumDevice:
         Unless this is called again, the vote expires after quorum.device.timeout.
 
         Args:
-            vote: True to vote. False withdraws the vote immediately, and is never too late.
-            view: The view that the decision was based on. The default is the membership at the end of the
-                last call to `next_view` or `cast`, or of entering the device. A simple loop therefore never
-                votes for a membership that formed during its decision.
+            vote: True to vote, or False to withdraw the vote immediately. False is sent even if it is late.
+            view: The view that the decision was based on. By default, the vote applies to the membership that
+                was current when `next_view`, `cast` or `__aenter__` last finished. This keeps a simple loop
+                from voting for a membership that formed while it was deciding.
 
         Raises:
             MessageError: The membership has changed. Decide again.
             Timeout: The vote may be outdated, and was not sent. Either the deadline has passed, or `view` was
                 given and the vote was delayed by more than a second, for example by a blocked event loop.
-            TryAgain: The daemon remained busy until then.
+            TryAgain: The daemon remained busy until the deadline.
             NotExist: The device was unregistered.
             InvalidParam: The device was replaced, or renamed on any node.
-            Access: The configuration does not allow a device. It was reloaded, or could not be read earlier.
+            Access: The configuration does not allow a device. Either it has been reloaded, or it could not be
+                read during registration.
         """
         if not isinstance(vote, bool):
             raise TypeError(f"vote must be a bool, got {vote!r}")
@@ -203,10 +204,10 @@ class QuorumDevice:
         try:
             await self._poll(vote, voting_round)
         finally:
-            # After an error too, the caller's next decision applies to the current membership.
+            # Even if the poll failed, the caller's next decision applies to the current membership.
             self._round = self._schedule.current_round(current_time())
         self._schedule.timeouts = await self._settings.refresh()
-        # If cmap did not respond during registration, a missing model is detected only now.
+        # If cmap did not respond during registration, this is our first chance to notice a missing model.
         await self._check_has_votes(voting_round.deadline)
 
     async def rename(self, name: str) -> None:
@@ -291,7 +292,7 @@ class QuorumDevice:
             raise await self._handle_rejection(error) from None
 
     async def _request_registration(self) -> None:
-        # The flag deliberately stays set on cancellation.
+        # If we are cancelled, the flag must stay set, because corosync may still process the request.
         self._registering = True
         try:
             await self._votequorum.qdevice_register(self._name)
@@ -337,7 +338,8 @@ class QuorumDevice:
 
     async def _poll_once(self, vote: bool, voting_round: Round) -> None:
         await self._votequorum.dispatch(DispatchFlags.ALL)
-        # No other task may run between these checks and the request, because it could block the event loop.
+        # Don't yield between these checks and the request. Another task could block the event loop, and the
+        # checks would then be outdated.
         now = current_time()
         if not self._schedule.is_current(voting_round):
             raise MessageError(
@@ -355,7 +357,7 @@ class QuorumDevice:
         self._info_at_rejection = None
 
     async def _fetch_current_ring(self) -> None:
-        """Request a new nodelist notification after corosync rejected our ring id, in case one was lost."""
+        """Request the current ring. If corosync rejected our ring id, we may have missed an event."""
         with contextlib.suppress(Exist):
             await self._votequorum.trackstart()
         await self._votequorum.dispatch(DispatchFlags.ALL)
@@ -383,8 +385,9 @@ def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     conflict = f"cannot register quorum device {name!r}: {info.qdevice_name!r} is registered"
     if InfoFlags.QDEVICE_REGISTERED in info.flags:
         return f"{conflict} on this node; use that name, or run votequorum-ipc qdevice unregister first"
-    # A node forgets the name only when the last device in its own partition is unregistered, and it sends
-    # the name to all others at each membership change (message_handler_req_exec_votequorum_qdevice_reg).
+    # A node forgets the name only when the last device in its own partition is unregistered. Until then, it
+    # sends the name to all other nodes at each membership change (see
+    # message_handler_req_exec_votequorum_qdevice_reg).
     return (
         f"{conflict} on another node, or was when that node crashed or was partitioned; use that name, or "
         "unregister it there. If no node has it any more, start and stop a device with that name while all "

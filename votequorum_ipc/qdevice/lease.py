@@ -1,8 +1,8 @@
 """A vote callback that grants the device's vote to one partition at a time.
 
-A store outside the cluster holds a numbered record that names the lease holder. The holder writes the next
-number at each decision, as a heartbeat. A node that sees no new number for a while takes over the lease, and
-then waits until all votes for the previous holder have expired before it votes.
+A store outside the cluster holds a numbered record that names the lease holder. At each decision, the holder
+writes a record with the next number, as a heartbeat. If another node sees no new record for a while, it takes
+over the lease. It does not vote until all votes for the previous holder have expired.
 
 The protocol compares only durations measured on one node, so clocks need not be synchronized. A lease is
 never released, no matter how its holder exits.
@@ -93,9 +93,10 @@ class Lease:
     node takes it over after `silence` seconds. That node's partition starts voting once the old votes have
     expired, `View.vote_life` seconds later (42 with corosync's default timeouts).
 
-    The guarantee covers completed membership changes only. While a change is in progress, `getinfo` still
-    reports the previous vote and quorum, and a flapping link can prolong that indefinitely. Base decisions on
-    `watch_quorum`, which reports `UNKNOWN` during that time, and stop when it does so for too long.
+    This guarantee holds only after a membership change has completed. While a change is in progress,
+    `getinfo` still reports the previous vote and quorum, and a flapping link can prolong the change
+    indefinitely. Applications should therefore use `watch_quorum`, which reports `UNKNOWN` during a change,
+    and stop their work if the state stays `UNKNOWN` for too long.
 
     Args:
         store: A directory that all nodes share, or a `LeaseStore`.
@@ -198,8 +199,8 @@ class LeaseDirectory:
     async def _run_in_thread(self, function: Callable[[], T]) -> T:
         """Call a function in a new thread.
 
-        Cancellation abandons the thread, and the next call waits for it. A hung file system therefore ties up
-        only one thread.
+        If we are cancelled, the thread keeps running, and the next call waits for it to finish. A hung file
+        system therefore ties up only one thread.
         """
         result: concurrent.futures.Future[T] = concurrent.futures.Future()
 

@@ -4,8 +4,8 @@ corosync knows whether a device votes, but not why, and it does not detect two p
 device name. Each device therefore has two files in a state directory: a lock file that is locked while the
 process runs, and a JSON file that is replaced atomically after each ballot.
 
-The reader treats the JSON file as untrusted input. It only tests the lock, because acquiring it could prevent
-a device from starting.
+The reader treats the JSON file as untrusted input. It tests the lock without acquiring it, because holding
+the lock even briefly could prevent a device from starting.
 """
 
 from __future__ import annotations
@@ -126,9 +126,9 @@ def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[C
 
 @contextlib.contextmanager
 def recording(name: str, address: Address) -> Iterator[Callable[[Ballot], None] | None]:
-    """Like `open_recorder` for the default state directory, but yield None instead of failing.
+    """Call `open_recorder` with the default state directory. If that fails, yield None.
 
-    `qdevice run` opens the recorder itself, so finding it locked is not an error.
+    It is not an error if the file is already locked, because `qdevice run` opens the recorder itself.
     """
     directory = runtime_directory()
     if directory is None or isinstance(address, socket.socket):

@@ -7,10 +7,10 @@ information:
     the callback times out                  do not poll, so the vote expires at corosync's timeout
     the membership changes                  cancel the callback, and call it again for the new ring
     the daemon exits                        reconnect and register again, with backoff
-    a reload disallows devices              the same
+    a reload disallows devices              reconnect and register again, with backoff
 
-A timeout is not reported as False, because an unresponsive device is better considered dead: corosync then
-does not wait for it during membership changes.
+We don't poll with False after a timeout, because it is better for corosync to consider an unresponsive device
+dead. corosync does not wait for a dead device during membership changes.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ Vote = Callable[[View], Awaitable[bool] | bool]
 """A vote callback: a function that takes a `View` and returns whether the device votes.
 
 An async function is cancelled at the view's deadline. A regular function must not block. If the callback has
-a `reason` attribute, it is used as the reason of the `Ballot`.
+a `reason` attribute, its value becomes `Ballot.reason`.
 """
 
 OnBallot = Callable[[Ballot], None]
@@ -73,10 +73,10 @@ async def run_qdevice(
     asyncio.run(run_qdevice("shared-disk", vote))  # or trio.run(run_qdevice, "shared-disk", vote)
     ```
 
-    `vote` is called periodically, and immediately after each membership change, which also cancels a call in
-    progress. It must return a bool within `View.time_left`. An exception or any other value withdraws the
-    vote. A True result that cannot be sent within one second, for example because another task blocks the
-    event loop, is discarded.
+    `vote` is called periodically, and immediately after each membership change. If the membership changes
+    during a call, that call is cancelled. `vote` must return a bool within `View.time_left`. If it raises an
+    exception or returns anything else, the vote is withdrawn. If it returns True but the vote cannot be sent
+    within one second, for example because another task blocks the event loop, the result is discarded.
 
     On cancellation, the device is unregistered and its vote withdrawn. If the daemon exits, or a reload of
     corosync.conf disallows devices, this function waits and registers the device again.
@@ -139,7 +139,8 @@ class _VotingLoop:
                         view = await device.next_view(self._interval)
                         self._report(await self._run_round(view))
             except Access as error:
-                # If the device has worked before, a reload disallowed it, and another may allow it again.
+                # If the device has worked before, a configuration reload must have disallowed it. We keep
+                # retrying, because a later reload may allow it again.
                 if not self._has_polled:
                     raise
                 self._report(Ballot(None, str(error)))

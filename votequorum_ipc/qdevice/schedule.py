@@ -2,8 +2,8 @@
 
 corosync allows `timeout` between two polls, and `sync_timeout` between a membership change and the first poll
 with the new ring id. A device that misses either limit loses its vote until it polls again, so a decision
-must finish somewhat earlier. corosync does not wait for a device that it considers dead, so such a device has
-a full `timeout` for its decision.
+must finish somewhat before the limit. If corosync already considers the device dead, it is not waiting for a
+poll, and we allow the decision a full `timeout`.
 
 The caller passes in all times, in seconds on one monotonic clock.
 """
@@ -77,7 +77,7 @@ class Schedule:
             self._expires_at = now + self.timeouts.sync_timeout
 
     def on_poll(self, sent: float) -> None:
-        """Record an accepted poll. corosync restarted its timer no earlier than `sent`."""
+        """Record that corosync accepted a poll. We assume that its timer restarted at the send time."""
         self._expires_at = sent + self.timeouts.timeout
 
     def is_alive(self, now: float) -> bool:
@@ -85,7 +85,7 @@ class Schedule:
         return now < self._expires_at
 
     def due(self, interval: float) -> float:
-        """Return when the next decision is due. In a new ring, that time is in the past."""
+        """Return when the next decision is due. After a ring change, it is due immediately."""
         return self._round_started_at + min(interval, self.timeouts.timeout / MIN_POLLS_PER_TIMEOUT)
 
     def start_round(self, now: float) -> Round:

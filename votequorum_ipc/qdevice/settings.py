@@ -1,8 +1,8 @@
 """Read the quorum device settings of corosync.conf through cmap.
 
-cmap does not respond while the nodes synchronize, and they may be waiting for this device's next poll. Reads
-therefore have a short timeout. If a read fails, the previous values (initially the defaults) stay in effect
-until the retry after the next poll.
+cmap does not respond while the nodes synchronize, and the nodes may be waiting for this device's next poll.
+Reads therefore have a short timeout. If a read fails, we keep the previous values (initially the defaults)
+and read again after the next poll.
 
 See votequorum(5), and `votequorum_readconfig` in corosync 3.1.7 for the configurations that exclude a device.
 """
@@ -38,7 +38,8 @@ class Settings:
     """The most recently read quorum device settings.
 
     Args:
-        address: The address of votequorum. If cmap cannot be derived from it, the defaults apply.
+        address: The address of votequorum. If the address of cmap cannot be derived from it, the default
+            settings are used.
         server_uids: The users that the server may run as.
     """
 

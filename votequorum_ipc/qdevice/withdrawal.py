@@ -1,8 +1,8 @@
 """Remove a quorum device's state from corosync on shutdown, and report what could not be removed.
 
-Two things outlive a device's connection: its registration with the vote, and the master_wins setting. Each is
-removed in a separate step with its own timeout, so that one failure does not prevent the next step. Failures
-are logged instead of raised, because another exception may be propagating.
+corosync keeps two things after a device disconnects: the registration, including its vote, and the
+master_wins setting. We remove each in a separate step with its own timeout, so that the second step runs even
+if the first fails. Failures are logged instead of raised, because another exception may be propagating.
 
 See votequorum_qdevice_unregister(3), votequorum_qdevice_master_wins(3) and corosync's exec/votequorum.c.
 """
@@ -25,7 +25,7 @@ STEP_TIMEOUT: Final = 1.0
 """The timeout for each step, in seconds."""
 
 REGISTRATION_TIMEOUT: Final = 20.0
-"""Seconds to wait for a pending registration. After a node failure, it completes only in the next ring."""
+"""Seconds to wait for a pending registration. If a node has failed, corosync must form a new ring first."""
 
 _MASTER_WINS_REMAINS: Final = "master_wins remains enabled on this node, and applies to the next device"
 _VOTE_REMAINS: Final = "corosync counts its vote until quorum.device.timeout expires"
@@ -69,7 +69,8 @@ async def withdraw(
 
 async def _wait_for_registration(votequorum: Votequorum) -> None:
     """Wait until a cancelled registration has completed or failed."""
-    # Any request works as a barrier: the connection holds it back until the registration has its response.
+    # The connection doesn't send another request until the response to the registration has arrived, so we
+    # can wait for that response by making any request.
     with move_on_after(REGISTRATION_TIMEOUT), contextlib.suppress(CsError):
         await votequorum.getinfo()
 
@@ -77,7 +78,7 @@ async def _wait_for_registration(votequorum: Votequorum) -> None:
 async def _run_step(
     step: Callable[[Votequorum], Awaitable[None]], votequorum: Votequorum, connect: Connect
 ) -> str:
-    """Run one step. Return an error message if its state remains in corosync, otherwise an empty string."""
+    """Run one step. Return an error message if it left state behind in corosync, or "" if it didn't."""
     with move_on_after(STEP_TIMEOUT):
         try:
             try:

@@ -114,9 +114,10 @@ class SupervisedCommand:
             self._process.stop_without_supervisor()
 
     def _handle_result(self, result: Result) -> None:
-        """Record the result of a run, and raise `StopFailed` or `CommandExited` if it calls for that."""
+        """Record the result of a run, and raise `StopFailed` or `CommandExited` if appropriate."""
         supervisor_lost = bool(result.stop_error) and result.returncode is None
-        if not supervisor_lost:  # Otherwise `close` must finish the job.
+        # If the supervisor is lost, keep the handle so that `close` can terminate the remaining processes.
+        if not supervisor_lost:
             self._process = None
         if result.stop_error:
             raise StopFailed(result.stop_error) from None

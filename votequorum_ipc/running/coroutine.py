@@ -1,7 +1,8 @@
 """Run an async function only while the node is quorate, under trio or asyncio.
 
-An event loop can only cancel a function, which may ignore the cancellation or block the loop. A kernel timer
-therefore kills the process if the work overruns its deadline. Nothing in the process can delay that.
+An event loop cannot force a function to stop: the function may ignore the cancellation or block the loop. We
+therefore set a kernel timer that kills the process if the work overruns its deadline. Nothing in the process
+can delay the timer.
 """
 
 from __future__ import annotations
@@ -143,7 +144,7 @@ def _create_timer(signum: int) -> KillTimer:
 
 
 def _report(action: Action, reason: str) -> None:
-    # Python prints warnings even if logging is not configured, so a program never waits silently.
+    # Python prints warnings even if logging is not configured, so the user always sees why we are waiting.
     level = logging.INFO
     if action in (Action.WAIT, Action.STOP):
         level = logging.WARNING

@@ -54,7 +54,8 @@ class LockGroup:
         length = len(os.fsencode(name))
         if not 0 < length <= _MAX_NAME_LENGTH or "\0" in name:
             raise InvalidParam(f"lock name must be 1 to {_MAX_NAME_LENGTH} bytes without NUL, got {name!r}")
-        # Validate the address early. `sibling` rejects a socket object, which reaches only one service.
+        # Validate the address early. `sibling` rejects a socket object, because we need several services and
+        # a socket is connected to only one.
         for service in ("cpg", "quorum", "cmap"):
             locate(service, cast("str | None", sibling(address, service)))
         self._group_name = _GROUP_PREFIX + name
@@ -138,7 +139,8 @@ class LockGroup:
                 # Only members receive this event, so the first one reports our own join.
                 self._joined = True
             elif isinstance(event, CpgTotemConfchg):
-                # The quiet period must not start before the join, as earlier messages are not delivered.
+                # We don't receive messages that were sent before we joined, so the quiet period must not
+                # start until then.
                 if self._joined:
                     contender.on_ring(event.ring_id, boottime())
             else:

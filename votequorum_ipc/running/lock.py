@@ -71,9 +71,10 @@ class LockPermit:
         """See `Permit`.
 
         Raises:
-            InvalidParam: The configuration is unsafe for a lock, or the holder uses another `stop_within`.
-            Access: corosync rejects this user on the first connection.
-            Security: The server runs as an untrusted user on the first connection.
+            InvalidParam: The configuration is unsafe for a lock, or the holder uses a different
+                `stop_within`.
+            Access: The first connection failed because corosync rejects this user.
+            Security: The first connection failed because the server runs as an untrusted user.
         """
         await checkpoint()
         if self._group.current is None:
@@ -88,7 +89,7 @@ class LockPermit:
             await self._step()
 
     async def release(self, *, final: bool) -> None:
-        """See `Permit`. A final release waits until the group has been notified, if connected."""
+        """See `Permit`. If `final` and we are connected, wait until the group has been notified."""
         self._last_permission = None
         self._contender.on_work_stopped(boottime(), final=final)
         if not final:
@@ -164,7 +165,8 @@ class LockPermit:
                 unsafe_reason = ""
             if unsafe_reason:
                 unsafe_reason += "; or use --fenced if lost nodes are fenced"
-                # With a device, the problem may go away as soon as the device registers.
+                # If a quorum device is configured, this isn't fatal, because the configuration may become
+                # safe once the device registers.
                 if not self._has_read_terms and not terms.device:
                     self._contender.fatal_error = unsafe_reason
             self._contender.terms = terms

@@ -67,9 +67,10 @@ class Permit(Protocol):
 class QuorumPermit:
     """A `Permit` that allows the work to run while this node is quorate.
 
-    Each quorate response extends the deadline by the duration of a normal failover. If corosync hangs or
-    restarts, or a membership change is in progress, the work continues for at most that long. Only a
-    confirmed loss of quorum stops it immediately.
+    Each time a query confirms quorum, the deadline becomes the time of that query plus the duration of a
+    normal failover. If corosync hangs or restarts, or a membership change is in progress, the work continues
+    until that deadline at the latest. The work is stopped immediately only if corosync reports that quorum is
+    lost.
 
     A restarted corosync is not quorate until it has found the other nodes. That does not count as a loss of
     quorum.

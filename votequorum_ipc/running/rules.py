@@ -1,8 +1,8 @@
 """The protocol of a cluster-wide lock, as a state machine with no I/O and no clock.
 
 The right to run the work is a lease, which the holder renews by multicasting to a CPG group. Another member
-may claim the lock only after a quiet period. That period is long enough for any lease that the member does
-not know about to expire, and for its work to stop.
+may claim the lock only after a quiet period. If there is a holder that this member cannot see, the quiet
+period is long enough for that holder's lease to expire and its work to stop.
 
 * A message counts only if it is delivered in the ring in which it was sent, and votequorum has declared that
   ring quorate.
@@ -17,15 +17,16 @@ not know about to expire, and for its work to stop.
 * A STOPPED message from the last holder seen in the current ring releases the lock immediately.
 
 Two nodes never hold the lock at the same time, because any two quorate rings share a node. The token of the
-holder's ring visited that node after the last confirmed message was sent, so the other ring was formed later.
-Its members then waited longer than it takes for the lease to expire and the work to stop. Within one ring,
-all members receive the same messages in the same order.
+holder's ring visited the shared node after the holder sent its last confirmed message, so the other ring must
+have formed later. The members of the other ring then waited longer than it takes for the lease to expire and
+the work to stop. Within one ring, all members agree on the winner, because they receive the same messages in
+the same order.
 
-Two rings may share only a quorum device. Both can then count its vote for `Terms.device` seconds, so the
-quiet period is extended by that time. In addition, a corosync that was frozen still counts a vote that has
-long expired. With a device, all members therefore send heartbeats, and after a slow echo no message is
-confirmed for `Terms.device` seconds. A member that has just joined cannot detect an earlier freeze, so it
-does not trust STOPPED messages yet.
+With a quorum device, two quorate rings may have no node in common. Both can count the device's vote for up to
+`Terms.device` seconds, so the quiet period is extended by that time. In addition, a corosync that was frozen
+may still count a vote that expired long ago. To detect this, all members send heartbeats. If an echo is slow
+to arrive, the member confirms no messages for `Terms.device` seconds. A member that has just joined cannot
+know whether corosync was frozen earlier, so it does not trust STOPPED messages at first.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ class Terms:
     """The timing parameters of a lock, in seconds."""
 
     lease: float
-    """How long the work may run after a confirmed message. Longer than a normal membership change."""
+    """How long the work may run after a confirmed message. This outlasts a normal membership change."""
     stop_within: float
     """How long the work may take to stop."""
     device: float = 0.0
@@ -83,7 +84,7 @@ class Message:
 
     kind: MessageKind
     id: str
-    """The sender's member id, which is unique to each start of a member."""
+    """The sender's member id. A member gets a new id each time it starts."""
     ring: RingId | None
     """The sender's ring, or None if unknown."""
     sent: float
@@ -111,7 +112,7 @@ class _RingState:
     holders: dict[str, int] = dataclasses.field(default_factory=dict)
     """The node id of each member that reports holding the lock, in delivery order.
 
-    There are several if two quorate partitions have merged, and the first one keeps the lock.
+    There can be several holders after two quorate partitions merge. The first one keeps the lock.
     """
     released: bool = False
     """Whether the last holder has sent STOPPED."""
@@ -131,7 +132,7 @@ class _RingState:
         self.holders.setdefault(member, node)
 
     def record_unknown_holder(self, now: float) -> None:
-        """Assume that another member may start the work now, as after its claim."""
+        """Assume that another member may start the work now, for example because it claimed the lock."""
         self._restart_quiet_period(now)
         self.holders.clear()
 
@@ -183,7 +184,7 @@ class Contender:
         self._quorum_decision: tuple[RingId, bool] | None = None
         self._ring_state: _RingState | None = None
         self._was_quorate = False
-        """Whether this connection has seen quorum. A restarted corosync has none until it finds its peers."""
+        """Whether we have had quorum since connecting. A restarted corosync must find its peers first."""
         self._last_event_at = now
         self._distrust_until = -math.inf
 
@@ -260,7 +261,7 @@ class Contender:
         self._update_ring_state(now)
 
     def on_message(self, message: Message, node: int, now: float) -> None:
-        """Handle a message from the group, including the echo of this member's own."""
+        """Handle a message from the group, which may be the echo of one that we sent."""
         self._detect_freeze(now)
         if message.kind is MessageKind.STOPPED:
             self._handle_stopped(message.id, now)
@@ -287,7 +288,7 @@ class Contender:
         self._send_state(now)
 
     def set_unsafe(self, reason: str) -> None:
-        """Give up the lock because the configuration cannot guarantee exclusion. "" allows claims again."""
+        """Give up the lock because the configuration is unsafe. An empty `reason` allows claims again."""
         self._unsafe_reason = reason
         if reason:
             self._withdraw_claim()
@@ -312,7 +313,7 @@ class Contender:
             self._send_state(now)
 
     def _send_state(self, now: float) -> None:
-        """Queue a message with the current state. It is repeated, as corosync may drop messages silently."""
+        """Queue a message with our state. We send it repeatedly, because corosync may silently drop it."""
         self._apply_terms(now)
         if self.deadline is not None and now >= self.deadline:
             self._drop_lease("the lease expired because the cluster did not respond in time")
@@ -338,7 +339,8 @@ class Contender:
     def _apply_terms(self, now: float) -> None:
         """Adapt to reduced timeouts: shorten the lease, and forget the terms of silent peers.
 
-        A peer that has been silent for its own quiet period within one quorate ring has stopped its work.
+        If a peer has been silent for its own quiet period within one quorate ring, its work has stopped, so
+        its terms no longer matter.
         """
         if self.deadline is not None:
             self.deadline = min(self.deadline, now + self.terms.lease)
@@ -366,7 +368,8 @@ class Contender:
         if self.terms.device and now - message.sent > FREEZE_THRESHOLD:
             self._distrust_quorum(now)
 
-        # The first echo in a ring and a winning claim are confirmed without waiting for the next tick.
+        # If this is the first echo in a ring, or our claim has just won, we send the confirming message
+        # immediately instead of waiting for the next tick.
         confirm_immediately = state.last_echo is None
         if message.kind is MessageKind.HOLD:
             state.record_holder(self.id, node, now)
@@ -385,7 +388,7 @@ class Contender:
             self._send_state(now)
 
     def _handle_confirmed(self, message: Message, state: _RingState, now: float) -> None:
-        """Renew or acquire the lease: every node of the ring was present after `message` was sent."""
+        """Renew or acquire the lease, now that the token has visited every node since `message` was sent."""
         deadline = message.sent + min(message.terms.lease, self.terms.lease)
         if self.deadline is not None:
             if now < self.deadline:

@@ -42,9 +42,10 @@ Report = Callable[[Action, str], None]
 
 
 class Interrupted(Exception):
-    """Raised by work that could not start, or that its watchdog stopped. It is restarted when permitted.
+    """Raised if the work could not start, or its watchdog stopped it.
 
-    The message is the reason, or empty if the work has already logged it.
+    The work is restarted when the permit allows. The exception's message gives the reason, and is empty if
+    the work has already logged the reason itself.
     """
 
 
@@ -142,7 +143,7 @@ class _PermitTracker:
         self.interrupted = True
 
     async def _renew_until_revoked(self) -> Permission:
-        """Extend the deadline for as long as the work may run. Return the permission that ends it."""
+        """Keep extending the deadline. Once the work must stop, return a `Permission` that says why."""
         while True:
             with move_on_after(max(self._deadline - boottime(), 0)) as timeout:
                 permission = await self._permit.next_permission()

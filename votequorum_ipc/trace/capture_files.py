@@ -1,4 +1,4 @@
-"""The file format underneath recordings: writes pcap, and reads pcap and pcapng with dpkt."""
+"""Low-level file I/O for recordings. We write pcap ourselves, and read pcap and pcapng with dpkt."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MAX_PACKET_SIZE: Final = 262_144
 """Wireshark rejects a file with a larger packet of this link type, regardless of the snapshot length."""
 
 MAX_READ_SIZE: Final = 1 << 25
-"""Maximum size of a packet when reading. Format version 1 did not split large messages."""
+"""Maximum packet size when reading. It is larger because format version 1 did not split large messages."""
 
 # See pcap-savefile(5).
 _FILE_HEADER: Final = struct.Struct("=IHHiIII")
@@ -96,7 +96,7 @@ def _open_decompressed(path: Path) -> Iterator[io.BufferedReader | gzip.GzipFile
 
 
 def _normalize_timestamp(timestamp: float | Decimal) -> float:
-    """Round to microseconds, so that the result does not depend on the format."""
+    """Round to microseconds, so that pcap and pcapng files give the same timestamps."""
     if not 0 <= timestamp < _MAX_TIMESTAMP:
         raise ValueError(f"timestamp out of range: {timestamp}")
     seconds, microseconds = divmod(round(timestamp * _MICROSECONDS), _MICROSECONDS)
@@ -104,7 +104,7 @@ def _normalize_timestamp(timestamp: float | Decimal) -> float:
 
 
 class _StrictReader:
-    """A file wrapper for dpkt, which trusts the lengths in the file and does not notice short reads."""
+    """Checks lengths and short reads on behalf of dpkt, which trusts the file and checks neither."""
 
     def __init__(self, file: io.BufferedIOBase) -> None:
         self._file = file

@@ -3,9 +3,10 @@
 Responses carry no request id, but they arrive in request order. The response ring is read before the request
 ring, so the request for every new response has already been seen.
 
-Matching by order must start at a moment when no request is in flight; `_find_idle_point` looks for one. The
-same is needed to resynchronize after messages were overwritten. The last responses before that point belong
-to the last requests before it, and requests whose responses were overwritten are reported as lost.
+To match by order, we have to start at an idle point, which is a moment when no request is in flight. We also
+need an idle point to resynchronize if messages were overwritten before we read them. Working backwards from
+the idle point, we pair the last response with the last request, and so on. If a request's response has been
+overwritten, we report the call as lost.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from .messages import Client, Seen, SeenCall, SeenEvent, Trouble, message_name
 from .ring import WatchedRing
 
 _IDLE_POINT_SAMPLES: Final = 200
-"""Number of samples in `_find_idle_point`. They take about as long as ten calls of a fast client."""
+"""Number of samples in `_find_idle_point`. A fast client makes about ten calls in the time they take."""
 
 _MAX_PENDING: Final = 10_000
 """Maximum number of requests without a response. Only a misbehaving client exceeds it."""
@@ -33,7 +34,7 @@ _STALL_REPORT_FACTOR: Final = 10
 _NEARLY_FULL: Final = 0.9
 
 _DEFERRED_CALLS: Final = {"qdevice_register", "tryshutdown", "reload_config"}
-"""Calls whose response waits for the cluster. While one is in flight, the rings look idle."""
+"""Calls that corosync responds to only after consulting the cluster. The rings look idle in the meantime."""
 
 
 class _PendingRequest(NamedTuple):
@@ -151,7 +152,9 @@ class WatchedConnection:
 
         matched = min(len(requests), len(responses))
         if requests and self._request_name(requests[-1]) in _DEFERRED_CALLS:
-            matched = 0  # The last request may still be in flight, so the alignment is unknown.
+            # The last request may still be in flight, so we don't know which response belongs to which
+            # request.
+            matched = 0
         lost = len(requests) - matched
         if not is_first_poll and (lost or new_requests is None):
             # This is a lower bound, because the ring may have wrapped several times.
@@ -170,7 +173,7 @@ class WatchedConnection:
         for _ in range(_IDLE_POINT_SAMPLES):
             written, read = self._requests.pointers()
             current = _IdlePoint(written, self._responses.write_pointer())
-            # corosync had consumed the last request, and has since written a response.
+            # True if corosync had read the last request at the previous sample, and has responded since.
             has_responded = (
                 previous is not None
                 and previous.requests == current.requests

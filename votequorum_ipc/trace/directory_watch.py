@@ -24,8 +24,9 @@ class DirectoryEvent(NamedTuple):
 class DirectoryWatch:
     """Watches a directory for the lifetime of the process.
 
-    If inotify is unavailable, because of a seccomp filter or the limit fs.inotify.max_user_instances, `read`
-    compares directory listings instead. That misses entries which only exist between two calls.
+    inotify may be unavailable because of a seccomp filter or the fs.inotify.max_user_instances limit. In that
+    case, `read` compares directory listings, and misses any entry that is created and deleted between two
+    calls.
     """
 
     def __init__(self, path: str) -> None:

@@ -1,12 +1,13 @@
 """Detects new connections and opens their ring files.
 
-`corosync-quorumtool -e 3` is connected for about two milliseconds, after which its files are deleted. An open
-file descriptor keeps them readable. To open them in time, a helper process does nothing but wait for new
-directories in /dev/shm, at a real-time priority below that of corosync. It passes the file descriptors to the
-tracer, and exits when the tracer or corosync does.
+Connections can be very short: `corosync-quorumtool -e 3` is connected for about two milliseconds, and then
+its ring files are deleted. We can still read the files afterwards if we opened them in time. A helper process
+therefore does nothing but wait for new directories in /dev/shm, at a real-time priority below corosync's. It
+opens the files and passes the file descriptors to the tracer. It exits when the tracer or corosync does.
 
-The files belong to the client and are untrusted: symlinks are not followed, and FIFOs and devices are not
-read. Any user can create files in /dev/shm, so the helper limits its CPU use by sleeping as long as it works.
+The files belong to the client and are untrusted, so we don't follow symlinks or read FIFOs and devices. Any
+user could keep the helper busy by creating files in /dev/shm. To limit its CPU use, the helper sleeps for as
+long as it works.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ _DIRECTORY_POLL_INTERVAL_MS: Final = 10
 """How often /dev/shm is listed if inotify is unavailable."""
 
 _SEND_BUFFER_SIZE: Final = 16384
-"""Limits the queue to the tracer to about twenty connections. Each keeps up to 3 MiB of memory alive."""
+"""Allows about twenty connections to queue up for the tracer. Each one pins up to 3 MiB of memory."""
 
 _MAX_MESSAGE_SIZE: Final = 1 << 16
 

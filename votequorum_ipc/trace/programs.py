@@ -12,7 +12,7 @@ _MAX_ANCESTORS: Final = 3
 
 
 def program(pid: int) -> Program:
-    """Describe a process. Fields that cannot be read, for example because it has exited, are left empty."""
+    """Describe a process. Fields are left empty if they can't be read, such as after the process exits."""
     arguments = _read_proc(pid, "cmdline").rstrip("\0").split("\0")
     name = _comm(pid)
     executable = arguments[0].rpartition("/")[2]

@@ -1,7 +1,7 @@
 """Recordings of a trace, as capture files that Wireshark can also open.
 
 Each packet consists of `HEADER` and a payload. A call is stored as a request packet that is directly followed
-by its response packet. A PROGRAM packet describes the process that the next packets with its pid belong to.
+by its response packet. A PROGRAM packet describes a process, and applies to later packets with the same pid.
 `dissect/wireshark.lua` decodes the same format.
 
 Version 2 of the format added the flags and the call number, in bytes that are zero in version 1.
@@ -50,7 +50,7 @@ class PacketFlags(enum.IntFlag):
     MORE_FRAGMENTS = 1
     """The payload continues in the next packet."""
     CONTINUATION = 2
-    """The payload continues that of the previous packet."""
+    """The payload is continued from the previous packet."""
     ANSWERED = 4
     """A response to this request was recorded."""
 

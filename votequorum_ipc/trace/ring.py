@@ -1,11 +1,11 @@
 """Reads a libqb ring buffer passively, while two other processes use it.
 
-New data is copied with `pread`. The write pointer is then read again to check whether the writer may have
-wrapped around and overwritten that data in the meantime. Nothing is mapped or written, so the two processes
-are not affected, and corrupt or truncated files cause at worst a `MessageError` here.
+We copy new data with `pread`, and then read the write pointer again to check whether the writer may have
+wrapped around and overwritten the data in the meantime. We never map or write the files, so the two processes
+are not affected. At worst, a corrupt or truncated file makes us raise `MessageError`.
 
-A message stays in the ring until it is overwritten. The consumer clears the size in the chunk header, but the
-message header also contains the size. See lib/ringbuffer.c in libqb.
+A message stays in the ring until it is overwritten. The consumer clears the size in the chunk header, but we
+can still get the size from the message's own header. See lib/ringbuffer.c in libqb.
 """
 
 from __future__ import annotations
@@ -41,10 +41,11 @@ _COMPLETE_MAGICS: Final = (
 _MIN_MESSAGE_SIZE: Final = 16
 
 _MAX_RING_SIZE: Final = 1 << 24
-"""Larger rings are rejected. Those of corosync are slightly larger than 1 MiB."""
+"""Larger rings are rejected. corosync's rings are slightly larger than 1 MiB."""
 
 _MAX_RESYNC_ATTEMPTS: Final = 1000
-"""Maximum number of chunk boundaries that `history` tries. Payload data can look like a chunk header."""
+"""Maximum number of starting points that `history` tries. It may need several, because payload data can look
+like a chunk header."""
 
 
 class WatchedRing:
@@ -125,7 +126,7 @@ class WatchedRing:
         return messages
 
     def history(self, end: int) -> list[bytes]:
-        """Return the intact messages before position `end`, and continue reading from there."""
+        """Return the intact messages before position `end`. The next `take` starts at `end`."""
         self.position = end
         raw = self._copy(end, end)
         start = _align(self._possibly_overwritten(end))

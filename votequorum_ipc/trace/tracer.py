@@ -1,7 +1,7 @@
 """Traces all connections of one corosync.
 
-An observer is not notified of new messages, so the rings are polled, more frequently while there is traffic.
-The tracer sleeps at least as long as it works, which limits it to half a CPU regardless of the clients.
+Nothing notifies us of new messages, so we poll the rings, and poll faster while there is traffic. The tracer
+sleeps for at least as long as it works, so it uses at most half a CPU no matter how busy the clients are.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _IDLE_AFTER: Final = 0.1
 _STALL_CHECK_INTERVAL: Final = 0.1
 
 _FLOW_CONTROL_THRESHOLD: Final = 0.2
-"""Seconds after which flow control is reported."""
+"""Report flow control if it lasts longer than this many seconds."""
 
 
 class Tracer:
@@ -66,11 +66,11 @@ class Tracer:
 
     @property
     def uses_inotify(self) -> bool:
-        """False if short connections may be missed because inotify is unavailable. Valid after a `poll`."""
+        """Whether inotify is in use. If not, we may miss short connections. Valid after the first `poll`."""
         return self._discovery.uses_inotify
 
     def poll(self) -> list[Seen]:
-        """Wait for up to one polling interval, and return everything since the previous call."""
+        """Wait for up to one polling interval, and return the records seen since the previous call."""
         records: list[Seen] = []
         closed = set()
         for change in self._discovery.wait(self._poll_interval()):
