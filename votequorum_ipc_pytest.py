@@ -1,7 +1,8 @@
 """The pytest plugin, which provides fixtures for simulated clusters.
 
-pytest imports this module in every test run of an environment that has the package installed. It therefore
-lives outside the package, and imports the simulator (and with it trio) only when a fixture is requested.
+Once the package is installed, pytest imports this module in every test run, even for unrelated projects. To
+keep that import cheap, the module lives outside the package, and only imports the simulator and trio when a
+fixture is requested.
 """
 
 from __future__ import annotations

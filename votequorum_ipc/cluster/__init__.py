@@ -8,16 +8,18 @@
 
 `config` defines the options, `corosync_conf` reads them from a file, and `rules` interprets them as
 votequorum does. `cluster` joins nodes into rings, `membership` carries their multicasts, and `detection`
-times their failures. `node` is one process, and `votes` calculates its quorum. `multicasts`, `requests`,
-`vsf_quorum` and `groups` handle messages from other nodes and from clients. The reference is corosync 3.1.7.
+decides when a failure is noticed. `node` models one corosync process, and `votes` calculates its quorum.
+`multicasts`, `requests`, `vsf_quorum` and `groups` handle messages from other nodes and from clients. The
+reference is corosync 3.1.7.
 
 The model reproduces these quirks of corosync:
 
 - A node whose id exceeds all known ids is listed before the last node, not after it.
 - A quorum device is listed with state 0, and outlives the connection that registered it.
-- A device's votes are expected from the start, even if it is not registered.
+- A device's votes count toward the expected votes from startup, even if the device is not registered.
 - With expected_votes_tracking, the configured expected_votes are ignored.
-- last_man_standing checks for the lowest node even if another node breaks ties.
+- last_man_standing checks whether the node with the lowest id is present, even if the tie breaker is a
+  different node.
 - The quorum service's trackstop succeeds without a preceding trackstart.
 - The quorum is truncated to 8 bits, so 600 votes require 45 instead of 301.
 - master_wins stays enabled on a node after its device is unregistered.
@@ -28,8 +30,8 @@ It does not reproduce these bugs of corosync 3.1.7:
 - expected_votes_tracking writes to a closed file descriptor, which stores nothing or overwrites another file.
   The model keeps the value in `Disk`, as votequorum(5) describes.
 - A 255-byte device name without a NUL causes an abort or an over-read. The model returns INVALID_PARAM.
-- A device message from an unknown node causes an abort, and so would wait_for_all on a quorate node. The
-  model ignores the message.
+- A device message from an unknown node causes an abort. The model ignores the message.
+- wait_for_all would cause an abort on a node that is already quorate.
 - The fields of an error response contain uninitialized data. In the model the value is None.
 
 docs/embedded-daemon.md lists the differences between a simulated cluster and a real one.

@@ -7,9 +7,9 @@ in the same order. The method returns everything that was sent to clients. Three
 - With a `Latency`, multicasts stay in flight until `advance` or `settle` delivers them.
 - With `detection_delay`, nodes take as long as corosync to notice a failure (see `detection`).
 
-A ring id consists of the lowest member's id and a sequence number that exceeds the highest one seen by any
-member by four. A starting node continues from its stored sequence number. Its first ring contains only
-itself, as with knet, whose links come up after the node does.
+A ring id consists of the lowest member's id and a sequence number. A new ring takes the highest sequence
+number that any of its members has seen, and adds four. A starting node continues from its stored sequence
+number. It is alone in its first ring, because knet's links only come up after the node has started.
 
 Source: exec/totemsrp.c and exec/sync.c of corosync 3.1.7.
 """
@@ -38,7 +38,10 @@ _SERVICES_BEFORE_VOTEQUORUM = 3
 """The number of services that synchronize before votequorum: cmap, cpg and quorum."""
 
 _SHUTDOWN_LEGS = 10
-"""The duration of a clean shutdown, in multicast legs. This is long enough for the announcement to arrive."""
+"""The duration of a clean shutdown, as a multiple of `Latency.leg`.
+
+This is long enough for the other nodes to receive the announcement that the node is leaving.
+"""
 
 Outputs = list[tuple[Conn, Output]]
 """The responses and events sent to clients, in order."""
@@ -47,9 +50,9 @@ Outputs = list[tuple[Conn, Output]]
 def usually_speaks_first(members: tuple[int, ...]) -> int:
     """Return the index of the member that typically sends first when votequorum synchronizes a new ring.
 
-    The others follow in id order, as the token circulates. Each service that synchronizes earlier moves the
-    starting point back by one member. This matched all observed rings of up to 6 nodes and most larger ones
-    (see `tests/against_corosync/test_on_real.py`).
+    The others follow in id order, as the token circulates. Each service that synchronizes before votequorum
+    moves the starting point back by one member. In runs against real corosync, this rule held for all rings
+    of up to 6 nodes and for most larger ones (see `tests/against_corosync/test_on_real.py`).
     """
     return -_SERVICES_BEFORE_VOTEQUORUM % len(members)
 
@@ -67,8 +70,8 @@ class Cluster:
 
     Attributes:
         disks: Each node's persistent state, by node id. A test may modify it while the node is down.
-        speaks_first: Overrides `usually_speaks_first` for the rings with the given members. With a
-            `latency`, the delays determine the order instead.
+        speaks_first: Maps the members of a ring to the index of the member that sends first, overriding
+            `usually_speaks_first`. With a `latency`, the delays determine the order instead.
 
     Raises:
         ConfigurationError: If corosync would not start with `config`.
@@ -143,10 +146,10 @@ class Cluster:
         """Start nodes. Nodes that are already up are ignored.
 
         Raises:
-            ConfigurationError: If corosync would not start with a configuration that was reloaded.
+            ConfigurationError: If `reload` has installed a configuration with which corosync would not start.
         """
         self._check_ids(nodeids)
-        # Deriving the rules is linear in the cluster size, so nodes with the same configuration share them.
+        # Deriving the rules takes time linear in the cluster size, so we only do it once per configuration.
         if self._startup_rules.config is not self.config and set(nodeids) - self.nodes.keys():
             self._startup_rules = effective_rules(self.config)
         for nodeid in sorted(set(nodeids) & self._leaving.keys()):
@@ -168,7 +171,7 @@ class Cluster:
     def leave(self, *nodeids: int) -> Outputs:
         """Shut nodes down cleanly. Nodes that are already down are ignored, and paused ones resume first.
 
-        With a latency, the nodes stop shortly after the others have received the announcement.
+        With a latency, the nodes keep running briefly, so that the others can learn that they are leaving.
         """
         self._check_ids(nodeids)
         leaving = sorted(set(nodeids) & self.nodes.keys())
@@ -278,7 +281,9 @@ class Cluster:
         return self._take_outputs()
 
     def reconfigure(self, nodeid: int, config: ClusterConfig) -> Outputs:
-        """Change the configuration of one running node until the next `reload`, as a write to its cmap does.
+        """Change the configuration of one running node, as a write to its cmap does.
+
+        The change lasts until the next `reload`.
 
         Raises:
             ConfigurationError: If a number is out of range.
@@ -347,7 +352,10 @@ class Cluster:
         return earliest
 
     def _step(self, instant: float) -> None:
-        """Process the first kind of event that is due: deliveries, shutdowns, a timer, or a detection."""
+        """Advance the clock to `instant`, and process one kind of event that is due.
+
+        Deliveries take priority, followed by shutdowns, timers, and finally failure detection.
+        """
         self._clock.now = int(instant)
         arriving = [membership for membership in self._memberships() if membership.next_due() <= instant]
         if arriving:
@@ -475,7 +483,7 @@ class Cluster:
         return sorted(distinct, key=lambda membership: membership.members)
 
     def _update_rings(self) -> None:
-        """Bring the rings in line with the network, as far as the nodes have detected its state."""
+        """Update the rings to reflect the network changes that the nodes have detected so far."""
         if self.detection_delay or self._paused:
             self._stall_broken_rings()
         for members in self._reachable_groups():
@@ -511,7 +519,7 @@ class Cluster:
                 self._detector.start(nodeid)
 
     def _can_form_ring(self, members: tuple[int, ...]) -> bool:
-        """Return whether nodes that can reach each other have stopped waiting for unreachable peers."""
+        """Return whether these nodes can form a ring now, or must keep waiting for an unreachable peer."""
         if not self.detection_delay:
             return True
         awaited: set[int] = set()
@@ -522,7 +530,7 @@ class Cluster:
         return any(self._detector.deadline(nodeid) <= self._clock.now for nodeid in members)
 
     def _repair(self, membership: Membership) -> None:
-        """Continue a stalled ring whose members are all reachable again."""
+        """Restart a stalled ring whose members are all reachable again."""
         if any(self._detector.has_lost_token(nodeid) for nodeid in membership.members):
             self._form_ring(membership.members)
             return

@@ -54,7 +54,7 @@ class Option(NamedTuple):
     absent: Any
     """The value of the field if the file does not set the key."""
     least: int = 0
-    """The minimum of a numeric value. The maximum is `MAX_UINT32`."""
+    """The minimum value, if the key is numeric. The maximum is always `MAX_UINT32`."""
     at_start: bool = False
     """Whether votequorum reads the key only at startup. Such keys are read-only in cmap."""
 
@@ -76,7 +76,7 @@ class NodeConfig:
         nodeid: The node's id.
         votes: Its `quorum_votes`.
         name: Its name. A simulated daemon reports it, but it does not affect quorum.
-        addresses: Its address on each link, indexed by link number; "" for a link that it does not have.
+        addresses: Its address on each link, indexed by link number. Missing links are "".
     """
 
     nodeid: int
@@ -116,7 +116,7 @@ class ClusterConfig:
     Args:
         nodes: The node list.
         expected_votes: The expected votes. The default is the sum of the nodes' votes.
-        wait_for_all: By default, enabled if `two_node` is.
+        wait_for_all: Defaults to the value of `two_node`.
         last_man_standing_window: The delay before expected votes are lowered, in milliseconds.
         auto_tie_breaker: A `TieBreaker`, or node ids in order of precedence.
         device: The quorum device, if there is one.

@@ -4,8 +4,8 @@ A node is added when its first message arrives. It is never removed, only marked
 an entry with id 0, which is never a member. As in votequorum, notifications list the other nodes by id and
 the local node last.
 
-Every node needs the members' totals for every message it receives. Maintaining the totals incrementally lets
-a cluster of hundreds of nodes start within seconds.
+A node needs the members' vote totals each time it receives a message. We update the totals incrementally
+instead of recomputing them, so that a cluster of hundreds of nodes can start within seconds.
 """
 
 from __future__ import annotations
@@ -76,7 +76,10 @@ class NodeDatabase:
         expected_votes: int | None = None,
         flags: int | None = None,
     ) -> bool:
-        """Update an entry and the totals. Fields other than `flags` must not be assigned directly.
+        """Update an entry and the totals.
+
+        Always use this method to change an entry, or the totals will be wrong. Only `flags` may be assigned
+        directly.
 
         Returns:
             True if any field changed.

@@ -1,8 +1,8 @@
-"""Failure detection: when the nodes of a broken ring give up on it.
+"""Failure detection: how long the nodes take to notice that their ring is broken.
 
 A ring breaks when a member crashes, hangs or becomes unreachable. The other members notice only when the
-token timeout expires. They then wait for the missing member for the consensus timeout before they form a new
-ring. Until that happens they keep reporting the old membership and the old quorum state.
+token timeout expires. They then wait until the consensus timeout expires, in case the missing member returns,
+before they form a new ring. Until then they keep reporting the old membership and the old quorum state.
 
 If the ring is repaired before the token timeout, nobody notices. If it is repaired later, the same members
 form a new ring immediately.
@@ -51,7 +51,11 @@ class FailureDetector:
         self._token_deadlines.pop(nodeid, None)
 
     def resume(self, nodeid: int, paused_at: int) -> None:
-        """Account for a pause: if the token timer expired during it, the consensus timer only starts now."""
+        """Adjust a node's timers after it has been paused.
+
+        If the token timer expired during the pause, the node only notices that now, so its consensus timer
+        starts now too.
+        """
         deadline = self._token_deadlines.get(nodeid)
         if deadline is not None and paused_at < deadline < self._clock.now:
             self._token_deadlines[nodeid] = self._clock.now

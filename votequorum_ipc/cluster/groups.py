@@ -4,8 +4,8 @@ Joins, leaves and messages are multicasts, so all nodes of a partition see them 
 knows the processes of all nodes. When a new ring forms, the nodes exchange their local process lists to find
 out which processes have left or joined.
 
-A client that has left a group still receives its events and cannot join again, because corosync keeps the
-client's state until it disconnects.
+A client that has left a group still receives the group's events and cannot join again, because corosync keeps
+a client's state until the client disconnects.
 
 Source: exec/cpg.c of corosync 3.1.7.
 """

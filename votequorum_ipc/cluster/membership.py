@@ -1,15 +1,15 @@
 """A totem ring and its in-flight multicasts.
 
 Totem puts all multicasts of a ring into one total order. Every node receives them in that order, but not at
-the same time. A `Latency` determines how long a packet takes to be ordered, and then to reach each node. It
-is stateless and derives each delay from a seed and the packet number, so a copy of a cluster behaves like the
-original. Without a `Latency`, multicasts are delivered immediately.
+the same time. A `Latency` determines how long a packet takes to get its place in the order, and then to reach
+each node. A `Latency` has no state: it derives each delay from a seed and the packet number, so a copy of a
+cluster behaves like the original. Without a `Latency`, multicasts are delivered immediately.
 
 The ring keeps one ordered list of packets and each node's position in it. A node receives all packets that
 are due in a single step, which keeps rings with hundreds of nodes fast.
 
-A new ring replaces the old one. Nodes that move to the new ring together first deliver every packet that one
-of them has sent or delivered; the other in-flight packets are lost.
+When a group of nodes moves from one ring to a new one, they first catch up with each other. If any of them
+has sent or delivered a packet, all of them deliver it. The other in-flight packets are lost.
 
 Source: extended virtual synchrony, as implemented by the recovery in exec/totemsrp.c of corosync 3.1.7.
 """
@@ -38,20 +38,21 @@ _HASH_RANGE = 2**64
 """The number of distinct `hash()` values, half of which are negative."""
 
 _TRIM_THRESHOLD = 100
-"""The number of delivered packets that may accumulate while others are still in flight."""
+"""While packets are in flight, we let this many delivered packets accumulate before we discard them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Latency:
     """The delay of multicasts in a simulated cluster.
 
-    A multicast travels two legs: one to its position in the total order, and one from there to each node.
-    Each leg takes a pseudorandom time, rounded to a multiple of 10 microseconds.
+    The delay has two parts, called legs. After the first leg, the multicast gets its position in the total
+    order. After the second leg, it reaches a node. Each leg takes a pseudorandom time, rounded to a multiple
+    of 10 microseconds.
 
     Args:
         least: The minimum duration of a leg, in seconds.
         most: The maximum duration of a leg, in seconds.
-        seed: Selects the durations. The same seed always gives the same durations.
+        seed: The random seed. The same seed always gives the same durations.
 
     Raises:
         ValueError: If `least` is negative or greater than `most`.
@@ -79,9 +80,9 @@ class Packet(NamedTuple):
     """The messages that a node multicasts at one instant."""
 
     instant: int
-    """The time of sending or, once the packet is in the total order, the time of ordering."""
+    """When the packet was sent. `Membership.send` replaces this with the time it enters the total order."""
     number: int
-    """A unique number that orders packets with the same instant."""
+    """A unique number, which breaks ties between packets with the same `instant`."""
     sender: int
     messages: tuple[Multicast, ...]
 
@@ -135,7 +136,7 @@ class Membership:
         instant = max(instant, self._last_ordered.get(packet.sender, 0))
         self._last_ordered[packet.sender] = instant
         packet = packet._replace(instant=instant)
-        # Delivered packets were ordered in the past, so the new packet is inserted after all of them.
+        # Any packet that has already been delivered has an earlier instant, so we always insert after it.
         index = bisect.bisect(self._order, packet)
         self._order.insert(index, packet)
         for nodeid, position in self._positions.items():
@@ -162,7 +163,7 @@ class Membership:
         return Delivery(packets, (nodeid,))
 
     def next_due(self) -> float:
-        """Return the time of the next delayed delivery, or infinity if none can take place."""
+        """Return the time of the next delayed delivery, or infinity if there is none or we are stalled."""
         if self.stalled:
             return inf
         return self._first_due()
@@ -190,7 +191,7 @@ class Membership:
                 self._positions[nodeid] -= delivered
 
     def recover(self, together: Collection[int]) -> Iterator[Delivery]:
-        """Remove nodes that move to a new ring together, and yield the packets that they deliver first."""
+        """Remove nodes that are moving to the same new ring, and yield the packets they must still get."""
         positions = {nodeid: self._positions.pop(nodeid, len(self._order)) for nodeid in together}
         for index in range(min(positions.values()), len(self._order)):
             packet = self._order[index]

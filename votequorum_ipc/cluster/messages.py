@@ -48,14 +48,22 @@ class GetInfo(Request):
 
 @dataclass(frozen=True, slots=True)
 class SetExpected(Request):
-    """votequorum 1. Fails with INVALID_PARAM if more votes are present or quorum would be lost."""
+    """votequorum 1. Sets the cluster's expected votes.
+
+    Fails with INVALID_PARAM if the new value is lower than the number of votes present, or if the partition
+    would lose quorum.
+    """
 
     expected_votes: int
 
 
 @dataclass(frozen=True, slots=True)
 class SetVotes(Request):
-    """votequorum 2. Fails with NAME_NOT_FOUND for an unknown node, INVALID_PARAM if quorum is impossible."""
+    """votequorum 2. Sets a node's votes.
+
+    Fails with NAME_NOT_FOUND if the node is unknown, and with INVALID_PARAM if the votes present after the
+    change would not reach the quorum.
+    """
 
     nodeid: int
     votes: int
@@ -63,7 +71,10 @@ class SetVotes(Request):
 
 @dataclass(frozen=True, slots=True)
 class TrackStart(Request):
-    """votequorum 3 and quorum 1. Fails with EXIST if already tracking. quorum ignores `context`."""
+    """votequorum 3 and quorum 1. Starts tracking changes.
+
+    Fails with EXIST if the client is already tracking. The quorum service ignores `context`.
+    """
 
     flags: TrackFlags = TrackFlags.CHANGES
     context: int = 0
@@ -83,14 +94,18 @@ class QdeviceRegister(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdeviceUnregister(Request):
-    """votequorum 6. Fails with NOT_EXIST without a local device, INVALID_PARAM if the name differs."""
+    """votequorum 6. Unregisters the device.
+
+    Fails with NOT_EXIST if no device is registered on this node, and with INVALID_PARAM if the device has a
+    different name.
+    """
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class QdeviceUpdate(Request):
-    """votequorum 7. Renames the device, and fails like `QdeviceUnregister`."""
+    """votequorum 7. Renames the device. The errors are the same as for `QdeviceUnregister`."""
 
     oldname: str
     newname: str
@@ -146,7 +161,11 @@ class ModelGetType(Request):
 
 @dataclass(frozen=True, slots=True)
 class CpgJoin(Request):
-    """cpg 0. Fails with EXIST if the client or process has already joined, TRY_AGAIN while it is leaving."""
+    """cpg 0. Joins a group.
+
+    Fails with EXIST if the client or its process has already joined, and with TRY_AGAIN if the process is
+    still leaving the group.
+    """
 
     group: str
     pid: int
@@ -155,7 +174,7 @@ class CpgJoin(Request):
 
 @dataclass(frozen=True, slots=True)
 class CpgLeave(Request):
-    """cpg 1. Fails with BUSY while the client is joining, NOT_EXIST if it is not in a group."""
+    """cpg 1. Fails with BUSY while the client is joining, and with NOT_EXIST if it is not in a group."""
 
     group: str
     pid: int
@@ -195,8 +214,8 @@ class Response:
 Handlers = Mapping[type, Callable[..., CsErrorCode | Response | None]]
 """A service's handlers, by request type.
 
-A handler takes the service's state, the connection and the request. It returns a response, an error code, or
-None if it will respond later or the request has no response.
+A handler takes the service's state, the connection and the request, and returns a response or an error code.
+It returns None if it will respond later, or if the request has no response.
 """
 
 

@@ -41,7 +41,7 @@ def _nodeinfo(
     if adopts_expected_votes:
         db.change(db.us, expected_votes=expected_votes)
     if not sender_is_quorate and not vq.rules.expected_votes_tracking:
-        # Only the expected votes of a quorate node are trusted.
+        # We only trust the sender's expected votes if the sender is quorate.
         expected_votes = db.us.expected_votes
 
     node = db.find(sender)
@@ -56,7 +56,7 @@ def _nodeinfo(
     if changed or node is db.us or flags & NodeFlags.FIRST:
         recalculate_quorum(vq, allow_decrease=leaving or adopts_expected_votes, by_nodes=leaving)
 
-    # Use node.flags here: if the sender is the local node, the recalculation may have changed them.
+    # Use `node.flags` rather than `flags`. If we are the sender, the recalculation may have changed them.
     if vq.rules.wait_for_all and node.flags & NodeFlags.QUORATE and not node.flags & NodeFlags.WFASTATUS:
         vq.set_wait_for_all_status(False)
 
@@ -69,7 +69,7 @@ def _disable_last_man_standing_if_uneven(vq: VotequorumState, node: ClusterNode)
 
 
 def _device_votes(vq: VotequorumState, sender: int, votes: int) -> None:
-    """Update the device's votes. They only increase, unless a quorate node corrects an inquorate one."""
+    """Update the device's votes. A lower value is only accepted if the sender is quorate and we are not."""
     device = vq.db.qdevice
     if votes == device.votes:
         return
@@ -122,7 +122,7 @@ def qdevice_registered(vq: VotequorumState, sender: int, name: str) -> None:
 
 
 def _complete_registration(vq: VotequorumState, name: str) -> None:
-    # Nodes also repeat the name at every membership change, when no registration is pending.
+    # Nodes also multicast the name at every membership change, so there may be no registration to complete.
     if vq.registering is None or vq.has_flags(NodeFlags.QDEVICE_REGISTERED):
         return
     conn, request = vq.registering

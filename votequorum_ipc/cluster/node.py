@@ -4,7 +4,7 @@ The `Cluster` feeds a `NodeModel` one input at a time and collects the results f
 change follows the steps of corosync's sync engine. Each step runs on all nodes before the next one starts:
 
     sync_init            votequorum learns the members and marks lost nodes dead.
-    groups.synchronize   The nodes exchange their cpg processes, which join and leave groups accordingly.
+    groups.synchronize   The nodes exchange their lists of cpg processes, and update the groups to match.
     quorum.synchronize   The quorum service reports the new node list.
     sync_process         votequorum multicasts its state and sends the node list to its trackers.
     (barrier)            The multicasts are delivered. A live quorum device blocks all nodes here until it
@@ -147,8 +147,9 @@ class NodeModel:
 
         Args:
             conn: The new connection.
-            serve_during_sync: Exempt a client of the quorum service from a membership change that is already
-                in progress. corosync only throttles the connections that exist when the change starts.
+            serve_during_sync: If True and a membership change is already in progress, handle this client's
+                requests to the quorum service instead of deferring them. corosync does the same, because it
+                only throttles the connections that exist when the change starts.
         """
         self.conns[conn] = None
         if conn.service is ServiceKind.CPG:
@@ -184,7 +185,7 @@ class NodeModel:
             self.request(conn, message)
 
     def disconnect(self, conn: Conn) -> None:
-        """Remove a client. A device that it has registered stays registered."""
+        """Remove a client. If the client registered a device, the device stays registered."""
         del self.conns[conn]
         self._deferred_requests = [entry for entry in self._deferred_requests if entry[0] != conn]
         self._served_during_sync.discard(conn)

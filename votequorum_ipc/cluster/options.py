@@ -1,7 +1,7 @@
 """Conversion between a `ClusterConfig` and cmap keys.
 
-The keys are derived from the fields of `ClusterConfig` and `DeviceConfig`. The only quorum option that this
-module names is the tie breaker, which is spread over two keys.
+The keys are derived from the fields of `ClusterConfig` and `DeviceConfig`. The only quorum option that needs
+special handling is the tie breaker, because it is spread over two keys.
 """
 
 from __future__ import annotations
@@ -68,8 +68,8 @@ def _option_keys(prefix: str, options: tuple[Option, ...], section: object) -> Q
 def file_keys(config: ClusterConfig) -> QuorumKeys:
     """Return the keys of the configuration's corosync.conf.
 
-    These are the keys of the original file if there is one and its quorum settings still apply. Otherwise
-    they are generated from the configuration.
+    If the configuration was read from a file and its quorum settings have not changed since, we return that
+    file's keys. Otherwise we generate the keys from the configuration.
     """
     values = {name: value for name, (_, value) in config.file_keys.items()}
     if values and replace(config, **quorum_settings(values)) == config:
@@ -98,7 +98,7 @@ def _generate_keys(config: ClusterConfig) -> QuorumKeys:
 
 
 def node_numbers(keys: QuorumKeys, config: ClusterConfig) -> list[tuple[int, NodeConfig]]:
-    """Pair each node with its index under `nodelist.node.` in `keys`, the result of `file_keys`."""
+    """Pair each node with the N of its `nodelist.node.N` keys. `keys` must come from `file_keys`."""
     indexes = {}
     for name, (_, nodeid) in keys.items():
         match = _NODEID_KEY.fullmatch(name)

@@ -1,7 +1,8 @@
 """Handlers for client requests to a node's votequorum service.
 
-Every request gets one response. It is sent before the request's multicast comes back, so the events caused by
-a change follow the response. The exception is `QdeviceRegister`, whose response waits for the multicast.
+Every request gets one response. If the request causes a multicast, we respond before that multicast is
+delivered, so the client sees the response before any resulting events. The exception is `QdeviceRegister`,
+whose response waits for the multicast.
 
 Source: the `message_handler_req_lib_votequorum_*` functions in exec/votequorum.c of corosync 3.1.7.
 """

@@ -2,11 +2,11 @@
 
 `effective_rules` turns a `ClusterConfig` into the `Rules` that every node follows. It rejects the
 combinations that prevent corosync from starting, disables the options that votequorum disables, and computes
-the device's votes and the expected votes. Nodes only consult their `Rules`; `Rules.config` provides the
-options that need no interpretation.
+the device's votes and the expected votes. Nodes read all their settings from their `Rules`. Options that
+need no interpretation are available through `Rules.config`.
 
 The order of the steps matters: for example, a tie breaker that has just been disabled no longer conflicts
-with a device. `_STEPS` lists them in votequorum's order.
+with a device. `_STEPS` lists the steps in votequorum's order.
 
 Source: `votequorum_readconfig` in exec/votequorum.c of corosync 3.1.7.
 """
@@ -53,11 +53,14 @@ class Rules:
     expected_votes: int
     """The configured expected votes, or 0 if they are not set."""
     nodelist_votes: int
-    """The sum of the nodes' votes, plus the device's if they were computed rather than configured."""
+    """The sum of the nodes' votes. Includes the device's votes if those were computed, not configured."""
     flags: int = 0
     """The `InfoFlags` of the enabled features."""
     device_can_operate: bool = True
-    """False after a reload that conflicts with a device. The device's calls then fail with ACCESS."""
+    """False if a reload has introduced settings that conflict with the device.
+
+    The device's requests then fail with ACCESS.
+    """
     warnings: list[str] = field(default_factory=list)
     """Messages for the operator about settings that votequorum has overridden."""
 
@@ -108,7 +111,8 @@ def reloaded_rules(before: Rules, config: ClusterConfig, *, device_is_registered
     """Return the rules of a running node after a configuration reload.
 
     A reload changes the votes, expected votes, two_node and the device. The other options keep their startup
-    values. Settings that would prevent corosync from starting only disable the device.
+    values. If the new settings would prevent corosync from starting, the node keeps running, but its device
+    is disabled.
 
     Args:
         before: The node's current rules.
@@ -216,14 +220,15 @@ def _reject_two_node_with_device(rules: Rules) -> None:
 
 
 def _prefer_tie_breaker_to_two_node(rules: Rules) -> None:
-    # The wait_for_all that two_node implies stays enabled, because votequorum has already derived it.
+    # If two_node has implicitly enabled wait_for_all, that stays enabled, as it does in votequorum.
     if rules.two_node and rules.auto_tie_breaker:
         rules.two_node = False
         rules.warnings.append("two_node is not compatible with auto_tie_breaker and has been disabled")
 
 
 def _check_tie_breaker_with_odd_votes(rules: Rules) -> None:
-    # Without wait_for_all, the larger half could become quorate after a reboot without the tie-breaker node.
+    # With an odd number of votes, one side of a split is larger than the other. If that side reboots, it
+    # could become quorate even though it lacks the tie-breaker node. Only wait_for_all prevents this.
     if not rules.auto_tie_breaker or rules.nodelist_votes % 2 == 0 or rules.wait_for_all:
         return
     if rules.config.last_man_standing:
@@ -260,7 +265,8 @@ def _check_configured_device_votes(rules: Rules) -> None:
 
 
 def _compute_device_votes(rules: Rules) -> None:
-    # Computed votes are expected from the start, whereas configured ones are expected once they are seen.
+    # If we compute the device's votes, they are part of the initial expected votes. If they are configured,
+    # the expected votes only grow later, when `recalculate_quorum` counts more votes than it expected.
     if rules.device_votes is not None:
         return
     if rules.expected_votes:

@@ -1,12 +1,12 @@
 """Saving and restoring the state of model nodes, for searches over many states.
 
-A snapshot contains only the state that can affect a node's future; ring ids, clients and the time are
-omitted. A reduced snapshot also omits the fields that the current rules never read. `Workbench` restores
+A snapshot contains only the state that can affect a node's future behavior, so it omits ring ids, clients and
+the time. A reduced snapshot also omits the fields that the current rules never read. `Workbench` restores
 snapshots into existing node objects, which takes a few microseconds and avoids copying a cluster.
 
 A snapshot describes a settled node: its membership change is complete, all multicasts have been delivered,
-and its database lists exactly the members of its ring. Other nodes would be dead or unknown, which makes no
-difference to the rules.
+and its database lists exactly the members of its ring. Any other node would be either dead or unknown, and
+the rules treat both cases the same, so we can leave those nodes out.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Entry(NamedTuple):
 
 
 class NodeSnapshot(NamedTuple):
-    """The state that determines the future of a settled node, except for its timers.
+    """Everything that determines the future behavior of a settled node, except for its timers.
 
     `row` has an entry for each member, including the node itself, sorted by id. The fields from `quorum`
     onward mirror the attributes of `VotequorumState`.
@@ -100,11 +100,14 @@ class Workbench(Cluster):
             nodeid: NodeModel(nodeid, config, disk, self._clock, self.rules)
             for nodeid, disk in self.disks.items()
         }
-        # Timers that start after `place` rank behind all restored timers.
+        # A timer that starts after `place` must expire later than all of the restored timers.
         self._new_timer_rank = len(config.nodes)
 
     def place(self, nodes: tuple[Placed, ...]) -> None:
-        """Replace all running nodes with `nodes`. Their timers are overdue, in rank order."""
+        """Replace all running nodes with `nodes`.
+
+        The restored timers get deadlines in the past. The lower a timer's rank, the earlier its deadline.
+        """
         self._clock.now = 0
         self._nodes = {}
         self._membership = {}
@@ -175,7 +178,7 @@ def _capture(vq: VotequorumState) -> NodeSnapshot:
 
 def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
     """Reset the fields that `rules` never read, so that equivalent states compare equal."""
-    # last_man_standing checks for the lowest node with any kind of tie breaker.
+    # If any kind of tie breaker is enabled, last_man_standing checks whether the lowest node is present.
     uses_lowest = rules.tie_breaker is TieBreaker.LOWEST or (
         rules.config.last_man_standing and rules.auto_tie_breaker
     )
@@ -191,9 +194,9 @@ def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
 def _reduce_previous_members(members: tuple[int, ...], rules: Rules) -> tuple[int, ...]:
     """Return the relevant part of the previous members.
 
-    Only the tie breaker reads them, and it only uses their count and the ones in its own node list. A new
-    ring overwrites them, so they only matter if quorum is recalculated between two rings: when a timer fires
-    or a node leaves.
+    Only the tie breaker reads the previous members. It only needs to know how many there were, and which of
+    them are in its own node list. Each new ring overwrites them, so they only matter if quorum is
+    recalculated before the next ring forms. That happens when a timer fires or a node leaves.
     """
     recalculates_between_rings = rules.config.last_man_standing or rules.config.allow_downscale
     if not recalculates_between_rings or not rules.auto_tie_breaker:

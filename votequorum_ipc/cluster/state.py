@@ -42,9 +42,9 @@ class VotequorumState:
     effects: Effects
     disk: Disk
     set_quorum: Callable[[tuple[int, ...], bool, RingId], None]
-    """Reports the members, whether they are quorate, and the ring id to the quorum service."""
+    """Called with (members, quorate, ring id) to report the quorum state to the quorum service."""
     last_man_standing: bool
-    """Initially as configured; votequorum disables it when it sees a node with more than one vote."""
+    """Starts with the configured value. votequorum disables it if any node has more than one vote."""
     quorum: int = 0
     quorate: bool = False
     wait_for_all_status: bool = False
@@ -80,7 +80,7 @@ class VotequorumState:
             self.db.us.flags &= ~flags
 
     def publish(self, **values: int) -> None:
-        """Set attributes together with the cmap keys of the same names."""
+        """Set attributes, and publish each one in the cmap key of the same name."""
         for name, value in values.items():
             setattr(self, name, value)
             self.runtime[name] = value

@@ -34,7 +34,7 @@ _DEFAULTS: Final = {
 """The numeric settings whose defaults do not depend on other settings."""
 
 _ZERO_IS_VALID: Final = frozenset({"token_coefficient", "token_warning"})
-"""For all other settings, 0 selects the default."""
+"""The settings that can be set to 0. For all other settings, 0 selects the default."""
 
 _FLAG_DEFAULTS: Final = {"block_unlisted_ips": "yes", "cancel_token_hold_on_retransmit": "no"}
 
@@ -53,7 +53,7 @@ def totem_settings(keys: Mapping[str, TypedValue], node_count: int) -> dict[str,
 
     Args:
         keys: The cmap keys of a corosync.conf.
-        node_count: The number of configured nodes, which extends the token timeout.
+        node_count: The number of configured nodes. Larger clusters get a longer token timeout.
     """
     settings = {name: _number(keys, name, default) for name, default in _DEFAULTS.items()}
     if node_count > 2:

@@ -1,13 +1,13 @@
 """Quorum arithmetic: how many votes make a quorum, and whether the local partition has them.
 
-The quorum is half of the expected or the present votes, whichever is higher, rounded down, plus one. With
-`two_node` it is 1 as long as at most two voters are present.
+The quorum is `max(expected votes, votes present) // 2 + 1`. With `two_node` it is 1, as long as at most two
+voters are present.
 
 A partition is quorate if its votes reach the quorum, if it wins a tie, or if a master-wins device votes for
 one of its members. With `wait_for_all` it is not quorate until all nodes have been present simultaneously.
 
-The quorum only decreases when `allow_decrease` is passed; otherwise the remnant of a cluster would become
-quorate. Every event that can change votes ends with a call to `recalculate_quorum`.
+The quorum only decreases when `allow_decrease` is passed. If it decreased whenever nodes left, even a small
+minority would become quorate. Every event that can change votes must call `recalculate_quorum` afterwards.
 
 Sources: votequorum(5), and `recalculate_quorum` in exec/votequorum.c of corosync 3.1.7.
 """
@@ -54,7 +54,7 @@ def recalculate_quorum(vq: VotequorumState, *, allow_decrease: bool = False, by_
 
 
 def votes_present(vq: VotequorumState) -> int:
-    """Return the members' votes, plus the device's if it votes for this node."""
+    """Return the members' votes. Includes the device's votes if the device is voting for this node."""
     db = vq.db
     if db.us.flags & NodeFlags.QDEVICE_CAST_VOTE:
         return db.member_votes + db.qdevice.votes
@@ -76,8 +76,8 @@ def calculate_quorum(
         present: The number of votes present.
         allow_decrease: Whether the result may be lower than the current quorum.
         expected_votes: The expected votes, or 0 to use the highest value among the members.
-        downscale: Whether the lower bound of `allow_downscale` applies. Pass False for a value that an
-            operator has set.
+        downscale: Whether to apply the lower bound that `allow_downscale` puts on the expected votes. Pass
+            False if an operator has chosen `expected_votes`.
     """
     if expected_votes == 0:
         expected_votes = vq.db.highest_expected()
@@ -138,7 +138,8 @@ def has_tie_breaker_node(vq: VotequorumState) -> bool:
         if nodeid in vq.members:
             return True
         if nodeid in vq.previous_members:
-            # This node takes precedence and has only just left, so it may be alive in the other partition.
+            # `nodeid` outranks the remaining candidates. It has only just left, so it may still be running
+            # in the other partition and break the tie there.
             return False
     return False
 

@@ -1,7 +1,8 @@
-"""A node's `quorum` service, which reports whether the node is quorate and who its members are.
+"""A node's `quorum` service, which reports whether the node is quorate and who the members are.
 
 The service makes no decisions of its own. votequorum passes its result to `set_quorum`, and each membership
-change supplies the nodes that joined and left. Protocol model 0 has one event for both; model 1 has one each.
+change supplies the nodes that joined and left. Clients that use protocol model 0 get a single event with the
+quorum state and the members. With model 1, they also get a separate event for each new node list.
 
 Source: exec/vsf_quorum.c of corosync 3.1.7.
 """

@@ -1,8 +1,8 @@
 """Hypothesis strategies for cluster configurations and fault schedules.
 
-Configurations combine the options freely and are filtered to those with which corosync starts. A schedule is
-a sequence of `Happening`s, each of which names a method of the cluster. An event that is impossible when it
-is applied does nothing, so every subsequence of a schedule is valid and hypothesis can shrink it freely.
+We generate arbitrary combinations of options, and discard those that corosync would reject. A schedule is a
+sequence of `Happening`s, each of which names a method of the cluster. An event does nothing if it is
+impossible in the current state. Hypothesis can therefore drop any event when it shrinks a schedule.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from ..errors import Library
 from ..types import ValueType
 
 _DURATIONS: Final = [0.5, 5.0, 10.0, 30.0]
-"""The arguments of "advance" events, in seconds. They straddle corosync's default timeouts."""
+"""The arguments of "advance" events, in seconds. They cover the range of corosync's default timeouts."""
 
 
 @dataclass(frozen=True)
@@ -33,8 +33,10 @@ class Happening:
     """An event in a cluster, described as a method call."""
 
     name: str
-    """"up", "kill", "leave", "reform", "partition", "heal" or "advance"; with `daemon_faults` also "pause",
-    "resume", "set_busy" or "deny_access"."""
+    """The name of the method: "up", "kill", "leave", "reform", "partition", "heal" or "advance".
+
+    With `daemon_faults`, it can also be "pause", "resume", "set_busy" or "deny_access".
+    """
     arguments: tuple[Any, ...] = ()
 
     def happen(self, cluster: Any) -> Any:
@@ -44,7 +46,7 @@ class Happening:
 
         Args:
             cluster: A `SimulatedCluster`, a `SimulatedClusterProxy`, or the `votequorum_ipc.cluster.Cluster`
-                model. The model has no IPC, and therefore no "set_busy" and "deny_access".
+                model. The model has no IPC, so it does not support "set_busy" or "deny_access".
         """
         method = getattr(cluster, self.name)
         try:
@@ -99,7 +101,8 @@ def happenings(
     Args:
         config: The cluster's configuration, which supplies the node ids.
         most: The maximum number of events in a schedule.
-        daemon_faults: Also make daemons hang, return `TryAgain`, deny access, and recover from that.
+        daemon_faults: Also generate events that make a daemon hang, return `TryAgain` or deny access, and
+            events that undo those faults.
     """
     nodes = st.sampled_from(config.nodeids)
 

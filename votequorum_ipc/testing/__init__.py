@@ -1,4 +1,4 @@
-"""Simulated clusters for tests. They use real IPC, but need neither corosync, root nor a network.
+"""Simulated clusters for tests. They use real IPC, but don't need corosync, root or a network.
 
 Under trio, the cluster runs in the test's own event loop:
 
@@ -19,8 +19,8 @@ with simulated_cluster_in_thread(nodes=3) as cluster:
         assert not vq.getinfo().quorate
 ```
 
-The pytest plugin provides the three `simulated_cluster*` functions as fixtures of the same names, and a
-running cluster as `simulated_corosync`.
+The pytest plugin provides the three `simulated_cluster*` functions as fixtures of the same names. Its
+`simulated_corosync` fixture provides a cluster that is already running.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """A simulated cluster that runs in the caller's trio event loop.
 
-This is the embedded daemon (`votequorum_ipc.daemon`) at unique addresses, so any number of clusters can run
-concurrently. Time is virtual and only passes when the test advances it. Timeouts therefore take no real time,
-and nothing happens unless the test causes it.
+Each cluster runs the embedded daemon (`votequorum_ipc.daemon`) and listens on its own addresses, so any
+number of clusters can run concurrently. Time is virtual and only passes when the test advances it. Timeouts
+therefore take no real time, and nothing happens unless the test causes it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _cluster_ids = itertools.count(1)
 
 
 class QuorumOptions(TypedDict, total=False):
-    """The corosync.conf options among the fields of `ClusterConfig`, for editors and type checkers."""
+    """The fields of `ClusterConfig` that are corosync.conf options. Used by editors and type checkers."""
 
     expected_votes: int | None
     two_node: bool
@@ -86,7 +86,9 @@ class SimulatedCluster(Simulation):
 
     @connecting
     async def connect(self, node: int = 1, **callbacks: Any) -> Votequorum:
-        """Connect to a node's votequorum service. The handle is closed with the cluster at the latest.
+        """Connect to a node's votequorum service.
+
+        If the handle is still open when the cluster stops, it is closed automatically.
 
         Args:
             node: The node's id.
@@ -125,7 +127,7 @@ async def simulated_cluster(
     detection_delay: bool = False,
     **options: Unpack[QuorumOptions],
 ) -> AsyncIterator[SimulatedCluster]:
-    """Run a cluster for the duration of an `async with` block. All nodes start up in one membership.
+    """Run a cluster for the duration of an `async with` block. All nodes start as members of one ring.
 
     Args:
         nodes: The number of nodes, or their ids.
@@ -133,11 +135,11 @@ async def simulated_cluster(
         transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
         access: Who may connect. The default is root and the current user.
         latency: The delay of multicasts. By default a change reaches all nodes immediately, whereas corosync
-            takes a few milliseconds. With a latency, nothing arrives until virtual time passes through
-            `advance`, `settle` or `keep_time`.
+            takes a few milliseconds. With a latency, nothing arrives until you let virtual time pass by
+            calling `advance`, `settle` or `keep_time`.
         detection_delay: If True, nodes notice a crash, hang or partition only after the token and consensus
             timeouts, and keep reporting quorum until then. A connection opened during a membership change
-            gets the previous decision. By default, failures are detected immediately.
+            sees the quorum state from before the change. By default, failures are detected immediately.
         **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig(votes=1)`.
 
     Raises:

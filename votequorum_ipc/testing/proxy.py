@@ -5,7 +5,8 @@ a socket and waits for the result. If either side closes the socket or dies, the
 
 The messages are pickled tuples. A call is (call id, method name, args, kwargs), and a reply is (call id,
 result, exception). The first call passes the cluster's arguments, and the last one stops the cluster; both
-have an empty method name. The final reply has the call id None, which answers any pending call.
+have an empty method name. The final reply has the call id None, and the proxy accepts it as the reply to
+whichever call is pending.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ serve_proxy(socket.socket(fileno=int(sys.argv[1])))
 """
 
 _MAX_MESSAGE_SIZE: Final = 1 << 20
-"""The receive buffer size in bytes. It exceeds Linux's default limit for a single packet."""
+"""The receive buffer size in bytes. This is larger than any packet that Linux allows by default."""
 
 _START_OR_STOP: Final = ""
 """The method name of the first and the last call."""
@@ -74,7 +75,8 @@ class SimulatedClusterProxy:
             call_id = next(self._call_ids)
             try:
                 _send(self._connection, call_id, name, args, kwargs)
-                # Skip replies to earlier calls that a signal handler interrupted, as a test timeout does.
+                # If a signal handler interrupted an earlier call (for example, on a test timeout), the reply
+                # to that call may still be in the socket. Skip it.
                 while True:
                     reply_id, result, error = _receive(self._connection)
                     if reply_id in (call_id, None):
@@ -145,9 +147,9 @@ def simulated_cluster_in_process(
 ) -> Iterator[SimulatedClusterProxy]:
     """Run a cluster in a child process for the duration of a `with` block.
 
-    Use this instead of `simulated_cluster_in_thread`, which takes the same arguments, if the test forks or
-    holds the GIL for long. Startup takes about as long as starting Python and importing trio. The child exits
-    even if this process is killed.
+    Use this instead of `simulated_cluster_in_thread` if the test forks or holds the GIL for a long time. The
+    arguments are the same. Startup takes about as long as starting Python and importing trio. If this process
+    is killed, the child exits too.
     """
     local, remote = _socketpair()
     with remote:
@@ -156,7 +158,7 @@ def simulated_cluster_in_process(
             pass_fds=[remote.fileno()],
             # Let the child import the same modules as this process.
             env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
-            # Only this process should receive Ctrl-C. Leaving the block then stops the child.
+            # Keep Ctrl-C from reaching the child. We stop the child ourselves when the `with` block exits.
             start_new_session=True,
         )
     with process, _open_proxy(local, nodes, keep_time, options) as cluster:
@@ -181,7 +183,7 @@ def _receive(connection: socket.socket) -> Any:
 def _open_proxy(
     connection: socket.socket, nodes: int | Iterable[int], keep_time: bool, options: ClusterOptions
 ) -> Iterator[SimulatedClusterProxy]:
-    """Start a cluster in the `serve_proxy` at the other end of `connection`, and stop it on exit."""
+    """Start a cluster, and stop it on exit. `serve_proxy` must be running at the other end of the socket."""
     with connection:
         if not isinstance(nodes, int):
             nodes = tuple(nodes)  # An arbitrary iterable may not be picklable.

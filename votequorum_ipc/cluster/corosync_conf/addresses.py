@@ -40,7 +40,7 @@ def parse_address(text: str, ip_version: str = "") -> TotemAddress | None:
         if len(raw) != _ADDRESS_SIZES.get(ip_version, len(raw)):
             return None
         return TotemAddress(text, raw)
-    # A numeric last label indicates a mistyped IPv4 address.
+    # If the last label is a number, this is a mistyped IPv4 address rather than a host name.
     last_label = text.removesuffix(".").rpartition(".")[2]
     if _HOST_NAME.fullmatch(text) and not _NUMBER.fullmatch(last_label):
         return TotemAddress(text, b"")

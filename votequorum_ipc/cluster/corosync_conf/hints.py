@@ -10,9 +10,9 @@ import unicodedata
 from typing import Final
 
 _MAX_UNUSUAL_CHARACTERS: Final = 8
-"""Text with more non-ASCII characters is probably in another script, and listing them would not help."""
+"""We list at most this many unusual characters. Text with more is probably in a non-Latin alphabet."""
 
-# UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
+# UTF-32 comes first, because the UTF-32-LE mark starts with the same bytes as the UTF-16-LE mark.
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF32_LE, "UTF-32"),
     (codecs.BOM_UTF32_BE, "UTF-32"),

@@ -33,7 +33,10 @@ _RANGES: Final = {
 """The minimum and maximum of each type. strtoull also accepts negative numbers, which wrap around."""
 
 _BUFFERED_SECTIONS: Final = ("totem.interface", "logging.logger_subsys", "logging.logging_daemon")
-"""Sections that are named by one of their own keys, so their keys can only be stored when they end."""
+"""Sections that take their cmap name from one of their own keys.
+
+We cannot store any of their keys until we have read the whole section.
+"""
 
 _SPECIAL_SECTIONS: Final = (*_BUFFERED_SECTIONS, "totem.interface.member", "nodelist.node", "uidgid")
 """Sections with their own parsing rules, which also apply to their subsections."""
@@ -69,7 +72,10 @@ def get_number(entries: FileKeys, key: str, default: int) -> int:
 def config_error(
     entries: FileKeys, reason: str, remedy: str, *keys: str, entry: FileKey | None = None
 ) -> ConfigurationError:
-    """Create an error that points to the line of `entry`, or else of the first of `keys` that is set."""
+    """Create an error with a line number.
+
+    The line is that of `entry` if it is given. Otherwise we use the first of `keys` that the file sets.
+    """
     error = ConfigurationError(reason, remedy=remedy)
     if keys:
         error.key = keys[0]
@@ -186,7 +192,7 @@ class ParsedFile:
     def _store_buffered(self, prefix: str) -> None:
         self._buffer_freed = bool(self._members) or not prefix.startswith("totem.")
         subsys = self._buffered.get("subsys")
-        # Use corosync's order, because its error names the first key that it cannot store.
+        # Store the keys in the same order as corosync, so that we report the same key if several are invalid.
         for name, entry in reversed(self._buffered.items()):
             if name not in ("linknumber", "subsys"):
                 self._store(f"{prefix}.{name}", entry, named_by=subsys)
@@ -194,7 +200,11 @@ class ParsedFile:
             self._store(f"{prefix}.subsys", subsys)
 
     def _store(self, name: str, entry: FileKey, named_by: FileKey | None = None) -> None:
-        """Store a key. `named_by` is the setting that supplies part of `name`; errors point to its line."""
+        """Store a key.
+
+        If part of `name` comes from another setting, pass that setting as `named_by`. An error about an
+        invalid name then points to that setting's line.
+        """
         if not KEY_NAME.fullmatch(name):
             reason = f'Can\'t store key "{name}" into icmap'
             raise ConfigurationError(reason, line=(named_by or entry).line, remedy=name_hint(name))
@@ -202,7 +212,7 @@ class ParsedFile:
 
 
 def _special_section(section: str) -> str:
-    """Return the innermost special section that is or contains `section`, or "" if there is none."""
+    """Return `section` if it is special, or else its nearest special ancestor, or "" if there is none."""
     while section and section not in _SPECIAL_SECTIONS:
         section = section.rpartition(".")[0]
     return section

@@ -36,7 +36,7 @@ class ListedNode:
     links: dict[int, FileKey] = field(default_factory=dict)
     """The node's addresses, by link number."""
     nodeid: int | None = 0
-    """0 if the node has no id. None if corosync derives the id from a host name, which requires DNS."""
+    """0 if the node has no id. None if we would need DNS to derive the id from a host name."""
     startup_error: ConfigurationError | None = None
     """The reason why this node cannot join the cluster, if any."""
 

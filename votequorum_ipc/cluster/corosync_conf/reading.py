@@ -49,7 +49,10 @@ class CorosyncConf:
     gids: tuple[str, ...] = ()
     """The values of `uidgid.gid` as written: group names or numbers."""
     ignored: tuple[str, ...] = ()
-    """The keys that a simulated cluster ignores, in file order, except logging keys and `AS_SIMULATED`."""
+    """The keys that a simulated cluster ignores, in file order.
+
+    Logging keys and the settings in `AS_SIMULATED` are not listed.
+    """
     warnings: tuple[str, ...] = ()
     """Messages about likely mistakes, such as keys that have no effect."""
     absent: tuple[int, ...] = ()

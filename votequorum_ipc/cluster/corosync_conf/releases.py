@@ -1,4 +1,6 @@
-"""The corosync releases that changed how a file is parsed. Otherwise, all releases behave like 3.1.7.
+"""The corosync releases that changed how a file is parsed.
+
+Apart from these changes, all releases behave like 3.1.7.
 
 Based on exec/coroparse.c and exec/totemconfig.c of 3.1.7, 3.1.10 and the main branch as of August 2026.
 """

@@ -65,7 +65,7 @@ def _is_nested_too_deeply(section: str) -> bool:
 
 
 def quorum_warnings(entries: FileKeys, cluster: ClusterConfig) -> Iterator[str]:
-    """Yield warnings about quorum options that do not have their apparent effect."""
+    """Yield warnings about quorum options that do not do what the file's author probably intended."""
     if not cluster.provider:
         yield (
             "quorum.provider is not set: there is no votequorum, and every node is always quorate; "
@@ -99,7 +99,7 @@ def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:
 def _value_warnings(parsed: ParsedFile) -> Iterator[str]:
     """Yield a warning for each value that contains a comment or starts with a quote."""
     for setting in parsed.settings:
-        # The values of exec_* are command lines, in which both are legitimate.
+        # The values of exec_* are command lines, which may legitimately contain comments and quotes.
         if not _COMMENT_OR_QUOTE.search(setting.value) or setting.key.startswith("exec_"):
             continue
         if is_known(setting.section, setting.key):

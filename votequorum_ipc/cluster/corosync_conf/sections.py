@@ -274,7 +274,7 @@ def is_known(section: str, key: str) -> bool:
 
 
 def first_release(section: str, key: str) -> Release:
-    """Return the first release that supports a key, or () if all do or the key is unknown."""
+    """Return the first release that supports a key, or () if the key is unknown or was always supported."""
     kind = KNOWN_KEYS.get(section, {}).get(key)
     if isinstance(kind, Choice):
         return kind.since

@@ -54,7 +54,7 @@ def check_timers(entries: FileKeys, node_count: int) -> None:
 
 def _too_short(entries: FileKeys, key: str, name: str, milliseconds: int, minimum: int) -> ConfigurationError:
     if key == "token_retransmit" and "totem.token_retransmit" not in entries:
-        # The value was derived, so blame one of its inputs.
+        # The file does not set this value, so report one of the settings that it was derived from.
         reason = "Not appropriate token or token_retransmits_before_loss_const value set"
         if "totem.token" in entries:
             return _timer_error(entries, "token", reason)

@@ -1,8 +1,8 @@
 """Validation of the totem section and the node list.
 
 The rules are checked in corosync's order, so that the first error is the one that corosync would report. Some
-rules depend on the node that reads the file, because corosync binds to that node's own addresses. The startup
-of each node is therefore checked separately, and the file is rejected only if corosync starts on no node.
+rules depend on the node that reads the file, because corosync binds to that node's own addresses. We
+therefore check each node's startup separately, and only reject the file if corosync would fail on every node.
 
 Follows `totem_config_read` and `totem_config_validate` in exec/totemconfig.c of corosync 3.1.7.
 """
@@ -68,7 +68,7 @@ def check_totem(entries: FileKeys, nodes: Sequence[ListedNode], release: Release
     """Set `startup_error` on each node that cannot join the cluster.
 
     Raises:
-        ConfigurationError: If no node can.
+        ConfigurationError: If none of the nodes can join.
     """
     totem = _Totem(entries, nodes, release)
     if not nodes:
@@ -91,7 +91,8 @@ def check_totem(entries: FileKeys, nodes: Sequence[ListedNode], release: Release
             node.startup_error = totem.error(reason, f"give {node} a ring0_addr", entry=node.first)
 
     if all(node.startup_error for node in nodes):
-        # corosync gets further on a node that finds itself in the list, so that error is more informative.
+        # Prefer the error of a node that can find itself in the node list. corosync gets further on such a
+        # node, so its error is more informative.
         error = min(nodes, key=lambda node: node.identified_by).startup_error
         assert error is not None
         raise error
@@ -223,10 +224,13 @@ class _Totem:
     def missing_nodeid(self, reason: str, node: ListedNode) -> ConfigurationError:
         return self.error(reason, f"give {node} a nodeid of 1 or more", entry=node.first)
 
-    # Rules that corosync applies afterwards.
+    # Rules that corosync applies after it has read all keys.
 
     def check_links(self, numbers: tuple[int, ...], members: _Members) -> None:
-        """Apply the remaining rules. The result is cached by link `numbers`, which determine `members`."""
+        """Apply the remaining rules.
+
+        We cache the result by `numbers` alone, because nodes with the same links have the same `members`.
+        """
         if numbers not in self._link_errors:
             self._link_errors[numbers] = _error_of(partial(self._check_links, numbers, members))
         error = self._link_errors[numbers]
@@ -320,7 +324,7 @@ class _NodeStartup:
         self._totem.check_links(tuple(sorted(self._links)), self._members)
 
     def _read_interfaces(self) -> None:
-        """Read the links that have an interface section or an address of the local node."""
+        """Read each link that has an interface section, or on which the local node has an address."""
         entries = dict(self._totem.interface_entries)
         if self._totem.binds_to_nodelist:
             for number, entry in self._local_links.items():
