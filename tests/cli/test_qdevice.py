@@ -112,7 +112,7 @@ def test_a_device_that_is_left_registered_can_be_unregistered(shell: Shell) -> N
     assert shell.status()["flags"] == []
     for name in ([], ["--name", "device"]):
         complaint = shell.run("unregister", *name, exits=1)
-        assert "no quorum device is registered on this node; votequorum-ipc status shows" in complaint
+        assert "no quorum device is registered on this node; 'votequorum-ipc status' shows" in complaint
         assert "qdevice_" not in complaint
 
 

@@ -265,7 +265,7 @@ async def test_a_device_that_another_client_withdraws_can_be_started_again(
 
 
 NONSENSE = {
-    "fly 1": "unknown command 'fly'; type help for a list",
+    "fly 1": "unknown command 'fly'; type 'help' for a list of commands",
     "up": "missing node ids",
     "up 9": "no such node: 9; the nodes are 1, 2, 3",
     "down one": "invalid node id: 'one'",

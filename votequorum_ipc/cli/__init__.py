@@ -32,8 +32,8 @@ def main() -> None:
     try:
         app(prog_name="votequorum-ipc")
     except OSError as error:
-        # Discard buffered output. The interpreter would try to flush it at exit, fail again, and print a
-        # traceback.
+        # Discard buffered output. Otherwise the interpreter would try to flush it at exit, fail again, and
+        # print a traceback.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if error.filename is None:
             _abort(f"{error}; check that the output is writable")
@@ -44,7 +44,8 @@ def _prepare_standard_streams() -> None:
     """Reopen closed standard streams, and escape characters that the locale cannot encode."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
-            # Occupy the file descriptor, or the next file to be opened would receive the stream's data.
+            # If we left the file descriptor closed, the next file that we open would reuse its number and
+            # receive the stream's data.
             setattr(sys, name, open(os.devnull, mode))  # noqa: PTH123, SIM115 - stays open until exit
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):

@@ -36,20 +36,20 @@ COMMANDS: Final = {
     "monitor": "Show the current state, then every change.",
     "links": "Show the state of this node's knet links.",
     "health": "Report cluster health as a monitoring plugin.",
-    "exporter": "Serve metrics for Prometheus.",
+    "exporter": "Serve this node's corosync metrics to Prometheus.",
     "setexpected": "Set the cluster's expected votes.",
     "setvotes": "Set the votes of a node.",
     "qdevice": "Run, inspect or unregister a quorum device.",
     "cmap": "Read, modify and track corosync's keys.",
     "trace": "Trace the messages between corosync and its clients.",
-    "decode": "Decode messages from hex dumps or strace output.",
+    "decode": "Decode messages from hex dumps, gdb or strace output.",
     "check": "Check which failures a corosync.conf survives.",
     "run": "Run a command only while this node is quorate.",
     "holder": "Show which node holds a lock.",
-    "serve": "Run a simulated cluster.",
+    "serve": "Run a simulated cluster, for development without corosync.",
     "demo": "Take a short tour of the library on a simulated cluster.",
 }
-"""The subcommands and their summaries, in the order of `--help`."""
+"""The subcommands and their summaries, in the order in which `--help` lists them."""
 
 
 @click.group(

@@ -1,6 +1,6 @@
 """`votequorum-ipc cmap`: read, modify and track corosync's configuration, runtime keys and statistics.
 
-The output format and the type names follow corosync-cmapctl, so that scripts written for it can parse ours.
+We use the same output format and type names as corosync-cmapctl, so that existing scripts keep working.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ LIVE_PREFIXES: Final = (
     "totem.",
     "uidgid.",
 )
-"""Prefixes of the keys whose changes take effect immediately in corosync or its tools."""
+"""Changing a key with one of these prefixes immediately affects corosync or its tools."""
 
 _EVENT_NAMES: Final = {TrackType.ADD: "create", TrackType.DELETE: "delete", TrackType.MODIFY: "modify"}
 """The event names of corosync-cmapctl."""
@@ -105,7 +105,7 @@ class _Target:
 
 
 def key_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add `--map`, `--timeout`, `--json` and `--address`, bundled into the parameter `target`."""
+    """Add `--map`, `--timeout`, `--json` and `--address`. The command receives them as `target`."""
 
     @wraps(function)
     def with_map(
@@ -236,7 +236,7 @@ def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, target: _Target)
             try:
                 await cmap.delete(key)
             except NotExist:
-                # With --prefix, the key was deleted after it was listed, which is not an error.
+                # With --prefix, this only means that someone else deleted the key after we listed it.
                 if not prefix:
                     raise
 
@@ -259,8 +259,8 @@ def track_keys(
 ) -> None:
     """Print changes to keys until interrupted.
 
-    In the stats map, corosync reports changes to individual keys once per second; with --prefix, it only
-    reports keys that are created or deleted. Exits with status 1 if corosync stops.
+    In the stats map, corosync reports changed values once per second. If you track that map with --prefix,
+    corosync only reports keys that are created or deleted. Exits with status 1 if corosync stops.
     """
     kinds = ALL_TRACK_TYPES
     if not prefix:
@@ -277,7 +277,7 @@ def track_keys(
             async for change in cmap.events():
                 _print_change(change, binary=binary, as_json=as_json)
 
-    # These are lazy attributes, so that the other cmap commands do not load trio.
+    # Importing these two functions at the top would load trio, which the other cmap commands don't need.
     common.run(partial(common.until_interrupted, track), as_json=as_json)
 
 
@@ -340,7 +340,7 @@ def key_json(key: str, kind: ValueType, value: Value) -> dict[str, Any]:
 
 
 def value_json(value: Value | None) -> Any:
-    """Convert a value for JSON, which lacks bytes, infinity and NaN. These become strings."""
+    """Convert a value for JSON. Bytes, infinity and NaN become strings, because JSON cannot express them."""
     if isinstance(value, float) and not math.isfinite(value):
         return str(value)
     if isinstance(value, bytes):

@@ -30,10 +30,13 @@ class _Explanation(NamedTuple):
 @click.command("decode")
 @click.argument("arguments", metavar="[SERVICE] [FILE]", nargs=-1)
 def command(arguments: tuple[str, ...]) -> None:
-    """Decode messages from hex, hex dumps, or the output of gdb or `strace -xx`.
+    """Decode messages from hex dumps, gdb or strace output.
 
-    Reads up to 16 MiB from FILE or standard input. SERVICE is votequorum, quorum, cmap, cfg or cpg. If it is
-    omitted, each message is decoded for every service that it is valid for.
+    Reads up to 16 MiB from FILE or standard input. The input can be plain hex, a hex dump, or the output of
+    gdb or `strace -xx`.
+
+    SERVICE is votequorum, quorum, cmap, cfg or cpg. If you omit SERVICE, each message is tried against all
+    services, and every valid interpretation is shown.
 
     Exit status: 0 if all messages were decoded, 1 otherwise.
     """
@@ -96,7 +99,10 @@ def _declared_size(message: bytes) -> int:
 
 
 def _split_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the offset and bytes of each message. After an invalid size, the rest counts as one message."""
+    """Yield the offset and bytes of each message.
+
+    If a header has an invalid size, we cannot find the next message, so we yield all the remaining bytes.
+    """
     start = 0
     while start < len(data):
         size = _declared_size(data[start : start + _HEADER_SIZE])
@@ -127,7 +133,7 @@ def _interpretations(services: Sequence[str], message: bytes, from_server: bool 
     """Return an annotated dump for each service and direction in which `message` is valid.
 
     Raises:
-        MessageError: If there is none.
+        MessageError: If the message is not valid for any of the services.
     """
     if len(message) < _HEADER_SIZE:
         raise MessageError(f"shorter than the {_HEADER_SIZE}-byte header")

@@ -55,7 +55,10 @@ _EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False)
     help="Address on which to serve /metrics.",
 )
 @click.option(
-    "--textfile", metavar="FILE", type=_FILE, help="Write FILE for node_exporter instead of serving."
+    "--textfile",
+    metavar="FILE",
+    type=_FILE,
+    help="Write the metrics to FILE for node_exporter, instead of serving them.",
 )
 @seconds_option("--interval", 15.0, "Interval between writes of FILE.", minimum=1)
 @click.option(
@@ -67,7 +70,7 @@ _EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False)
 @click.option(
     "--ring-id",
     is_flag=True,
-    help="Add the ring_id label to `rings`. Creates new series on every membership change.",
+    help="Add a ring_id label to the rings metric. Every membership change then creates new time series.",
 )
 @click.option("--tls-cert", metavar="FILE", type=_EXISTING_FILE, help="Serve HTTPS with this certificate.")
 @click.option("--tls-key", metavar="FILE", type=_EXISTING_FILE, help="Private key for --tls-cert.")
@@ -97,10 +100,10 @@ def command(
     printed: str | None,
     address: str | None,
 ) -> None:
-    """Export this node's corosync metrics to Prometheus.
+    """Serve this node's corosync metrics to Prometheus.
 
-    Runs until SIGTERM. The metrics are a superset of ha_cluster_exporter's corosync metrics, and are listed
-    in docs/reference/metrics.md.
+    Runs until it receives SIGTERM. The metrics are a superset of ha_cluster_exporter's corosync metrics. See
+    docs/reference/metrics.md for the full list.
     """
     if printed is not None:
         click.echo(files("votequorum_ipc.exporter").joinpath(_BUNDLED_FILES[printed]).read_text(), nl=False)

@@ -26,9 +26,12 @@ _LISTEN_TIME: Final = 3 * HEARTBEAT
 @options
 @click.pass_context
 def command(context: click.Context, name: str, timeout: float, as_json: bool, address: str | None) -> None:
-    """Print the node on which `run --lock NAME` is running its command.
+    """Show which node holds a lock.
 
-    Exit status: 0 this node, 2 another node, 1 unknown (there is no holder, or this node has no quorum).
+    The holder is the node on which `run --lock NAME` is running its command.
+
+    Exit status: 0 if this node holds the lock, 2 if another node holds it, 1 if there is no holder or this
+    node has no quorum.
     """
     try:
         group = LockGroup(name, address)

@@ -38,13 +38,13 @@ EXIT_RUN_FAILED: Final = 125
     "--cleanup",
     metavar="COMMAND",
     help="A shell command to run each time the main command has stopped, for example to remove a container. "
-    "The main command then gets SIGKILL after half of --stop-within.",
+    "To leave time for the cleanup, the main command gets SIGKILL after half of the --stop-within time.",
 )
 @click.option(
     "--fenced",
     is_flag=True,
-    help="With --lock, accept a cluster in which two partitions can both be quorate, because lost nodes are "
-    "fenced.",
+    help="Declare that lost nodes are fenced. This allows --lock in a cluster where two partitions can both "
+    "be quorate.",
 )
 @address_option
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
@@ -56,16 +56,16 @@ def command(
     address: str | None,
     command: tuple[str, ...],
 ) -> None:
-    """Run COMMAND only while this node has quorum, or with --lock on one node at a time.
+    """Run a command only while this node is quorate.
 
-    When quorum is lost, COMMAND and all its children are terminated. It is restarted when quorum returns.
-    While quorum is unknown, for example during a restart of corosync, COMMAND keeps running for at most the
-    duration of a normal failover.
+    When quorum is lost, COMMAND and all its children are terminated. COMMAND is restarted when quorum
+    returns. If quorum is unknown, for example while corosync restarts, COMMAND keeps running, but for no
+    longer than a normal failover takes. With --lock, COMMAND runs on only one node at a time.
 
-    COMMAND is also terminated if run itself is killed or hangs. If COMMAND exits on its own, run exits too.
+    COMMAND is also terminated if 'run' itself is killed or hangs. If COMMAND exits on its own, so does 'run'.
 
-    Exit status: that of COMMAND; 64 usage error, 125 run failed, 126 COMMAND cannot be executed, 127 COMMAND
-    was not found.
+    Exit status: that of COMMAND, or 64 for a usage error, 125 if 'run' itself failed, 126 if COMMAND cannot
+    be executed, 127 if COMMAND was not found.
     """
     if fenced and lock is None:
         raise click.UsageError("--fenced requires --lock")
@@ -124,7 +124,7 @@ class _Runner:
         return self._command.exit_code or 0
 
     async def _main(self) -> None:
-        # Signals that the parent ignores stay ignored, as under nohup.
+        # If we were started with a signal ignored, for example by nohup, keep ignoring it.
         handled_signals = []
         for signum in (signal.SIGWINCH, *FORWARDED_SIGNALS):
             if signal.getsignal(signum) is not signal.SIG_IGN:
@@ -161,7 +161,10 @@ class _Runner:
         self._notifier.notify(READY="1", STATUS=line)
 
     def _release_in_supervisor(self) -> None:
-        """Tell the other nodes that the command has stopped, on behalf of a dead or hung `run`."""
+        """Notify the other nodes that the command has stopped.
+
+        The supervisor process calls this if `run` has died or hangs.
+        """
 
         async def release() -> None:
             with contextlib.suppress(CsError), move_on_after(RELEASE_TIMEOUT):

@@ -15,9 +15,10 @@ from .common import MAX_VOTES, on_votequorum, options, print_result, run_without
 @timeout_option
 @options
 def command(expected_votes: int, timeout: float, as_json: bool, address: str | None) -> None:
-    """Set the cluster's expected votes to N.
+    """Set the cluster's expected votes.
 
-    corosync rejects the change if N is less than the votes present, or if the cluster would lose quorum.
+    N is the new number of expected votes. corosync rejects the change if N is less than the votes present, or
+    if the cluster would lose quorum.
     """
 
     async def set_expected(votequorum: Votequorum) -> None:

@@ -27,9 +27,10 @@ def _parse_node(text: str) -> int | str:
 @timeout_option
 @options
 def command(node: int | str, votes: int, timeout: float, as_json: bool, address: str | None) -> None:
-    """Set the votes of NODE (an id or a name) to VOTES.
+    """Set the votes of a node.
 
-    corosync rejects the change if the node is unknown, or if the cluster would lose quorum.
+    NODE is a node id or a name. corosync rejects the change if the node is unknown, or if the cluster would
+    lose quorum.
     """
 
     async def set_votes() -> int:

@@ -54,14 +54,14 @@ _RESOLVE_TIMEOUT: Final = 1.0
     "awaited",
     metavar="NODE",
     multiple=True,
-    help="First wait until NODE (an id or a name) is a member. Waits indefinitely unless --timeout is given. "
-    "May be repeated.",
+    help="Wait until NODE (an id or a name) is a member before showing the status. Waits indefinitely unless "
+    "--timeout is given. May be repeated.",
 )
 @seconds_option(
     "--timeout",
     None,
     "Fail if corosync does not respond within SECONDS. "
-    f"The default is {DEFAULT_TIMEOUT:g}, extended while the vote of a quorum device is pending.",
+    f"The default is {DEFAULT_TIMEOUT:g}, or longer if a quorum device has yet to vote.",
     "-t",
 )
 @options
@@ -199,7 +199,7 @@ def _reverse_lookup(addresses: Iterable[str]) -> dict[str, str]:
         try:
             thread.start()
         except RuntimeError:
-            break  # The thread limit is reached. The remaining members are shown by address.
+            break  # We have hit the thread limit, so the remaining members will be shown by address.
         threads.append(thread)
     for thread in threads:
         thread.join(max(deadline - time.monotonic(), 0))

@@ -37,7 +37,7 @@ from .usage import validate_options, validate_property_names
     "old_file",
     type=click.Path(readable=False, path_type=Path),
     metavar="OLD",
-    help="Plan the change from OLD to FILE on a running cluster.",
+    help="List the steps that take a running cluster from the configuration in OLD to the one in FILE.",
 )
 @click.option(
     "--device",
@@ -50,7 +50,7 @@ from .usage import validate_options, validate_property_names
     type=parse_release,
     metavar="VERSION",
     default="3.1.7",
-    help="Parse files as this corosync version does, such as 3.1.10 or main. Default: 3.1.7.",
+    help="The corosync version whose parser to follow, such as 3.1.10 or main. Default: 3.1.7.",
 )
 @click.option(
     "--operator", is_flag=True, help="Assume that an operator may set expected votes and cancel wait_for_all."
@@ -88,11 +88,13 @@ from .usage import validate_options, validate_property_names
     "accepted",
     multiple=True,
     metavar="PROPERTY",
-    help="Ignore this property in the exit status. Can be repeated.",
+    help="Don't let this property affect the exit status. Can be repeated.",
 )
 @click.option("--no-remedies", is_flag=True, help="Do not search for changes that fix the problems.")
 @click.option("--replay", metavar="PROPERTY", help="Replay this property's counterexample in the model.")
-@click.option("--vqsim", metavar="PROPERTY", help="Print its counterexample as corosync-vqsim commands.")
+@click.option(
+    "--vqsim", metavar="PROPERTY", help="Print this property's counterexample as corosync-vqsim commands."
+)
 @click.option("--confirm", is_flag=True, help="Verify all counterexamples with corosync-vqsim.")
 @click.option(
     "--down",
@@ -114,18 +116,20 @@ from .usage import validate_options, validate_property_names
 @click.option(
     "--suggest",
     type=click.Choice([goal.value for goal in Goal]),
-    help="Suggest configurations that survive this failure, for the nodes of FILE, --nodes or --site.",
+    help="Suggest configurations that survive this kind of failure. The nodes are taken from FILE, --nodes "
+    "or --site.",
 )
 @click.option(
     "--nodes", type=click.IntRange(1, 16), metavar="N", help="Number of nodes, if there is no FILE."
 )
 def command(**parameters: Any) -> None:
-    """Check which failures a corosync.conf survives, and which cause loss of quorum or a split brain.
+    """Check which failures a corosync.conf survives.
 
-    With several FILES, compare them side by side.
+    The report shows which failures cause a loss of quorum or a split brain. If you pass several FILES, they
+    are compared side by side.
 
-    Exit status: 0 no problem can happen, 2 a problem can happen, 3 inconclusive, 1 invalid or unreadable
-    configuration, 64 usage error.
+    Exit status: 0 if no problem can happen, 2 if a problem can happen, 3 if the check is inconclusive, 1 if
+    the configuration is invalid or unreadable, 64 for a usage error.
     """
     options = Options(**parameters)
     validate_options(options)

@@ -21,11 +21,14 @@ from .text import estimate_lines
 _QUORUM_LINE: Final = re.compile(r"^\d+:(?P<nodeid>\d+): q=(?P<quorate>\d)", re.MULTILINE)
 
 _IDLE_TIMES: Final = (0.05, 0.5, 2.0)
-"""The idle time for each attempt to run vqsim, in seconds. Its output can be late on a busy machine."""
+"""How long to wait for more output from vqsim on each attempt, in seconds.
+
+Later attempts wait longer, because vqsim can be slow to print on a busy machine.
+"""
 
 
 def print_counterexample(results: Sequence[Result], options: Options) -> None:
-    """Print the counterexample selected with `--replay` or `--vqsim`, from the first result."""
+    """Print the counterexample that `--replay` or `--vqsim` selects. Only the first result is used."""
     report = results[0].report
     name = options.replay or options.vqsim
     stories = {verdict.name: verdict.stories[0] for verdict in report.verdicts if verdict.stories}
@@ -59,8 +62,8 @@ def confirm(config: ClusterConfig, name: str, story: Story) -> bool:
     """Run a counterexample in corosync-vqsim and print the result.
 
     Returns:
-        False only if vqsim contradicts the model: every attempt has the same unexpected result, and the
-        counterexample does not depend on message order.
+        False if vqsim contradicts the model, and True otherwise. We only count it as a contradiction if every
+        attempt has the same unexpected result and the counterexample does not depend on message order.
     """
     if reason := why_unavailable():
         click.echo(f"{name}: not confirmed: {reason}", err=True)
@@ -104,7 +107,7 @@ def _final_quorate_nodes(output: str) -> frozenset[int]:
 
 def _print_replay(config: ClusterConfig, story: Story) -> None:
     """Print each step, followed by the state of each node in the format of `serve`."""
-    from ..serve import node_text  # another subcommand, which loads trio
+    from ..serve import node_text  # imported here because it loads trio
 
     for number, (step, cluster) in enumerate(replay(config, story)):
         click.echo(f"{number}. {step.text}")

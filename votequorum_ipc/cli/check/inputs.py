@@ -25,7 +25,7 @@ from .running import query_running_cluster
 
 @dataclass(frozen=True)
 class Source:
-    """A configuration to check. `status` is the state of the cluster with `--running`, and otherwise None."""
+    """A configuration to check. With `--running`, `status` is the cluster's state; otherwise it is None."""
 
     name: str
     conf: CorosyncConf

@@ -23,7 +23,7 @@ from .progress import ProgressPrinter, show_status
 from .running import describe_status, runtime_changes
 
 _SEARCH_SHARE: Final = 0.8
-"""The fraction of the time limit that the search may use. The rest is reserved for remedies."""
+"""The fraction of the time limit that the search may use. The rest is reserved for finding remedies."""
 
 _SECONDS_PER_REMEDY: Final = 5.0
 
@@ -79,7 +79,7 @@ class Result:
 def check_all(
     sources: Sequence[Source], properties: Sequence[Property], options: Options, *, find_remedies: bool
 ) -> list[Report]:
-    """Check each configuration, dividing the remaining time evenly among those that are left."""
+    """Check each configuration in turn. Each one gets an equal share of the time that is still left."""
     deadline = time.monotonic() + options.seconds
     reports = []
     for index, source in enumerate(sources):

@@ -1,7 +1,7 @@
 """`check --running`: read the configuration of a running corosync from cmap.
 
-Votes and expected votes can be changed at run time without updating cmap. The check uses the configured
-values, and warns if the current ones differ.
+If an operator changes the votes or expected votes at run time, corosync does not update cmap. We check the
+configured values, and warn if the current values differ from them.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[st
     if status.info is None:
         return
 
-    # Without an operator's intervention, expected votes stay within this range.
+    # Work out the range that expected votes stay within unless an operator changes them.
     rules = effective_rules(config)
     minimum = rules.initial_expected_votes(0)
     configured_total = sum(configured_votes.values()) + (rules.device_votes or 0)

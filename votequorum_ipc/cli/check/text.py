@@ -26,7 +26,7 @@ _OUTCOME_STYLES: Final = {
     Reachability.UNSETTLED: "bold yellow",
 }
 
-# The JSON and HTML reports are not truncated.
+# These limits only apply to the text report. The JSON and HTML reports list everything.
 _MAX_FAILURE_ROWS: Final = 24
 _MAX_FATAL_SETS: Final = 6
 

@@ -1,7 +1,7 @@
 """Validate combinations of options.
 
-A combination that released versions accepted must keep working, so options without effect only cause a
-warning in those cases.
+An option that has no effect is normally a usage error. But if an earlier release accepted the combination, we
+only print a warning, so that existing scripts keep working.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def _validate_inputs(options: Options) -> None:
 
 
 def _report_flags(options: Options) -> list[str]:
-    """Return the given options that only apply to the regular report."""
+    """Return the options on the command line that only apply to the regular report."""
     flags = {
         "--down": options.down,
         "--html": options.html,

@@ -1,4 +1,4 @@
-"""click groups with lazily imported subcommands, typo suggestions and our exit status for usage errors."""
+"""click groups that import subcommands lazily, suggest fixes for typos and exit with 64 on usage errors."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def _usage_exit_status() -> Iterator[None]:
     try:
         yield
     except click.UsageError as error:
-        # Set it on the instance: the class is shared with every other user of click in this process.
+        # Change only this instance, because other code in the process may rely on the class's default.
         error.exit_code = os.EX_USAGE  # type: ignore[misc, unused-ignore]
         raise
 
@@ -51,7 +51,7 @@ class Subcommands(CommandGroup):
 
     Args:
         package: The package that contains one module per subcommand. Each module defines `command`.
-        summaries: The one-line summary of each subcommand, so that `--help` does not have to import them.
+        summaries: The one-line summary of each subcommand, so that `--help` need not import the modules.
         hidden_names: Subcommands that can be invoked but are not listed.
     """
 

@@ -41,7 +41,10 @@ async def _with_timeout(main: Coroutine[Any, Any, T], seconds: float) -> T:
 
 
 async def on_votequorum(address: str | None, call: Callable[[Votequorum], Awaitable[T]]) -> T:
-    """Connect to votequorum and return the result of `call`. `address` may be that of a sibling service."""
+    """Connect to votequorum and return the result of `call`.
+
+    If `address` belongs to another service of the same daemon, we derive votequorum's address from it.
+    """
     votequorum_address: Address
     try:
         votequorum_address = sibling(address, "votequorum")

@@ -1,8 +1,8 @@
 """Output that never blocks and never raises.
 
 A quorum device must keep voting even if its output is not being read. If the reader has exited (`| head -1`),
-the disk is full or the terminal is paused with Ctrl-S, lines are dropped. The first loss is reported on
-stderr.
+the disk is full or the terminal is paused with Ctrl-S, we drop lines. The first time that happens, we print
+a warning on stderr.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class LossyOutput:
 
 
 def _try_write(stream: TextIO, text: str) -> str | None:
-    """Write a line without blocking. Return None on success, or the reason why it is incomplete."""
+    """Write a line without blocking. Return None on success, or the reason why the write failed."""
     fd = stream.fileno()
     remaining = f"{text}\n".encode(stream.encoding, "backslashreplace")
     poll = select.poll()

@@ -22,7 +22,7 @@ MAX_VOTES: Final = 2**31 - 1
 
 
 class Seconds(click.FloatRange):
-    """A `click.FloatRange` that also rejects NaN, which passes every range check."""
+    """A `click.FloatRange` that also rejects NaN, which would otherwise pass the range check."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
         seconds = float(super().convert(value, param, ctx))
@@ -70,8 +70,8 @@ address_option: Final = click.option(
     metavar="ADDRESS",
     callback=_validate_address,
     help="Connect to this socket instead of the local corosync: a path, or @NAME for an abstract socket. "
-    "{service} is replaced by the service name. Without {service}, the address must end in votequorum to "
-    "reach the other services.",
+    "{service} is replaced by the service name. If ADDRESS does not contain {service}, it must end in "
+    "'votequorum' so that the addresses of the other services can be derived from it.",
 )
 
 timeout_option: Final = seconds_option(

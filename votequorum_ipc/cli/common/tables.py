@@ -1,6 +1,6 @@
 """Human-readable tables for `status`, `monitor` and `links`.
 
-Labels and their order follow corosync-quorumtool, so that scripts written for its output can parse ours.
+We print the same labels in the same order as corosync-quorumtool, so that existing scripts keep working.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ GroupMembers = Mapping[str, Iterable[Mapping[str, int]]]
 
 
 def status_text(overview: Overview, groups: GroupMembers | None = None) -> str:
-    """Return the output of `status`: that of `corosync-quorumtool -s`, plus links and totem statistics.
+    """Return the output of `status`, which adds links and totem statistics to `corosync-quorumtool -s`.
 
     Args:
         overview: The state to show. `overview.reported` must not be None.
@@ -172,7 +172,7 @@ def _device_cells(device: Device) -> list[str]:
     name = printable(device.name)
     if device.casts_vote:
         return [str(QDEVICE_NODEID), str(device.votes), "", name]
-    # Show votes that do not count next to the name, so that the Votes column adds up to the total.
+    # The device isn't voting. Put its votes next to its name, so that the Votes column adds up to the total.
     return [str(QDEVICE_NODEID), "0", "", f"{name} (votes {device.votes})"]
 
 
@@ -186,7 +186,7 @@ def _group_table(groups: GroupMembers, names: Mapping[int, str]) -> Table:
 
 
 def _totem_rows(status: ClusterStatus, overview: Overview) -> Iterator[Row]:
-    """Yield counters since corosync started, and inconsistencies between links and membership."""
+    """Yield rows for totem's counters, and for any disagreement between the links and the membership."""
     statistics = overview.statistics
     if statistics is not None:
         if statistics.totem is not None:

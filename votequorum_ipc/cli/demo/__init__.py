@@ -120,7 +120,7 @@ def _print_statement(console: Console, statement: str) -> None:
 
 
 def _program_name() -> str:
-    """Return a way to run this program that works in the user's shell, even outside the virtualenv."""
+    """Return a shell command that runs this program, even if the virtualenv is not activated."""
     if shutil.which("votequorum-ipc"):
         return "votequorum-ipc"
     if getattr(sys, "frozen", False):  # built with PyInstaller

@@ -36,7 +36,8 @@ def _parse_threshold(argument: str) -> tuple[str, str]:
 def _parse_warning_threshold(argument: str) -> tuple[str, str]:
     """Parse FIGURE=RANGE, or FIGURE= to disable a default.
 
-    There are no critical defaults, so there an empty range is a mistake, such as an unset shell variable.
+    Only `--warning` accepts an empty range. `--critical` has no defaults to disable, so an empty range there
+    must be a mistake, such as an unset shell variable.
     """
     figure, equals, text = argument.partition("=")
     if figure in FIGURES and equals and not text:
@@ -75,7 +76,7 @@ def _exit_unknown(reason: str) -> NoReturn:
     type=_parse_warning_threshold,
     multiple=True,
     help="Report WARNING if FIGURE is outside RANGE, for example margin=2: or latency=20. An empty RANGE "
-    f"disables the default threshold. Figures: {', '.join(FIGURES)}.",
+    f"disables the default threshold. FIGURE is one of: {', '.join(FIGURES)}.",
 )
 @click.option(
     "-c",

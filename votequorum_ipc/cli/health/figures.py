@@ -67,13 +67,13 @@ def _margin(status: ClusterStatus) -> Iterator[Figure]:
             yield Figure("margin", None, "")
         return
     if margin.standby:
-        return  # The device may move its vote to another node, which the margin does not account for.
+        return  # The margin would be misleading, because the device may move its vote to another node.
     needs_device = margin.device is False
     if is_multi_node:
         tolerated = 0 if needs_device else margin.nodes
         yield Figure("margin", tolerated, margin.text(status.names))
     elif needs_device:
-        # A single node cannot survive its own failure, so only the dependency on the device is a problem.
+        # A one-node cluster never survives a node failure, so we only warn if it depends on the device.
         yield Figure("margin", 0, "quorum depends on the quorum device")
 
 
@@ -85,7 +85,7 @@ def _device_votes(status: ClusterStatus) -> Iterator[Figure]:
         InfoFlags.QDEVICE_ALIVE in info.flags and InfoFlags.QDEVICE_CAST_VOTE not in info.flags
     )
     if alive_without_vote and status.margin is not None and status.margin.standby:
-        return  # The device votes on another node by design.
+        return  # The device is voting on another node, so it isn't expected to vote here.
     votes = 0
     if status.device and status.device.casts_vote:
         votes = status.device.votes

@@ -31,10 +31,10 @@ class HealthState(enum.IntEnum):
 _BY_SEVERITY: Final = (HealthState.OK, HealthState.UNKNOWN, HealthState.WARNING, HealthState.CRITICAL)
 
 _ERRORS_WHILE_RUNNING: Final = (Access, Security, InvalidParam, TryAgain)
-"""Errors that do not mean that corosync is down: a wrong user or address, or a pending membership change."""
+"""These errors mean a wrong user or address, or a pending membership change, not that corosync is down."""
 
 _COVERED_BY_QUORUM_LOSS: Final = frozenset({"margin", "missing", "device_votes"})
-"""Figures whose problems are already part of the explanation of why there is no quorum."""
+"""If quorum is lost, we don't report these figures separately, because the headline already covers them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +139,7 @@ def _summary(status: ClusterStatus) -> str:
     margin = status.margin
     if margin is None or len(status.configured) <= 1:
         return summary
-    # A margin of zero is reported as a problem instead.
+    # Leave a margin of zero out of the summary, because it is reported separately as a problem.
     if not margin.nodes or (margin.device is False and not margin.standby):
         return summary
     return f"{summary}, {margin.text(status.names)}"

@@ -65,10 +65,10 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Show the current state, then every change, until interrupted.
+    """Show the current state, then every change.
 
-    If corosync stops, monitor reports it, reconnects, and shows the state again. It exits with status 1 only
-    if corosync denies access.
+    Runs until interrupted. If corosync stops, 'monitor' reports that, reconnects, and shows the state again.
+    It only exits with status 1 if corosync denies access.
 
     COMMAND receives the current state in QUORUM_STATE (quorate, not quorate or unknown), the change in
     QUORUM_CHANGE, and both as JSON on standard input. See votequorum-ipc-monitor(1) for all variables.
@@ -113,7 +113,7 @@ async def monitor(
 
     Raises:
         Access: If corosync refuses this user on the first connection.
-        Security: If the server of the first connection runs as an untrusted user.
+        Security: If the first connection reaches a server that runs as an untrusted user.
     """
 
     def on_notice(notice: Notice) -> None:
@@ -135,7 +135,7 @@ async def monitor(
 
 
 def notice_text(notice: Notice) -> str:
-    """Format a change as a line with the local time, and a full state like the output of `status`."""
+    """Format a notice: one line with the local time for a change, or the `status` tables for a state."""
     if notice.overview is not None:
         return status_text(notice.overview) + "\n"
     now = time.strftime("%Y-%m-%d %H:%M:%S ")

@@ -1,9 +1,9 @@
 """`monitor --exec`: run a command for each change.
 
 Changes are queued, and one command runs at a time. The command receives both the change, which may be
-outdated by then, and the current state, which is queried just before the command starts. A command that acts
-only on the state is therefore correct regardless of the backlog. When `monitor` exits, the command runs once
-more with the state "unknown".
+outdated by then, and the current state, which is queried just before the command starts. So if a command only
+acts on the current state, it does the right thing however long the queue is. When `monitor` exits, the
+command runs once more with the state "unknown".
 """
 
 from __future__ import annotations
@@ -33,13 +33,16 @@ KINDS: Final[Mapping[str, frozenset[str]]] = {
 """The events that each value of `--on` selects."""
 
 QUEUE_LIMIT: Final = 1000
-"""The maximum number of queued changes. Beyond that, the oldest are dropped and counted."""
+"""The maximum number of queued changes. If the queue is full, we drop the oldest change and count it."""
 
 _STDERR_FD: Final = 2
 
 _UNEXPORTED_KEYS: Final = ("event", "quorate")
-"""Keys of a change that are not exported as variables. A command could mistake this `quorate` for the current
-state, and `event` is already exported as QUORUM_CHANGE."""
+"""Keys of a change that are not exported as environment variables.
+
+`event` is already exported as QUORUM_CHANGE. We omit `quorate` because it may be out of date, and a command
+could mistake it for the current state.
+"""
 
 
 class Hook:
@@ -68,7 +71,7 @@ class Hook:
         self._dropped = 0
 
     def offer(self, change: Notice) -> None:
-        """Queue a change if its event is selected."""
+        """Queue a change, unless `--on` excludes its event."""
         if change.event not in self._events:
             return
         self._queue.append(change)
@@ -87,7 +90,8 @@ class Hook:
             self._wakeup = trio.Event()
             while self._queue:
                 view = await get_view()
-                # Dequeue after the query, so that a cancellation there leaves the change for `stop` to count.
+                # Only dequeue the change now. If we are cancelled during the query, the change must still be
+                # in the queue so that `stop` counts it as dropped.
                 await self._run_command(self._queue.popleft(), view)
 
     async def stop(self) -> None:

@@ -25,10 +25,10 @@ def run_live(
         address: The value of `--address`.
         live: Whether `--live` was given.
         demo: Whether `--demo` was given.
-        others: The values of the options that conflict with `--live`, by name; falsy if not given.
+        others: Maps each option that conflicts with `--live` to its value, which is falsy if it wasn't given.
     """
     if not live:
-        raise click.UsageError("--demo requires --live; for a plain-text demo, run votequorum-ipc demo")
+        raise click.UsageError("--demo requires --live; for a plain-text demo, run 'votequorum-ipc demo'")
     for option, value in others.items():
         if value:
             raise click.UsageError(f"{option} cannot be combined with --live")
@@ -38,7 +38,7 @@ def run_live(
     if find_spec("textual") is None:
         exit_with_error("monitor --live requires textual: pip install 'votequorum-ipc[live]'")
 
-    # These modules require the optional extra, or trio.
+    # Import these only now, because they load textual and trio.
     from ...live.app import LiveApp, run_on_terminal
     from ...live.demo import demo_cluster, scenes
 

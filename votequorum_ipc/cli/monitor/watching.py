@@ -1,7 +1,7 @@
 """Merges quorum changes and link changes into one sequence of notices for `monitor`.
 
 One task waits for quorum changes while another polls the links. The hook may query the current state from a
-third task; that interrupts the wait, so that only one task uses the watcher at a time.
+third task. Only one task can use the watcher at a time, so such a query first interrupts the waiting task.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ LINK_SECONDS: Final = 2.0
 """Polling interval for links, in seconds. corosync sends no notifications about them."""
 
 _LINK_TIMEOUT: Final = 0.5
-"""How long a status notice may be delayed to include the links, in seconds."""
+"""How long to wait for the link status before we send a status notice without it, in seconds."""
 
 
 class Watching:
@@ -45,7 +45,7 @@ class Watching:
         self._view: QuorumView | None = None
 
     async def run(self) -> None:
-        """Watch until cancelled. `Access` and `Security` are only raised until a query has succeeded."""
+        """Watch until cancelled. Once a query has succeeded, `Access` and `Security` are no longer raised."""
         async with self._observer, trio.open_nursery() as nursery:
             await self.now()
             nursery.start_soon(self._poll_links)

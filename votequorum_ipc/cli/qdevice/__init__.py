@@ -21,4 +21,7 @@ _COMMANDS: Final = {
 
 @click.group("qdevice", cls=Subcommands, package=__package__, summaries=_COMMANDS)
 def command() -> None:
-    """Run or manage a quorum device: an extra vote that is cast while your commands succeed."""
+    """Run, inspect or unregister a quorum device.
+
+    The device casts an extra vote for as long as your commands succeed.
+    """

@@ -22,7 +22,7 @@ from ..common import FAILED, json_text, options, printable, run, seconds_option,
 from ..common.output import LossyOutput
 
 _MIN_SECONDS: Final = 0.01
-"""The minimum interval and timeout. A shorter interval would saturate a CPU with starting commands."""
+"""The minimum interval and timeout. Starting commands more often than this would saturate a CPU."""
 
 _MAX_SECONDS: Final = 3600
 
@@ -45,7 +45,7 @@ def _parse_requirement(text: str) -> int | None:
     multiple=True,
     required=True,
     metavar="COMMAND",
-    help="A command to run for each decision. May be repeated.",
+    help="A command whose exit status decides the vote. May be repeated.",
 )
 @click.option(
     "--require",
@@ -69,7 +69,9 @@ def _parse_requirement(text: str) -> int | None:
     "--master-wins", is_flag=True, help="Be quorate whenever the device votes, regardless of other votes."
 )
 @click.option(
-    "--leave-registered", is_flag=True, help="On exit, keep the vote until quorum.device.timeout expires."
+    "--leave-registered",
+    is_flag=True,
+    help="Don't withdraw the vote on exit. It then counts until quorum.device.timeout expires.",
 )
 @click.option(
     "--state-dir",
@@ -90,16 +92,17 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Vote while the commands succeed, and withdraw the vote on SIGTERM or Ctrl-C.
+    """Cast a vote for as long as your commands succeed.
 
     The commands run concurrently, at each interval and immediately after each membership change. Their
     environment contains QDEVICE_NODE_ID, QDEVICE_RING_ID, QDEVICE_MEMBERS, QDEVICE_QUORATE,
     QDEVICE_EXPECTED_VOTES and QDEVICE_TOTAL_VOTES.
 
-    The device supports systemd's readiness notification and watchdog. It keeps running if its output is
-    closed or no longer read.
+    On SIGTERM or Ctrl-C, the device withdraws its vote and exits. It keeps running if its output is closed or
+    no longer read. It supports systemd's readiness notification and watchdog.
 
-    Exit status: 0 the vote was withdrawn, 1 it was not or corosync reported an error, 64 usage error.
+    Exit status: 0 if the vote was withdrawn, 1 if it could not be withdrawn or corosync reported an error,
+    64 for a usage error.
     """
     try:
         commands = [Command(line, timeout=timeout, shell=shell) for line in command_lines]
@@ -182,7 +185,7 @@ class _Reporter:
             self._print_ballot(ballot)
 
     def report_left_behind(self, problems: Sequence[str]) -> None:
-        """Print a JSON event for state that remains in corosync. The warnings are already on stderr."""
+        """With `--json`, print what we failed to clean up in corosync. It is already logged on stderr."""
         if self._as_json:
             self._print_json("left_behind", left_behind=list(problems))
 

@@ -27,9 +27,10 @@ _VOTE_LABELS: Final = {True: "yes", False: "no", None: "none"}
 @timeout_option
 @options
 def command(state_dir: Path | None, timeout: float, as_json: bool, address: str | None) -> None:
-    """Show the name, state and votes of this node's quorum device, and the reason for its last vote.
+    """Show this node's quorum device and its last vote.
 
-    The last vote is available only while `votequorum-ipc qdevice run` or `run_qdevice` runs on this node.
+    Prints the device's name, state and votes. The last vote and the reason for it are only available while
+    `votequorum-ipc qdevice run` or `run_qdevice` is running on this node.
     """
     main = on_votequorum(address, lambda votequorum: votequorum.getinfo())
     info = run_without_loop(main, as_json=as_json, timeout=timeout)

@@ -38,6 +38,6 @@ async def _registered_name(votequorum: Votequorum) -> str:
     info = await votequorum.getinfo()
     if InfoFlags.QDEVICE_REGISTERED not in info.flags:
         raise NotExist(
-            "no quorum device is registered on this node; votequorum-ipc status shows which nodes have one"
+            "no quorum device is registered on this node; 'votequorum-ipc status' shows which nodes have one"
         )
     return info.qdevice_name

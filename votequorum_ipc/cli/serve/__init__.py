@@ -1,6 +1,6 @@
 """`votequorum-ipc serve`: run a simulated cluster in the foreground.
 
-One node listens on corosync's own addresses, unless a prefix is given, and every other node on separate ones.
+Each node listens on its own addresses. Unless `--prefix` is given, one node uses corosync's standard ones.
 Commands on stdin change the cluster (see `console`), and the state of the nodes is printed after each one.
 """
 
@@ -78,8 +78,8 @@ def command(
     """Run a simulated cluster, for development without corosync.
 
     Any client of votequorum, quorum, cmap, cfg or cpg can connect, including corosync's own tools. Commands
-    on standard input change the cluster; type help for a list. The cluster runs until the exit command,
-    Ctrl-C or SIGTERM. End of input stops it only at a terminal.
+    on standard input change the cluster; type 'help' for a list. To stop the cluster, type 'exit', press
+    Ctrl-C or send SIGTERM. End of input also stops it, but only if standard input is a terminal.
 
     Exit status: 0 after a normal shutdown, 1 if the services cannot listen on their addresses.
     """
@@ -100,7 +100,7 @@ def command(
 
 
 def _load_conf(file: Path | None, nodes: int, device_votes: int | None) -> CorosyncConf:
-    """Read or generate the configuration and print its warnings. An invalid one is a usage error."""
+    """Read or generate the configuration and print its warnings. Raise `click.UsageError` if invalid."""
     try:
         if file is not None:
             conf = parse_corosync_conf(file.read_bytes())
@@ -158,7 +158,7 @@ async def serve(
         summary = f"serving {pluralize(len(conf.cluster.nodes), 'node')} over {transport}"
         if latency is None:
             summary += "; multicasts are immediate"
-        click.echo(f"{summary}; type help to see what you can do")
+        click.echo(f"{summary}; type 'help' for a list of commands")
         for nodeid in conf.cluster.nodeids:
             if address(nodeid) is None:
                 click.echo(f"node {nodeid}: corosync's own names")
@@ -186,7 +186,7 @@ def _read_config(file: Path) -> ClusterConfig:
 
 
 async def _run_console(cluster: Simulation, file: Path | None) -> None:
-    """Keep the cluster's time running and the display current while executing the commands on stdin."""
+    """Execute the commands on stdin, while background tasks advance the clock and update the display."""
     read_config = None
     if file is not None:
         read_config = partial(_read_config, file)

@@ -92,7 +92,7 @@ class Console:
             return False
         name = _canonical_name(words[0])
         if name not in self._commands:
-            raise ValueError(f"unknown command {words[0]!r}; type help for a list")
+            raise ValueError(f"unknown command {words[0]!r}; type 'help' for a list of commands")
         self._commands[name](words[1:])
         return name != "help"
 

@@ -43,7 +43,7 @@ class Display:
         """Print the changes caused by clients and timers, until cancelled."""
         while True:
             await self._cluster.happened()
-            # Sleep before reading the state. Sleeping afterwards would miss the changes during the sleep.
+            # Sleep before we read the state. If we slept afterwards, we would miss changes during the sleep.
             await trio.sleep(_MIN_REFRESH_INTERVAL)
             async with self.lock:
                 await self.show(only_changes=True)

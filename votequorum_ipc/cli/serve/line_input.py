@@ -23,7 +23,7 @@ _HISTORY_LENGTH: Final = 1000
 _CLEAR_LINE: Final = "\r\x1b[K"
 
 Completer = Callable[[Sequence[str]], Sequence[str]]
-"""Takes the words before the cursor's word, and returns the words that can follow."""
+"""Takes the words that precede the one being typed, and returns the words that can come next."""
 
 
 class LineInput:

@@ -75,7 +75,9 @@ class Filter:
 @click.option("--service", multiple=True, type=click.Choice(KNOWN_SERVICES), help="Show only this service.")
 @click.option("--client", multiple=True, metavar="NAME|PID", help="Show only this program.")
 @click.option("--past", is_flag=True, help="Also show earlier messages that are still in the ring buffers.")
-@click.option("--summary", is_flag=True, help="Print only a table of message counts, on exit.")
+@click.option(
+    "--summary", is_flag=True, help="Count the messages instead of showing them, and print a table on exit."
+)
 @click.option("--write", metavar="FILE", type=click.Path(path_type=Path), help="Also record to a pcap file.")
 @click.option(
     "--read",
@@ -99,9 +101,10 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Trace the messages between corosync and its clients, until interrupted.
+    """Trace the messages between corosync and its clients.
 
-    Requires root. Tracing is read-only and does not affect corosync or its clients.
+    Runs until interrupted, and requires root. Tracing is read-only and does not affect corosync or its
+    clients.
     """
     if dissector:
         click.echo("\n".join(wireshark.dissector(recording.HEADER.size)))

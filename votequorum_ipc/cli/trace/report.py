@@ -24,7 +24,7 @@ _BULK_EVENTS: Final = {"deliver_callback", "partial_deliver_callback"}
 """cpg deliveries. These can arrive by the thousand, so they are counted like repeated calls."""
 
 _MAX_PROGRAMS: Final = 1000
-"""Maximum number of programs to remember. An evicted program is announced again when it reappears."""
+"""Maximum number of programs to remember. If a forgotten program reappears, we print its command again."""
 
 _MARK_CALL: Final = " "
 _MARK_ERROR: Final = "!"
@@ -48,8 +48,8 @@ class Report(abc.ABC):
 class TraceLines(Report):
     """Prints one line per record, but collapses repetitions.
 
-    A routine message is printed the first time that a client sends it, and then only counted for ten seconds.
-    Calls that modify state, fail or are slow are always printed.
+    We print a routine message the first time that a client sends it. After that we only count it, and print
+    the counts every ten seconds. Calls that modify state, fail or are slow are always printed.
     """
 
     def __init__(self) -> None:
