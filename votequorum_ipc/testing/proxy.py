@@ -82,7 +82,7 @@ class SimulatedClusterProxy:
                     if reply_id in (call_id, None):
                         break
             except (OSError, EOFError) as cause:
-                raise RuntimeError("the simulated cluster has ended") from cause
+                raise RuntimeError("the simulated cluster has stopped") from cause
         if error is not None:
             raise error
         return result
