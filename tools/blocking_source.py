@@ -28,7 +28,7 @@ INHERITED_METHODS = ["finalize"]
 """Methods that `blocking.handle.Handle` implements for all clients."""
 
 REPLACEMENTS = [
-    ("plain or async functions", "functions"),
+    ("regular or async function", "function"),
     ("Awaitable[None] | None", "None"),
 ]
 """Text that differs in the blocking clients."""

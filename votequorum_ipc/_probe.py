@@ -1,7 +1,7 @@
-"""Lets the other clients read their daemon's cmap, mainly to avoid requests that would crash corosync.
+"""Reads a daemon's cmap on behalf of the other clients, mainly to avoid requests that would crash it.
 
 corosync 2.x does not check request ids, so a request that was added in corosync 3 crashes it. The protocol
-has no version negotiation, but only 2.x has keys under `runtime.totem.pg.`.
+has no version negotiation, so we recognize 2.x by a key under `runtime.totem.pg.`, which corosync 3 lacks.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from .types import Value
 class DaemonProbe:
     """Queries the cmap service of the daemon behind `connection`, which was opened at `address`.
 
-    Each query opens a new connection, because corosync serves new connections even while it is synchronizing.
+    Each query opens a new connection. While corosync is synchronizing, it holds back requests on existing
+    connections, but still serves new ones.
     """
 
     def __init__(self, connection: Connection, address: Address, server_uids: Collection[int] | None) -> None:
@@ -29,7 +30,7 @@ class DaemonProbe:
         self._is_version_2: bool | None = None
 
     async def read(self, keys: Sequence[str]) -> dict[str, Value] | None:
-        """Return the values of those keys that exist, or None if the address does not lead to the cmap.
+        """Return the values of the keys that exist, or None if we cannot locate this daemon's cmap service.
 
         Raises:
             CsError: The cmap service exists but could not be queried.

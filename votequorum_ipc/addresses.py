@@ -4,9 +4,9 @@ Callers give an address as a string with an optional "{service}" placeholder. `l
 address, and `sibling` derives the address of another service of the same daemon.
 
 libqb binds each service to an abstract socket with the service's name, padded with NULs to the full length of
-`sun_path`; the padding is part of the name. If `FORCE_FILESYSTEM_SOCKETS` exists, it binds to a path instead,
-in a directory that is chosen when libqb is built: `/var/run` by default, `/tmp` on Debian 12. See libqb's
-lib/ipc_setup.c and lib/ipc_socket.c.
+`sun_path`; the padding is part of the name. If the file `FORCE_FILESYSTEM_SOCKETS` exists, libqb uses
+filesystem sockets instead. Their directory is chosen when libqb is built: `/var/run` by default, `/tmp` on
+Debian 12. See libqb's lib/ipc_setup.c and lib/ipc_socket.c.
 """
 
 from __future__ import annotations

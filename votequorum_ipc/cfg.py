@@ -1,9 +1,9 @@
 """Client for the cfg service: link status and node addresses, configuration reloads, and shutting nodes down.
 
 Each function of libcfg has a method of the same name, and its structs are named tuples in `types`. Strings
-from corosync are returned unchanged. Two calls wait for more than the local daemon: a reload travels around
-the totem ring, and a shutdown waits for the clients that track shutdowns. See corosync's
-include/corosync/cfg.h and include/corosync/ipc_cfg.h.
+from corosync are returned unchanged. Most calls involve only the local daemon, but `reload_config` waits for
+a message to travel around the totem ring, and `try_shutdown` waits for replies from the clients that track
+shutdowns. See corosync's include/corosync/cfg.h and include/corosync/ipc_cfg.h.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ SERVICE: Final = "cfg"
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 RELOAD_ERROR_MESSAGE: Final = "config.reload_error_message"
-"""The cmap key for errors during a reload, since corosync 3.1.9. Each reload starts by deleting it."""
+"""The cmap key in which corosync 3.1.9 and later report a reload error. Each reload deletes it first."""
 
 _MAX_MSG_SIZE: Final = 16 << 10
 """Large enough for the response to ring_status_get, which is 10,272 bytes."""
 
 _REASON_TIMEOUT: Final = 0.5
-"""How long to wait for cmap when looking up why a file was rejected, in seconds."""
+"""How long to wait for cmap when looking up why corosync.conf was rejected, in seconds."""
 
 _IPV4_LENGTH: Final = 4
 _LINK_SIZE: Final = wire.LINK_STATUS.sizeof()
@@ -71,7 +71,8 @@ class Cfg(Handle[ShutdownNotification]):
     """A connection to the local daemon's cfg service.
 
     Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls that were added in
-    corosync 3 raise `NotSupported` on corosync 2.x; the first such call briefly connects to cmap to check.
+    corosync 3 raise `NotSupported` on corosync 2.x. To find out the version, the first such call briefly
+    connects to cmap.
     """
 
     def __init__(
@@ -197,8 +198,8 @@ class Cfg(Handle[ShutdownNotification]):
         return [RingStatus(*pair) for pair in pairs][:count]
 
     async def _ring_status_would_crash(self) -> bool:
-        # With udp and udpu, corosync 3 has one status string, but reads one for each of the node's addresses.
-        # A node without a nodeid and a name is listed twice.
+        # With udp and udpu, corosync 3 has only one status string, but tries to read one for each of the
+        # node's addresses. If the node has neither a nodeid nor a name, its address is listed twice.
         try:
             addresses = await self.get_node_addrs(0)
         except NotExist:
@@ -244,8 +245,8 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             InvalidParam: The local daemon rejected its file. The message includes the reason, if the daemon
                 provides one.
-            FailedOperation: The file was loaded, but a setting could not be applied. corosync reports this
-                since 3.1.9.
+            FailedOperation: The file was loaded, but a setting could not be applied. Only corosync 3.1.9 and
+                later report this.
         """
         try:
             await self._call(Call(wire.RELOAD_CONFIG, wire.RELOAD_CONFIG_RESPONSE), deferred=True)
@@ -254,14 +255,16 @@ class Cfg(Handle[ShutdownNotification]):
             if error.field != "reload_config response.id" or not await self._probe.is_version_2():
                 raise
         except InvalidParam as error:
-            # Other errors mean that the reload never started, so the key would be left from an earlier one.
+            # We look up the reason only for this error. With any other error, the reload never started, so
+            # the message in cmap would be left over from an earlier reload.
             reason = None
             with move_on_after(_REASON_TIMEOUT), contextlib.suppress(CsError):
                 reason = await self._reload_error_message()
             if reason is None:
                 raise
             raise InvalidParam(f"the configuration was not reloaded: {reason}") from error
-        # corosync responds with OK even if knet rejected a setting. corosync-cfgtool checks this key too.
+        # corosync responds with OK even if knet rejected a setting, so we look for an error message in cmap,
+        # as corosync-cfgtool does.
         reason = await self._reload_error_message()
         if reason is not None:
             raise FailedOperation(f"the configuration was only partly applied: {reason}; see corosync's log")
@@ -280,11 +283,11 @@ class Cfg(Handle[ShutdownNotification]):
     # --- shutting down ---
 
     async def try_shutdown(self, flags: ShutdownFlags = ShutdownFlags.REQUEST) -> None:
-        """Shut down the local corosync if all tracking clients agree (corosync_cfg_try_shutdown).
+        """Shut down the local corosync, unless another client objects (corosync_cfg_try_shutdown).
 
-        Returns once they have agreed; the daemon exits shortly afterwards. Clients must reply within
-        cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle before the decision aborts the
-        shutdown, but cancelling this call does not.
+        Returns once all clients that track shutdowns have agreed; the daemon exits shortly afterwards. They
+        must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while replies are
+        outstanding aborts the shutdown, but cancelling this call does not.
 
         Raises:
             Busy: A client refused, or did not reply in time.
@@ -311,9 +314,10 @@ class Cfg(Handle[ShutdownNotification]):
         await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=int(flags)))
 
     async def trackstop(self) -> None:
-        """Unsubscribe from shutdown requests (corosync_cfg_trackstop), agreeing to any that is pending.
+        """Unsubscribe from shutdown requests (corosync_cfg_trackstop).
 
-        corosync 3.1.2 never responds to this request; finalize the handle instead.
+        If a shutdown request is pending, this counts as agreeing to it. corosync 3.1.2 never responds to this
+        call, so with that version, finalize the handle instead.
         """
         await self._probe.reject_version_2(_TRACKING_REQUIREMENT)
         await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
@@ -328,7 +332,8 @@ def _node_addresses(response: wire.GetNodeAddrsResponse) -> list[IPAddress]:
             f"{response.num_addrs} addresses do not fit in {len(response.addrs)} bytes",
             field="get_node_addrs response.num_addrs",
         )
-    # corosync 3.1.7 omits addresses that start with two zero bytes, such as ::1, but still reserves a slot.
+    # corosync 3.1.7 omits addresses that start with two zero bytes, such as ::1, but still reserves space for
+    # them. If the response has an unused slot, the first address may not belong to the first link.
     includes_first_link = len(response.addrs) - size < wire.ADDRESS_LENGTH
     addresses: list[IPAddress] = []
     for start in range(0, size, wire.ADDRESS_LENGTH):
@@ -336,8 +341,9 @@ def _node_addresses(response: wire.GetNodeAddrsResponse) -> list[IPAddress]:
         if start == 0 and includes_first_link:
             is_ipv4 = response.family == socket.AF_INET
         else:
-            # `family` describes only the first link. IPv4 addresses are padded with zeros, and an IPv6
-            # address that ends in 96 zero bits is a subnet's anycast address (RFC 4291), not a host's.
+            # `family` describes only the first link, so we recognize IPv4 addresses by their zero padding.
+            # This is unambiguous: an IPv6 address that ends in 96 zero bits is a subnet's anycast address
+            # (RFC 4291), and cannot belong to a host.
             is_ipv4 = not any(raw[_IPV4_LENGTH:])
         if is_ipv4:
             addresses.append(ipaddress.IPv4Address(raw[:_IPV4_LENGTH]))

@@ -2,8 +2,8 @@
 
 Values are converted to Python objects according to their cmap type. Writing a number requires an explicit
 type, because cmap does not convert between types. A handle stays bound to the map it was opened with. If a
-call is cancelled after creating an iterator or a tracker in the daemon, the object is deleted as soon as the
-response arrives. See corosync's include/corosync/cmap.h, cmap_*(3) and cmap_keys(7).
+call that creates an iterator or a tracker in the daemon is cancelled, the client deletes that object as soon
+as the response arrives. See corosync's include/corosync/cmap.h, cmap_*(3) and cmap_keys(7).
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ VALUE_MAXLEN: Final = wire.VALUE_MAXLEN
 """Maximum size of a value, in bytes."""
 
 MAX_LISTED_KEYS: Final = 1 << 18
-"""Maximum number of keys that `Cmap.keys` accepts. corosync has no limit; a cluster of 384 nodes with 8 links
-each has about 130,000 statistics."""
+"""Maximum number of keys that `Cmap.keys` can return. corosync itself has no limit. For comparison, the
+statistics map has about 130,000 keys in a cluster of 384 nodes with 8 links each."""
 
 COROSYNC_2_KEY: Final = "runtime.totem.pg.mrp.srp.mtt_rx_token"
 """A key that corosync 2.x creates before it accepts clients. corosync 3 moved it to the statistics map."""
@@ -65,7 +65,7 @@ _INITIAL_BUFFER_SIZE: Final = 256
 """The buffer size of the first get request. Longer values need additional requests."""
 
 _MAX_GET_ATTEMPTS: Final = 5
-"""Maximum number of attempts to read a value that keeps outgrowing its reported size."""
+"""Maximum number of attempts to read a value, which may grow between querying its size and fetching it."""
 
 _NO_KEY: Final = "key {key_name!r} does not exist"
 _READ_ONLY: Final = "{key_name!r} is read-only while corosync is running; change corosync.conf instead"
@@ -190,7 +190,8 @@ class Cmap(Handle[KeyChange]):
         if len(items) > MAX_LISTED_KEYS:
             text = f"more than {MAX_LISTED_KEYS} keys start with {prefix!r}"
             raise MessageError(text, field="iter_next response")
-        # If a key is added meanwhile, corosync's iterator can repeat keys and return some without the prefix.
+        # If a key is added during the iteration, corosync can return duplicates, as well as keys that do not
+        # start with the prefix.
         names = [item.key_name for item in items if item.key_name.startswith(prefix)]
         return list(dict.fromkeys(names))
 
@@ -246,8 +247,8 @@ class Cmap(Handle[KeyChange]):
                 for a bytes-like object.
 
         Raises:
-            InvalidParam: A number has no type, or the value does not fit its type or exceeds `VALUE_MAXLEN`
-                bytes.
+            InvalidParam: A number was given without `kind`, the value does not fit its type, or the value is
+                larger than `VALUE_MAXLEN` bytes.
             Access: The key is read-only while corosync is running.
             NameTooLong: The name is not a valid key name.
         """
@@ -271,8 +272,8 @@ class Cmap(Handle[KeyChange]):
 
     async def _write(self, call: Call[Any]) -> None:
         """Make a call that can add or remove a key, after any iterations in progress have finished."""
-        # An iterator holds a reference to its current key. Deleting that key would only take effect when the
-        # iterator advances, and would then discard a value that was set in between.
+        # corosync's iterator holds a reference to its current key. If we deleted that key, the deletion would
+        # be delayed until the iterator advances. Any value that was set in the meantime would then be lost.
         if self._iterations:
             async with self._iteration_lock:
                 pass
@@ -310,7 +311,7 @@ class Cmap(Handle[KeyChange]):
             changes: The kinds of change to report.
 
         Returns:
-            A number that identifies the tracker in `KeyChange.track` and for `track_delete`.
+            The tracker's number, which appears in `KeyChange.track` and can be passed to `track_delete`.
 
         Raises:
             InvalidParam: `changes` is invalid.

@@ -1,8 +1,8 @@
 """Client for the cpg service: closed process groups with totally ordered multicast.
 
 Each function of libcpg has a corresponding method. As in corosync, a handle can join only one group, and only
-once. Messages and membership changes are events, which all members see in the same order. A message takes its
-place in that order when it is delivered back to its sender, not when `mcast` returns.
+once. Messages and membership changes are events, which all members see in the same order. The sender learns
+a message's position in that order when it receives the message itself, not when `mcast` returns.
 
 A message that does not fit in one request is sent in fragments, and is delivered completely or not at all. If
 the group changes between two fragments, corosync rejects the next one and the sender starts over. Receivers
@@ -48,8 +48,8 @@ T = TypeVar("T")
 SERVICE: Final = "cpg"
 
 MAX_MESSAGE_SIZE: Final = 64 << 20
-"""Maximum size of a message, in bytes. corosync has no limit, but a receiver may have to buffer this much for
-each sender."""
+"""Maximum size of a message, in bytes. corosync itself has no limit. We impose one because a receiver may
+have to buffer a whole message for each sender."""
 
 MAX_UNFINISHED_SIZE: Final = 16 * MAX_MESSAGE_SIZE
 """Maximum total size of the partly received messages that a handle buffers, in bytes."""
@@ -115,7 +115,8 @@ class Cpg(Handle[CpgEvent]):
         self._closing = False
         self._sending_fragments = False
         self._pending_messages = 0
-        """The number of unacknowledged `mcast` requests that have not been delivered back yet."""
+        """The number of unfragmented messages that we have sent but not yet received back. corosync sends no
+        response to these requests."""
         self._partial_messages: dict[CpgAddress, bytearray] = {}
 
     @classmethod
@@ -132,8 +133,8 @@ class Cpg(Handle[CpgEvent]):
     ) -> Cpg:
         """Connect to the service (cpg_initialize(3), cpg_model_initialize(3)).
 
-        As in C, a connection uses 3 MiB of /dev/shm. The callbacks are run by `dispatch`. Each is a regular
-        or async function that takes one event.
+        The callbacks are run by `dispatch`. Each is a regular or async function that takes one event.
+        As with libcpg, a connection uses 3 MiB of /dev/shm.
 
         Args:
             deliver: Called for each message to the group.
@@ -162,16 +163,17 @@ class Cpg(Handle[CpgEvent]):
         if this call fails or is cancelled, but the last messages may then be lost.
 
         Raises:
-            BadHandle: The handle has already been finalized, as in C. Leaving the `async with` block after
-                `finalize` is not an error.
-            Library: The connection was lost with messages still pending, and no earlier call has noticed.
+            BadHandle: The handle has already been finalized; libcpg reports the same error. However, leaving
+                the `async with` block after `finalize` is not an error.
+            Library: The connection was lost while messages were pending, and no earlier call has reported
+                the loss.
         """
         if self._finalized or self._connection.has_failed:
             await super().finalize()
             return
         self._closing = True
         try:
-            # Requests are handled in order, so the response confirms all earlier messages.
+            # Requests are handled in order, so a response means that all earlier messages were accepted.
             await self._retry(self._call, Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
             self._pending_messages = 0
         except CsError as error:
@@ -249,7 +251,8 @@ class Cpg(Handle[CpgEvent]):
                 if self._has_sibling_in(group):
                     raise
                 if not may_have_joined:
-                    # A process in another pid namespace has the same pid. Use one that no process can have.
+                    # A member of the group has our pid, so it must be in another pid namespace. Join with a
+                    # made-up pid that is too large to belong to any real process.
                     self._pid = _PID_MAX_LIMIT + int.from_bytes(os.urandom(3))
                     await self._send_join(group)
         except CsError:
@@ -371,7 +374,7 @@ class Cpg(Handle[CpgEvent]):
 
     async def _send_fragments(self, message: bytes) -> None:
         if self._sending_fragments:
-            # Receivers could not tell the fragments of two messages from the same sender apart.
+            # Receivers reassemble fragments per sender, so we must not interleave two messages.
             raise TryAgain("another task is sending a fragmented message")
         self._sending_fragments = True
         try:
@@ -396,7 +399,8 @@ class Cpg(Handle[CpgEvent]):
                     await self._retry(self._call, call)
                     start = end
                 except Interrupt:
-                    # The group changed. Start over; a first fragment makes receivers discard what they have.
+                    # The group changed, so we start over. When receivers see a first fragment again, they
+                    # discard the fragments that we sent before.
                     start = 0
         finally:
             self._sending_fragments = False
@@ -419,7 +423,7 @@ class Cpg(Handle[CpgEvent]):
         return CpgMessage(event.group_name, sender, event.message)
 
     def _add_fragment(self, event: wire.PartialDeliverCallback) -> CpgMessage | None:
-        """Store a fragment. Return the reassembled message if it was the last one, otherwise None."""
+        """Store a fragment. If it completes a message, return that message; otherwise return None."""
         sender = _sender(event)
         if event.type == wire.PARTIAL_FIRST:
             self._partial_messages[sender] = bytearray()

@@ -1,7 +1,8 @@
-"""Retrying calls that raise `TryAgain`, with exponential backoff.
+"""Retries calls that raise `TryAgain`, with exponential backoff.
 
-The clients pass `TryAgain` on to the caller, except that `Cpg` retries by itself and `Cmap` repeats reads.
-Delays have random jitter, so that nodes that were refused at the same time do not retry in lockstep.
+In general, the clients leave it to the caller to retry after `TryAgain`. The exceptions are `Cpg`, which
+retries automatically, and some reads in `Cmap`. Delays have random jitter, so that nodes that were refused at
+the same time do not retry in lockstep.
 """
 
 from __future__ import annotations

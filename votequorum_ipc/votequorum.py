@@ -154,8 +154,8 @@ class Votequorum(Handle[VotequorumEvent]):
 
         Args:
             nodeids: The nodes to query.
-            context: If given, corosync also sends its current state as two events with this context, after
-                the response for the first node.
+            context: If given, a `trackstart` request with this context and `TrackFlags.CURRENT` is inserted
+                after the request for the first node. corosync then sends its current state as two events.
 
         Returns:
             For each node, its `NodeInfo` or the error that `getinfo` would have raised.
@@ -237,7 +237,8 @@ class Votequorum(Handle[VotequorumEvent]):
             Access: The configuration does not allow a quorum device.
             TryAgain: Another registration is in progress.
         """
-        # corosync sends the response even if this connection is closed by then, possibly to another client.
+        # corosync responds only after the cluster has confirmed the registration. If we have closed the
+        # connection by then, it sends the response anyway, and another client may receive it.
         await self._call(
             Call(wire.QDEVICE_REGISTER, wire.STATUS_RESPONSE, name=_device_name(name)),
             deferred=True,
@@ -305,8 +306,8 @@ class Votequorum(Handle[VotequorumEvent]):
     async def qdevice_master_wins(self, name: str, allow: bool) -> None:
         """Let the device's vote alone make a partition quorate (votequorum_qdevice_master_wins(3)).
 
-        If `allow` is true, the partition that has the device's vote is quorate however many votes it lacks.
-        Raises `NotExist`, `InvalidParam` and `Access` like `qdevice_poll`.
+        If `allow` is true, the partition that the device votes for is quorate even if it has too few votes.
+        Raises `NotExist`, `InvalidParam` and `Access` in the same cases as `qdevice_poll`.
         """
         await self._call(
             Call(wire.QDEVICE_MASTER_WINS, wire.STATUS_RESPONSE, name=_device_name(name), allow=int(allow))
@@ -316,7 +317,7 @@ class Votequorum(Handle[VotequorumEvent]):
         """Publish up to 4096 bytes about this node's device. Requires a corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The data is too long, or the daemon is a corosync 3 without this call.
+            InvalidParam: The data is too long, or the daemon is corosync 3.0.0 to 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         size = buffer_size(data, "extra info")
@@ -329,7 +330,7 @@ class Votequorum(Handle[VotequorumEvent]):
         """Return the data that a node's device has published. Requires a corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The daemon is a corosync 3 without this call.
+            InvalidParam: The daemon is corosync 3.0.0 to 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         await self._probe.reject_version_2(_EXTRA_INFO_REQUIREMENT)

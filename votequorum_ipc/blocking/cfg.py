@@ -130,8 +130,8 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             InvalidParam: The local daemon rejected its file. The message includes the reason, if the daemon
                 provides one.
-            FailedOperation: The file was loaded, but a setting could not be applied. corosync reports this
-                since 3.1.9.
+            FailedOperation: The file was loaded, but a setting could not be applied. Only corosync 3.1.9 and
+                later report this.
         """
         run_blocking(self._handle.reload_config(), timeout, self._lock)
 
@@ -142,11 +142,11 @@ class Cfg(Handle[ShutdownNotification]):
     def try_shutdown(
         self, flags: ShutdownFlags = ShutdownFlags.REQUEST, *, timeout: float | None = None
     ) -> None:
-        """Shut down the local corosync if all tracking clients agree (corosync_cfg_try_shutdown).
+        """Shut down the local corosync, unless another client objects (corosync_cfg_try_shutdown).
 
-        Returns once they have agreed; the daemon exits shortly afterwards. Clients must reply within
-        cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle before the decision aborts the
-        shutdown, but cancelling this call does not.
+        Returns once all clients that track shutdowns have agreed; the daemon exits shortly afterwards. They
+        must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while replies are
+        outstanding aborts the shutdown, but cancelling this call does not.
 
         Raises:
             Busy: A client refused, or did not reply in time.
@@ -172,8 +172,9 @@ class Cfg(Handle[ShutdownNotification]):
         run_blocking(self._handle.trackstart(flags), timeout, self._lock)
 
     def trackstop(self, *, timeout: float | None = None) -> None:
-        """Unsubscribe from shutdown requests (corosync_cfg_trackstop), agreeing to any that is pending.
+        """Unsubscribe from shutdown requests (corosync_cfg_trackstop).
 
-        corosync 3.1.2 never responds to this request; finalize the handle instead.
+        If a shutdown request is pending, this counts as agreeing to it. corosync 3.1.2 never responds to this
+        call, so with that version, finalize the handle instead.
         """
         run_blocking(self._handle.trackstop(), timeout, self._lock)

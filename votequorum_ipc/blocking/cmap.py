@@ -99,8 +99,8 @@ class Cmap(Handle[KeyChange]):
                 for a bytes-like object.
 
         Raises:
-            InvalidParam: A number has no type, or the value does not fit its type or exceeds `VALUE_MAXLEN`
-                bytes.
+            InvalidParam: A number was given without `kind`, the value does not fit its type, or the value is
+                larger than `VALUE_MAXLEN` bytes.
             Access: The key is read-only while corosync is running.
             NameTooLong: The name is not a valid key name.
         """
@@ -143,7 +143,7 @@ class Cmap(Handle[KeyChange]):
             changes: The kinds of change to report.
 
         Returns:
-            A number that identifies the tracker in `KeyChange.track` and for `track_delete`.
+            The tracker's number, which appears in `KeyChange.track` and can be passed to `track_delete`.
 
         Raises:
             InvalidParam: `changes` is invalid.

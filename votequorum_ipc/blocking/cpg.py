@@ -40,8 +40,8 @@ class Cpg(Handle[CpgEvent]):
     ) -> Cpg:
         """Connect to the service (cpg_initialize(3), cpg_model_initialize(3)).
 
-        As in C, a connection uses 3 MiB of /dev/shm. The callbacks are run by `dispatch`. Each is a regular
-        or async function that takes one event.
+        The callbacks are run by `dispatch`. Each is a function that takes one event.
+        As with libcpg, a connection uses 3 MiB of /dev/shm.
 
         Args:
             deliver: Called for each message to the group.

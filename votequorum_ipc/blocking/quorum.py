@@ -39,11 +39,11 @@ class Quorum(Handle[QuorumEvent]):
     ) -> Quorum:
         """Connect to the service (quorum_initialize(3), quorum_model_initialize(3)).
 
-        The callbacks are run by `dispatch`. Each is a regular or async function that takes one event.
+        The callbacks are run by `dispatch`. Each is a function that takes one event.
 
         Args:
-            model: The notification model. Model 1 requires corosync 3.1.0 or later, so it briefly connects
-                to cmap to check that the daemon is not corosync 2.x, which the request would crash.
+            model: The notification model. Model 1 requires corosync 3.1.0 or later. Requesting it would crash
+                corosync 2.x, so this method first connects to cmap briefly to check the version.
             quorum_notify: Called with a `QuorumV0Notification` or a `QuorumV1Notification`, depending on the
                 model.
             nodelist_notify: Called when a new membership is formed. Model 1 only.

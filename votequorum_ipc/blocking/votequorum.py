@@ -45,7 +45,7 @@ class Votequorum(Handle[VotequorumEvent]):
     ) -> Votequorum:
         """Connect to the service (votequorum_initialize(3)).
 
-        The callbacks are run by `dispatch`. Each is a regular or async function that takes one event.
+        The callbacks are run by `dispatch`. Each is a function that takes one event.
 
         Args:
             quorum_notify: Called when quorum is gained or lost, and after each membership change.
@@ -89,8 +89,8 @@ class Votequorum(Handle[VotequorumEvent]):
 
         Args:
             nodeids: The nodes to query.
-            context: If given, corosync also sends its current state as two events with this context, after
-                the response for the first node.
+            context: If given, a `trackstart` request with this context and `TrackFlags.CURRENT` is inserted
+                after the request for the first node. corosync then sends its current state as two events.
 
         Returns:
             For each node, its `NodeInfo` or the error that `getinfo` would have raised.
@@ -197,8 +197,8 @@ class Votequorum(Handle[VotequorumEvent]):
     def qdevice_master_wins(self, name: str, allow: bool, *, timeout: float | None = None) -> None:
         """Let the device's vote alone make a partition quorate (votequorum_qdevice_master_wins(3)).
 
-        If `allow` is true, the partition that has the device's vote is quorate however many votes it lacks.
-        Raises `NotExist`, `InvalidParam` and `Access` like `qdevice_poll`.
+        If `allow` is true, the partition that the device votes for is quorate even if it has too few votes.
+        Raises `NotExist`, `InvalidParam` and `Access` in the same cases as `qdevice_poll`.
         """
         run_blocking(self._handle.qdevice_master_wins(name, allow), timeout, self._lock)
 
@@ -206,7 +206,7 @@ class Votequorum(Handle[VotequorumEvent]):
         """Publish up to 4096 bytes about this node's device. Requires a corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The data is too long, or the daemon is a corosync 3 without this call.
+            InvalidParam: The data is too long, or the daemon is corosync 3.0.0 to 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         run_blocking(self._handle.qdevice_set_extra_info(data), timeout, self._lock)
@@ -215,7 +215,7 @@ class Votequorum(Handle[VotequorumEvent]):
         """Return the data that a node's device has published. Requires a corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The daemon is a corosync 3 without this call.
+            InvalidParam: The daemon is corosync 3.0.0 to 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         return run_blocking(self._handle.qdevice_get_extra_info(nodeid), timeout, self._lock)

@@ -33,11 +33,11 @@ def cluster_status(
 
 
 class QuorumWatcher(Iterator[QuorumView]):
-    """A thread-safe context manager and iterator that produces views of quorum. Use `watch_quorum`.
+    """A thread-safe context manager and iterator that yields `QuorumView`s. Create it with `watch_quorum`.
 
     Any number of threads may call `current` concurrently, even while another thread iterates. Only one thread
-    may wait for the next view at a time. The iterating thread gets each change exactly once, from iteration
-    or from its own calls to `current`; calls by other threads never take changes away from it.
+    may wait for the next view at a time. The iterating thread sees each change exactly once, either while
+    iterating or in one of its own calls to `current`. Calls by other threads never cause it to miss a change.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. A call that times out
     loses no changes and does not affect other callers. A watcher that has connected cannot be used in a
@@ -70,14 +70,15 @@ class QuorumWatcher(Iterator[QuorumView]):
     def current(self, *, timeout: float | None = None) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
 
-        Concurrent callers share a query, but never one that started before their call. A query takes at most
-        `patience` seconds, so a call that has to wait for another caller's query can take twice as long.
+        Concurrent callers share a query, but a call never uses a query that started before it. Each query
+        takes at most `patience` seconds. If an earlier query is still running, the call has to wait for that
+        one first, so it can take twice as long.
 
         Raises:
             Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads.
             BadHandle: If the watcher is closed.
         """
-        # Read the counter before waiting for the lock, so that all threads waiting for it can share a query.
+        # Read the counter before taking the lock, so that threads waiting for the lock can share one query.
         queries_before_call = self._watcher._queries.started
         return run_blocking(self._watcher._current(queries_before_call), timeout, self._lock)
 

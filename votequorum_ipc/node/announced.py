@@ -1,8 +1,8 @@
 """Accumulates one daemon's notifications, and derives a status and a sequence of changes from them.
 
-- votequorum reports memberships, quorum and expected votes. Its order determines the order of the changes.
-- The quorum service adds which nodes joined and left, and the ring on which quorum was decided.
-- cmap reports changes to the node list, which supplies the names, and to the timeouts.
+- votequorum reports memberships, quorum and expected votes. We record changes in the order it sends them.
+- The quorum service also reports which nodes joined and left, and on which ring quorum was decided.
+- cmap reports changes to the timeouts and to the node list, which is where node names come from.
 
 corosync sends no notification when a node's votes or its device's state change. Those changes are detected by
 comparing successive `getinfo` results.
@@ -64,14 +64,15 @@ class _PolledState(NamedTuple):
     votes: int
     device_flags: InfoFlags
     expected_votes: int | None
-    """None unless it differs from the last notified value, as it can after a start or a reload."""
+    """The node's expected votes if they differ from the value in the last notification, otherwise None. They
+    can differ after corosync starts or reloads its configuration."""
 
 
 class Announced:
     """A daemon's membership, quorum state and cmap keys, according to its notifications.
 
     Args:
-        record: Called with each change once `started` is set.
+        record: Called with each change that occurs after `started` is set.
         keys: The node list, `STATUS_KEYS` and the timeouts; empty if cmap is unavailable.
         quorum_type: SET if the daemon runs votequorum.
         by_quorum: Whether notifications also arrive from the quorum service.
@@ -95,7 +96,8 @@ class Announced:
         self.decided_seq = 0
         """The sequence number of the ring on which the last quorum decision was made."""
         self.decision = False
-        """The result of that decision. `quorate` can differ, as votequorum recounts before it decides."""
+        """The result of that decision. `quorate` can differ from it, because votequorum recounts the votes
+        before it makes the next decision."""
         self.keys = keys
         self._nodelist = Nodelist(keys)
         self._quorum_type = quorum_type
@@ -103,7 +105,7 @@ class Announced:
         self._has_votequorum = quorum_type is QuorumType.SET
         self._record = record
         self._cached_status: ClusterStatus | None = None
-        """The last status, unless a notification has arrived since."""
+        """The most recent status, or None if a notification has arrived since it was built."""
         self._cached_infos: object = None
         """The `getinfo` results from which `_cached_status` was built."""
         self._pending_memberships: collections.deque[QuorumNodelistNotification] = collections.deque()
@@ -167,8 +169,8 @@ class Announced:
     def _joined_and_left(self, event: NodelistNotification) -> tuple[tuple[int, ...], tuple[int, ...]]:
         """Return the nodes that joined and the nodes that left.
 
-        A node that restarted did both, which only the quorum service reports. Without its notification, the
-        member lists are compared.
+        A node that restarted has both left and joined, but only the quorum service reports this. If we have
+        no notification from that service, we fall back to comparing the old and new member lists.
         """
         if not any(pending.ring_id == event.ring_id for pending in self._pending_memberships):
             joined = [node for node in event.members if node not in self.members]
@@ -239,7 +241,7 @@ class Announced:
         return self._polled_state(info) != self._polled.get(info.node_id)
 
     def compare(self, own: NodeInfo, infos: Iterable[NodeInfo | None]) -> None:
-        """Record the changes that cause no notification.
+        """Detect and record the changes for which corosync sends no notification.
 
         Args:
             own: The `getinfo` result for the local node.
@@ -317,7 +319,8 @@ def _tie_breaker(keys: Mapping[str, Value]) -> TieBreaker | tuple[int, ...] | No
         if mode is not TieBreaker.LIST:
             return mode
         if _RELOADED in keys:
-            # votequorum reads the list only at startup, so after a reload cmap may hold a different one.
+            # votequorum reads the list only at startup. After a reload, the list in cmap may differ from the
+            # one in effect.
             return None
         node_ids = parse_tie_breaker(True, str(keys.get(_TIE_BREAKER_NODE, "")))
     except (KeyError, ValueError, OverflowError):  # missing, not a number, infinite, or too many digits

@@ -14,7 +14,7 @@ from ..types import FEATURES, ClusterStatus, ConfiguredNode, InfoFlags, Link, No
 
 
 def why_not_quorate(status: ClusterStatus) -> str:
-    """Explain why this node's partition has no quorum, or why that is unknown.
+    """Explain why this node's partition has no quorum, or why its quorum state is unknown.
 
     Returns:
         A sentence such as "2 of 5 votes are present; 3 are needed; node3, node4, node5 are missing", or an
@@ -71,8 +71,8 @@ def why_undecided(status: ClusterStatus) -> str:
     """Explain a pending quorum decision.
 
     Returns:
-        A text such as "quorum is being decided, for about 12 s; previously quorate. The quorum device has not
-        voted yet", or an empty string if no decision is pending.
+        A message such as "quorum is being decided, for about 12 s; previously quorate. The quorum device has
+        not voted yet", or an empty string if no decision is pending.
     """
     if not status.being_decided:
         return ""
@@ -122,7 +122,7 @@ def names_label(node_ids: Iterable[int], names: Mapping[int, str]) -> str:
 
 
 def missing_label(node_ids: Iterable[int], status: ClusterStatus) -> str:
-    """Like `names_label`, but warn if a missing node may be quorate as well because of two_node."""
+    """Like `names_label`, but append a warning if two_node allows the missing node to be quorate too."""
     label = names_label(node_ids, status.names)
     if status.quorate and status.info is not None and InfoFlags.TWONODE in status.info.flags:
         label += " (with two_node it may be quorate too)"
@@ -229,7 +229,7 @@ def configuration_warnings(status: ClusterStatus) -> dict[str, str]:
     as Prometheus does. A warning can be temporary, for example during a rolling configuration change.
 
     Returns:
-        A message for every check, by the name of the check. The message is empty if the check passed.
+        A dict that maps the name of each check to a message. The message is empty if the check passed.
     """
     warnings = {
         "device_not_everywhere": "",

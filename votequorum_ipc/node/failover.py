@@ -18,7 +18,7 @@ TIMEOUT_KEYS: Final = (_TOKEN, _CONFIGURED_TOKEN, _CONSENSUS, MODEL, _DEVICE_TIM
 """The cmap keys that `FailoverTimes.of` reads."""
 
 TIMEOUT_PREFIXES: Final = ("runtime.config.totem.", "quorum.device.")
-"""The prefixes to track in order to notice timeouts that change when corosync.conf is reloaded."""
+"""The cmap prefixes to track, so that we notice when a reload of corosync.conf changes a timeout."""
 
 # Former names.
 KEYS: Final = TIMEOUT_KEYS

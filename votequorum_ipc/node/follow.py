@@ -1,9 +1,10 @@
-"""Tracks one daemon: its notifications in order, and a consistent status on request.
+"""Processes one daemon's notifications in order, and reads a consistent status on request.
 
 Notifications stay queued in the connections until `drain` reads them during the next query. A status must
-describe a single instant, but it takes several requests. The first request is therefore repeated at the end,
-and in between, `trackstart` makes votequorum resend its membership and quorum state, tagged with a context
-value of our choice. If the responses and notifications are inconsistent, the whole query is retried.
+describe a single instant, but reading it takes several requests. To detect changes during a query, we repeat
+the first request at the end. In between, we call `trackstart`, which makes votequorum resend its membership
+and quorum state, tagged with a context value of our choice. If the responses and notifications are
+inconsistent, we retry the whole query.
 
 From the loss of the totem token until quorum is decided on a new ring, votequorum keeps reporting its last
 decision. A decision is therefore trusted only if it was made on the current ring and cmap's statistics show
@@ -49,22 +50,24 @@ HandleT = TypeVar("HandleT", Quorum, Votequorum)
 _TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
 """In milliseconds. corosync updates it every 1.5 seconds."""
 _TOKEN_AGE_LAG: Final = 1.8
-"""How long the token age can remain outdated after a new ring forms, in seconds from the preceding poll."""
+"""How long the token age can remain outdated after a new ring forms, in seconds. Measured from our last poll
+before the ring formed."""
 _TOKEN_AGE_MODULUS: Final = 1 << 32
 """After 49.7 days of uptime, corosync 3.1.8 and earlier add a multiple of this to the token age."""
 _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
-"""The number of rings formed so far. Unlike the token age, it is updated immediately."""
+"""The number of rings formed so far. Unlike the token age, this counter is updated immediately."""
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
 """Seconds between checks for the token after it was lost."""
 
 _UNSTABLE_DECISION_TIMEOUT: Final = 0.2
-"""Maximum seconds to wait for a quorum decision after several consecutive rings ended without one."""
+"""How long to wait for a quorum decision, in seconds, if several rings have formed since the last one."""
 
 _MAX_BACKLOG: Final = 4000
-"""Maximum number of notifications that one query reads. This covers 1000 memberships, and takes 0.2 s."""
+"""Maximum number of notifications that one query reads. This is enough for 1000 membership changes,
+and reading that many takes 0.2 s."""
 
-# How often to try a query whose responses are inconsistent, and the seconds between attempts.
+# How many times to attempt a query whose responses are inconsistent, and the delay in seconds in between.
 _MAX_ATTEMPTS: Final = 50
 _RETRY_DELAY: Final = 0.02
 
@@ -87,10 +90,10 @@ class Follower:
         self._has_statistics = True
         """False if the daemon is too old to have the stats map."""
         self._ring_count: int | None = None
-        """The number of rings at the last poll, while the token appears to be lost."""
+        """The ring count at the last poll. None unless the token appears to be lost."""
         self._ring_count_polled_at = -math.inf
         self._token_seen_after = -math.inf
-        """A time after which the token is known to have been received."""
+        """We know that corosync received the token at some point after this time."""
         self._undecided_since = math.inf
         """When this follower first found a quorum decision to be pending."""
         self._draining = False
@@ -134,7 +137,7 @@ class Follower:
             address = sibling(address, "votequorum")
             self._quorum = await track(await self._initialize_quorum(quorum_address))
         except InvalidParam:
-            pass  # The address identifies only votequorum.
+            pass  # The address is for votequorum only, so we cannot locate the quorum service.
         except Library as error:
             if not nothing_listens(error):
                 raise
@@ -187,7 +190,7 @@ class Follower:
 
     def _handles(self) -> list[Handle[Any]]:
         # The order matters to `drain`. The quorum service reports a membership before votequorum does, so
-        # reading votequorum first guarantees that the matching quorum notification is read as well.
+        # reading votequorum first guarantees that we also get the quorum service's matching notification.
         handles = (self._votequorum, self._quorum, self._cmap)
         return [handle for handle in handles if handle is not None]
 
@@ -198,13 +201,13 @@ class Follower:
         await wait_for_any([handle.connection for handle in self._handles()], seconds, interrupt)
 
     def drain(self) -> bool:
-        """Process all queued notifications, and return whether any of them came from a quorum service.
+        """Process all queued notifications, and return whether any came from votequorum or quorum.
 
         Raises:
             CsError: If a connection was closed. Earlier notifications are processed first.
         """
         if self._draining:
-            # A signal handler raised during the previous call, so a notification may have been lost.
+            # A signal handler raised an exception during the previous call, so we may have lost an event.
             raise Library("an exception interrupted the processing of notifications; reconnect")
         self._draining = True
         count_before = self._announced.count
@@ -237,8 +240,8 @@ class Follower:
         """Query the current status, and drain all notifications. Safe to cancel and call again.
 
         Args:
-            decided_within: How long to wait for a pending quorum decision, in seconds. After that, the result
-                has `being_decided` set.
+            decided_within: How long to wait for a pending quorum decision, in seconds. If there is still no
+                decision by then, the returned status has `being_decided` set.
 
         Raises:
             TryAgain: If the daemon is busy, or its responses have been inconsistent for a second.
@@ -255,7 +258,8 @@ class Follower:
         if self.inconsistent:
             return await self._read_decided()
         self._undecided_since = min(self._undecided_since, started_at)
-        # If the timeout expired because corosync hangs, this blocks as well.
+        # We may have timed out because corosync is hung. In that case, this call blocks too, so we never
+        # mistake a hang for a pending decision.
         return await self._read_undecided()
 
     async def _read_decided(self) -> ClusterStatus:
@@ -280,8 +284,8 @@ class Follower:
     async def _catch_up(self) -> None:
         """Read all notifications generated before this call, so that `Announced.undecided` is up to date.
 
-        corosync queues notifications that do not fit into a connection's buffer, and sends more of them after
-        each request.
+        If notifications do not fit into a connection's buffer, corosync queues them and sends another batch
+        after each request. We therefore send dummy requests until we have caught up.
 
         Raises:
             QueueFull: If the backlog is so long that reconnecting is faster.
@@ -297,7 +301,7 @@ class Follower:
         if age is None or age % _TOKEN_AGE_MODULUS <= self.failover.token * 1000:
             self._ring_count = None
             return True
-        # The age may be outdated. A new ring since the last poll proves that the token is back.
+        # The token age may be outdated. If a new ring has formed since our last poll, the token must be back.
         ring_count = await self._read_statistic(_RING_COUNT_KEY)
         now = current_time()
         if self._ring_count is not None and self._ring_count != ring_count:
@@ -323,7 +327,10 @@ class Follower:
         return value if isinstance(value, int) else None
 
     async def _read_undecided(self) -> ClusterStatus:
-        """Return the current members with the last decision. votequorum responds even during a sync."""
+        """Return a status with the current members and the result of the last quorum decision.
+
+        This queries only votequorum, which responds even while nodes are synchronizing.
+        """
         if self._votequorum is None:
             return await self._read_decided()
         members: tuple[int, ...] | None = None
@@ -364,12 +371,14 @@ class Follower:
         if own is None or own != own_again:
             return None
 
-        # The local node is also a member. It may have changed in between, and then changed back.
+        # The local node is also a member, so we have a third response for it. Check that one too, in case the
+        # node's state changed after the first request and changed back before the last.
         known_infos = [info for info in infos if info is not None]
         if any(info.node_id == own.node_id and info != own for info in known_infos):
             return None
 
-        # If several nodes change, one may do so after its response and another before its own.
+        # If several remote nodes changed during the query, we may have the old state of one node and the new
+        # state of another. To rule that out, query them again.
         remote_infos = [info for info in known_infos if info.node_id != own.node_id]
         changed = any(self._announced.differs(info) for info in remote_infos)
         if changed and len(remote_infos) > 1 and await _getinfo_all(self._votequorum, members) != infos:
@@ -395,7 +404,8 @@ class Follower:
         if not own.quorate or own.total_votes >= own.quorum:
             return True
         # When a device withdraws its vote, corosync recounts immediately, but updates the quorum state only
-        # after its own message has gone around the ring. Only these two flags allow quorum with fewer votes.
+        # after its own message has gone around the ring. Until then, it reports quorum with too few votes.
+        # That combination is legitimate only if one of these two flags is set.
         exceptions = InfoFlags.AUTO_TIE_BREAKER | InfoFlags.QDEVICE_MASTER_WINS
         return any(info is not None and info.flags & exceptions for info in infos)
 
@@ -439,7 +449,7 @@ async def cluster_status(
 
     Args:
         address: None for the local corosync. An address that contains "{service}" or ends with a service name
-            identifies all services of a daemon. Any other address identifies only votequorum.
+            is used to locate all of the daemon's services. Any other address is used for votequorum only.
         server_uids: The user IDs whose servers are trusted; see `votequorum_ipc.ipc.connect`.
 
     Raises:

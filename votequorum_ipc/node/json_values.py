@@ -90,7 +90,8 @@ def overview_json(overview: Overview) -> dict[str, Any]:
         "totem": None,
         "scheduling_misses": None,
     }
-    # corosync reports links only for the knet transport. With several nodes, no links means unknown links.
+    # corosync reports links only for the knet transport. If there are several nodes but the list is empty,
+    # the links are unknown, so we leave the value null.
     if overview.links is not None and (overview.links or len(status.configured) <= 1):
         result["links"] = [link_json(link, status) for link in overview.links]
     statistics = overview.statistics
@@ -154,7 +155,8 @@ def member_json(member: Member) -> dict[str, Any]:
     }
     info = member.info
     if info is not None:
-        # For remote nodes, only the device flags are meaningful. The others are copies of the local flags.
+        # For a remote node, only the device flags are meaningful. corosync copies the other flags from the
+        # local node.
         flags = info.flags if member.local else info.flags & DEVICE_FLAGS
         result.update(votes=info.node_votes, state=info.node_state.name, flags=flag_names(flags))
     return result

@@ -1,8 +1,8 @@
 """Reads this node's links and their statistics, and detects link changes.
 
-Links come from cfg and their statistics from cmap. corosync sends no notifications for links, so successive
-results are compared; a link that went down and recovered in between is detected by its down count. A link
-counts as connected only if it carries data, whereas knet's own flag reflects only heartbeats.
+Links come from cfg and their statistics from cmap. corosync sends no notifications for links, so we compare
+successive results. If a link went down and recovered between two polls, its down count reveals that. We treat
+a link as connected only if it can carry data, whereas knet's own flag only shows that heartbeats get through.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tup
     """Return the links to all other nodes, without statistics. corosync reports links only for knet.
 
     Raises:
-        CsError: If the links cannot be read for any node.
+        CsError: If none of the links can be read.
     """
     links = await services.cfg.call(lambda cfg: _query_links(cfg, nodes))
     if not any(0 < link.status.mtu < _SAFE_MTU for link in links):
@@ -158,7 +158,7 @@ def _record_keys(prefix: str, record_type: type[FieldsT]) -> list[str]:
 
 
 def _parse_record(values: dict[str, Value], prefix: str, record_type: type[FieldsT]) -> FieldsT | None:
-    """Build a record from the keys under `prefix`. Returns None unless all of them are finite numbers."""
+    """Build a record from the keys under `prefix`. Returns None if any value is not a finite number."""
     fields: list[Any] = []
     for key in _record_keys(prefix, record_type):
         value = values.get(key)

@@ -1,8 +1,9 @@
-"""Computes which further failures a partition survives, from the `getinfo` results of its members.
+"""Computes how many more failures a partition can tolerate, from the `getinfo` results of its members.
 
-The quorum rules are applied to hypothetical failures. There is no need to try every set of nodes, because the
-worst set of each size is known: the nodes with the most votes, with the tie-breaker node first among equals.
-If a device votes for only some members, the worst set may instead start with all of those members.
+We apply the quorum rules to hypothetical failures. There is no need to try every set of nodes, because the
+worst case is to lose the nodes with the most votes. Among nodes with equal votes, the tie-breaker node is the
+worst to lose. If a device votes for only some members, losing all of those members also loses the device's
+vote, so we try that case as well.
 
 Failures are assumed to be simultaneous, and a device is assumed to keep voting for the same members. With
 last_man_standing, a partition survives more failures once its window has passed.
@@ -59,7 +60,7 @@ class _Partition:
         self._masters = _with_flags(infos, _MASTER)
         alive = _with_flags(infos, InfoFlags.QDEVICE_ALIVE)
         self.standby = bool(self._voted_for) and not alive <= self._voted_for
-        """Whether the device is alive on members for which it does not vote."""
+        """Whether the device votes for some members, but not for all the members on which it is alive."""
         self._breaker = None
         if InfoFlags.AUTO_TIE_BREAKER in local.flags:
             self._breaker = _tie_breaker_node(infos, tie_breaker)
@@ -84,7 +85,8 @@ class _Partition:
         """Return whether every set of `size` nodes is fatal. Always False if there is a tie-breaker node."""
         if self._breaker is not None:
             return False
-        # The best case is to lose the nodes with the fewest votes, possibly sparing one that has the device.
+        # The best case is to lose the nodes with the fewest votes. However, it may be better still to keep a
+        # node that the device votes for, so we try that too.
         fewest_votes_first = sorted(self._votes, key=self._votes.__getitem__)
         spare_candidates: list[int | None] = [None]
         for group in (self._voted_for, self._masters):

@@ -58,7 +58,7 @@ STYLES: Final = {Severity.GOOD: "green", Severity.BAD: "red", Severity.UNKNOWN: 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A description of a change, or of the whole state after it was unknown."""
+    """A description of one change, or of the whole state if the state was previously unknown."""
 
     event: str
     """The value of the JSON key `event`."""
@@ -102,7 +102,7 @@ class NoticeTracker:
         self._links: Sequence[Link] = ()
 
     def of_view(self, view: QuorumView) -> Iterator[Notice]:
-        """Yield a notice for each change in the view, and one for its state if no change implies it."""
+        """Yield a notice for each change in the view, then one for the state unless the changes imply it."""
         previous_state = self.state
         self.state = view.state
         if view.reported is not None:
@@ -246,7 +246,7 @@ def _links_text(changes: Sequence[LinkChanged], names: Names) -> str:
 
 
 def _needs_state_notice(view: QuorumView, previous: QuorumState | None) -> bool:
-    """Return whether the view's state must be reported separately because its changes do not imply it."""
+    """Return whether the state needs its own notice, because it cannot be inferred from the changes."""
     if view.state is QuorumState.UNKNOWN:
         if view.changes and isinstance(view.changes[-1], Lost):
             return False
@@ -302,7 +302,8 @@ def cause_of(position: int, view: QuorumView, names: Names) -> str:
     if change.quorate or view.status is None or view.status.quorate:
         return trigger_text
 
-    # The reason already covers missing nodes and the state of the device, but not changed votes.
+    # `why_not_quorate` already mentions missing nodes and the state of the device, so we only add the trigger
+    # if it was a change of votes.
     reason = why_not_quorate(view.status)
     if isinstance(trigger, ExpectedVotesChanged | NodeVotesChanged):
         return f"{trigger_text}; {reason}"

@@ -1,7 +1,7 @@
 """Collects a node's quorum state, links and statistics into one `Overview`.
 
 The services are queried in sequence, quorum first, each with its own share of the timeout. If a service
-fails, the overview contains its error and lacks only that service's data.
+fails, the overview records the error and still contains the data from the other services.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _QUORUM_SHARE: Final = 0.5
 _LINK_SHARE: Final = 0.45
 
 _MAX_ATTEMPTS: Final = 5
-"""How many times `read_once` tries to read the status and the links without a change in between."""
+"""Maximum number of attempts by `read_once`, which starts over if the status changes while it reads links."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,8 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         address: The address of the node's services; see `cluster_status`.
         seconds: The timeout for one `read`, covering all services.
         server_uids: The user IDs whose servers are trusted.
-        watcher: An existing watcher to use, with its own address and timeout. It is closed with the observer.
+        watcher: An existing watcher to use instead of creating one. It keeps its own address and timeout, and
+            is closed when the observer is closed.
 
     Raises:
         InvalidParam: If `address` identifies only one service.
@@ -141,7 +142,7 @@ async def _read_links_and_statistics(
 ) -> tuple[tuple[Link, ...] | None, Statistics | None]:
     """Return the links to `nodes` and the daemon's statistics, or None for whichever cannot be read.
 
-    Each gets half of `timeout`. Errors and durations are added to the given dictionaries.
+    Each of the two queries gets half of `timeout`. Errors and durations are added to the given dictionaries.
     """
 
     async def attempt(source: str, query: Awaitable[T]) -> T | None:
@@ -177,7 +178,7 @@ async def read_once(
 
     Args:
         address: See `cluster_status`. If it identifies only votequorum, the links are None.
-        link_seconds: The timeout for links and statistics, which are None if it expires.
+        link_seconds: The timeout for reading links and statistics. Whichever is not read in time is None.
         decided_within: How long to wait for a pending quorum decision before returning a status with
             `being_decided` set.
         server_uids: See `cluster_status`.

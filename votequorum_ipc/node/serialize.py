@@ -97,7 +97,8 @@ def _convert_scalar(value: object) -> Any:
         case enum.Enum():
             return value.name
         case str():
-            # Names that are not valid UTF-8 contain lone surrogates, which cannot be encoded in a response.
+            # A name that was not valid UTF-8 contains lone surrogates. Escape them, so that the caller can
+            # encode the result, for example in an HTTP response.
             return value.encode("utf-8", "backslashreplace").decode()
         case float() if not math.isfinite(value):
             return str(value)
@@ -125,7 +126,7 @@ def _fields_of(value: object) -> Mapping[Any, Any] | None:
 
 
 def _view_fields(view: QuorumView) -> dict[str, Any]:
-    # `since` and `asked_at` are omitted because their clocks are meaningless to the receiver.
+    # `since` and `asked_at` are omitted because they use clocks that are local to this machine.
     return {
         "state": view.state,
         "quorate": None if view.state is QuorumState.UNKNOWN else bool(view.state),

@@ -3,9 +3,9 @@
 `Reconnecting` implements this for every long-lived connection to a node: cfg and cmap, the watcher
 (`node.watch`) and the lock's process group (`running.lock`).
 
-While nodes synchronize, corosync holds back requests on existing connections but serves new ones, so an
-unresponsive connection is replaced. When corosync refuses a connection, it would refuse the others as well
-and log each attempt, so all connections to a node share one backoff.
+While nodes synchronize, corosync holds back requests on existing connections but serves new ones, so we
+replace a connection that does not respond. All connections to a node share one backoff: if corosync refuses
+one connection, it would refuse the others as well, and it logs every refusal.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ T = TypeVar("T")
 ResultT = TypeVar("ResultT")
 
 ATTEMPT_TIMEOUTS: Final = (1.0, 2.0, 4.0, math.inf)
-"""Seconds after which an unresponsive connection is replaced, for each successive attempt."""
+"""The timeout of each successive attempt, in seconds. If an attempt times out, we replace the connection."""
 
 REFUSALS: Final = (Access, NoMemory, NoResources, NoSpace)
 """The errors with which corosync refuses a connection. corosync logs every refusal."""

@@ -1,10 +1,11 @@
 """Lets concurrent callers share the result of one query, without a background task.
 
 Callers form a queue. The caller at the front runs the query, and hands its result to every caller that was
-already waiting when the query started. Callers that arrived later wait for the next query, so no result is
-older than the call that returns it. If the front caller is cancelled or fails, the next one takes over.
+already waiting when the query started. Callers that arrived later wait for the next query, so a caller never
+gets a result from before its call. If the front caller is cancelled or fails, the next one takes over.
 
-No locks are needed: tasks only switch at an `await`, and so do threads that share a `RunLock`.
+No locks are needed, because tasks only switch at an `await`. The same holds for threads that share a
+`RunLock`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ T = TypeVar("T")
 class _Caller:
     def __init__(self, after: int) -> None:
         self.after = after
-        """The caller only accepts the results of queries with a higher number."""
+        """The caller only accepts a result from a query whose number is greater than this."""
         self.wakeup: Event = current().event()
         """Set when an acceptable result is available, or the caller has reached the front of the queue."""
 
@@ -37,11 +38,11 @@ class SharedQuery(Generic[T]):
         self._result: T
 
     async def run(self, query: Callable[[], Awaitable[T]], after: int) -> T:
-        """Return the latest result, after running a query or waiting for one if that result is too old.
+        """Return the latest result. If it is too old, first run a new query or join a shared one.
 
         Args:
             query: Performs the query. If it raises, only the caller that ran it gets the exception.
-            after: The value of `started` at the earliest time that the result may describe.
+            after: A value of `started`. Only accept a result from a query that began after this point.
         """
         if self.completed > after:
             return self._result

@@ -5,8 +5,8 @@ state (see `follow`). When the connection is lost, the state becomes UNKNOWN imm
 reconnects. Iteration also polls every second, because a hung daemon sends no notifications.
 
 Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
-previous query. Views are also merged into an `_Iteration`, so that the iterating task sees every change no
-matter who ran the query.
+previous query. The changes are also accumulated in an `_Iteration`, so that the iterating task sees every
+change, no matter which task ran the query.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ DEFAULT_TIMEOUT: Final = 1.5
 PATIENCE: Final = DEFAULT_TIMEOUT  # former name
 
 _DECISION_SHARE: Final = 2 / 3
-"""The fraction of the timeout for which a query waits for a pending quorum decision."""
+"""The fraction of its timeout that a query may spend waiting for a pending quorum decision."""
 
 _POLL_INTERVAL: Final = 1.0
 """Maximum number of seconds between two queries during iteration."""
@@ -102,11 +102,11 @@ class _Iteration:
 
 
 class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["QuorumWatcher"]):
-    """An async context manager and async iterator that produces views of quorum. Use `watch_quorum`.
+    """An async context manager and async iterator that yields `QuorumView`s. Create it with `watch_quorum`.
 
     Any number of tasks may call `current` concurrently, even while another task iterates. Only one task may
-    wait for the next view at a time. The iterating task gets each change exactly once, from iteration or from
-    its own calls to `current`; calls by other tasks never take changes away from it.
+    wait for the next view at a time. The iterating task sees each change exactly once, either while iterating
+    or in one of its own calls to `current`. Calls by other tasks never cause it to miss a change.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
     loses no changes and does not affect other callers.
@@ -142,9 +142,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         """Whether a query has timed out since the last response."""
         self._responded_at = math.inf
         self._suspended_before = suspended()
-        """The total time that the machine had spent suspended at the last response."""
+        """The total time that the machine had spent suspended, as of the last response."""
         self._stale_ring: tuple[RingId, float] | None = None
-        """A ring from before a hang or suspension, and the time until which corosync may still report it."""
+        """The ring that was current before a hang or a suspend, and the time until which we distrust it."""
 
         # The contents of the next view.
         self._changes: collections.deque[Change] = collections.deque()
@@ -164,7 +164,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._iterating = False
         """Whether a task is waiting for the next view."""
         self._wakeup: Event | None = None
-        """Interrupts that task's wait for a notification."""
+        """Set to wake that task while it is waiting for a notification."""
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
@@ -186,8 +186,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     async def current(self) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
 
-        Concurrent callers share a query, but never one that started before their call. A query takes at most
-        `patience` seconds, so a call that has to wait for another caller's query can take twice as long.
+        Concurrent callers share a query, but a call never uses a query that started before it. Each query
+        takes at most `patience` seconds. If an earlier query is still running, the call has to wait for that
+        one first, so it can take twice as long.
 
         Raises:
             BadHandle: If the watcher is closed.
@@ -263,7 +264,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         if task is None:
             task = backend.current().current_task()
         if self._iteration is None:
-            # The first view is due immediately, unless this task already has the state from `current`.
+            # Return the first view immediately, unless this task has already seen the state via `current`.
             state = None
             if self._last is not None and self._last_poller == task:
                 state = self._last.state
@@ -307,7 +308,10 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         return view
 
     def _timeouts(self) -> tuple[float, float]:
-        """Return the timeouts for the query and for a quorum decision. The defaults adapt to totem's."""
+        """Return the timeouts for the query and for a quorum decision.
+
+        If totem's timeouts are short, the default values are reduced accordingly.
+        """
         if self._timeout != DEFAULT_TIMEOUT or self._follower.current is None:
             return self._timeout, self._decision_timeout
         timeout = min(DEFAULT_TIMEOUT, self.failover.lost / 2)
@@ -334,7 +338,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         error = Timeout(f"corosync did not respond within {round(timeout, 2):g} s; it is hung or stopped")
         follower = self._follower.current
         if follower is None or follower.inconsistent:
-            # Persistent inconsistency may be caused by the follower's own state, so start over.
+            # If the responses keep being inconsistent, the follower's own state may be wrong, so reconnect.
             self._record_loss(error)
             await self._follower.drop(follower)
         else:
@@ -356,9 +360,10 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         return status
 
     async def _detect_stale_ring(self, follower: Follower) -> None:
-        """Mark the ring as stale if corosync hung, or the machine was suspended, beyond the token timeout.
+        """Mark the ring as stale if this node was absent for longer than the token timeout.
 
-        The other nodes may have formed a new ring meanwhile, but corosync resumes with its old decision.
+        This happens if corosync hangs or the machine is suspended. The other nodes may have formed a new ring
+        in the meantime, but when corosync resumes, it still reports its old quorum decision.
         """
         absence = suspended() - self._suspended_before
         if self._timed_out:
@@ -369,7 +374,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             self._record_response()
 
     def _distrust_stale_ring(self, status: ClusterStatus) -> ClusterStatus:
-        """Report a pending decision for as long as the status is about the stale ring."""
+        """If the status still describes the stale ring, report the quorum decision as pending."""
         if self._stale_ring is None:
             return status
         ring_id, until = self._stale_ring
@@ -456,8 +461,8 @@ def watch_quorum(
             `votequorum_ipc.ipc.connect`.
         patience: The timeout of one query in seconds, or None for no timeout. The state is UNKNOWN if the
             daemon does not respond in time. It is also UNKNOWN, with the error `BeingDecided`, if a quorum
-            decision stays pending for two thirds of this time. With the default, an iterating program learns
-            of either within 3 seconds, or sooner if totem's timeouts are short.
+            decision stays pending for two thirds of this time. With the default, a program that iterates
+            over the watcher sees either condition within 3 seconds, or sooner if totem's timeouts are short.
         require_provider: Report UNKNOWN if the daemon has no quorum provider. Such a daemon always claims to
             be quorate.
         server_uids: The user IDs whose servers are trusted. With any other server, the state is UNKNOWN.

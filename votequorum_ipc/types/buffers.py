@@ -16,10 +16,10 @@ __all__ = ["Buffer", "buffer_size"]
 
 
 def buffer_size(data: Buffer, name: str) -> int:
-    """Return the size of a buffer in bytes, unlike `len`, which counts items.
+    """Return the size of a buffer in bytes. This can differ from `len`, which counts items.
 
     Raises:
-        InvalidParam: `data` is not a buffer. The message refers to it as `name`.
+        InvalidParam: `data` is not a buffer. The error message uses `name` to refer to the argument.
     """
     try:
         return memoryview(data).nbytes

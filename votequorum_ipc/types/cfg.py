@@ -34,7 +34,7 @@ class LinkStatus(NamedTuple):
 
 
 class NodeStatus(NamedTuple):
-    """The local node's view of a node, possibly itself (`struct corosync_cfg_node_status_v1`)."""
+    """The status of any node, as seen by the local node (`struct corosync_cfg_node_status_v1`)."""
 
     version: int
     nodeid: int

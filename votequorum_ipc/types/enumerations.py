@@ -34,8 +34,8 @@ class NodeState(enum.IntEnum):
 class OpenFlag(enum.IntFlag):
     """Flags that keep unknown bits without caching them.
 
-    `enum` caches every combination of bits that it sees, at about 400 bytes each. With unknown bits, a peer
-    could grow that cache to 4 billion entries.
+    `enum` caches every combination of bits that it sees, at about 400 bytes each. If we cached values with
+    unknown bits, a peer could grow that cache to 4 billion entries.
     """
 
     @classmethod

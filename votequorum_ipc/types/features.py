@@ -25,7 +25,7 @@ class Feature(NamedTuple):
     excludes_device: bool = True
     """Whether the option is incompatible with a quorum device."""
     instead: str = ""
-    """The suggested remedy, if the option allows two partitions to be quorate simultaneously."""
+    """The suggested alternative. Empty unless the option lets two partitions be quorate simultaneously."""
 
 
 FEATURES: Final = (

@@ -17,9 +17,10 @@ class LinkStatistics(NamedTuple):
     latency_ave: int
     """Average round-trip time of knet's heartbeat; 0 until it has been measured."""
     latency_max: int
-    """The maximum of `latency_ave`. knet does not record individual round trips."""
+    """The highest value that `latency_ave` has reached. knet does not record individual round trips."""
     down_count: int
-    """The number of times the link was down. Links start out down, so this is 1 if it has never failed."""
+    """The number of times the link was down. The initial state counts, so this is 1 for a link that has never
+    failed."""
     up_count: int
     tx_ping_packets: int
     """Heartbeats sent."""
@@ -57,7 +58,8 @@ class LinkChanged:
     connected: bool
     """Whether the link is connected now."""
     times_down: int
-    """The number of times the link went down since the previous poll; 0 if it came up or was already down."""
+    """The number of times the link went down since the previous poll. This is 0 if the link only came up, or
+    if it was already down when first seen."""
 
 
 class TotemStatistics(NamedTuple):
@@ -72,7 +74,7 @@ class TotemStatistics(NamedTuple):
     """The number of retransmitted messages."""
     rx_msg_dropped: int
     mtt_rx_token: int
-    """Mean time between two tokens, in milliseconds."""
+    """Mean time between arrivals of the token, in milliseconds."""
     continuous_gather: int
     """Attempts to form a membership since the last success."""
     firewall_enabled_or_nic_failure: int

@@ -90,7 +90,7 @@ class ConfiguredNode:
 
 @dataclass(frozen=True, slots=True)
 class Margin:
-    """The further simultaneous failures that a partition would survive.
+    """How many more simultaneous failures a partition can tolerate without losing quorum.
 
     `str()` gives a summary such as "survives the loss of any one node, but not of two". For a partition
     without quorum, `quorate` is False and the other fields have their default values.
@@ -106,10 +106,10 @@ class Margin:
     device: bool | None = None
     """Whether quorum survives the loss of the quorum device; None if no device is voting."""
     strict: bool = False
-    """Whether every failure of more than `nodes` nodes causes a loss of quorum."""
+    """Whether quorum is always lost if more than `nodes` nodes fail, regardless of which nodes they are."""
     standby: bool = False
-    """Whether the quorum device votes for only some members, and might vote for others if those fail. The
-    margin assumes that it does not."""
+    """Whether the quorum device votes for only some of the members. If those members fail, the device might
+    switch its vote to the others, but the margin does not count on that."""
 
     def __str__(self) -> str:
         return self.text({})
@@ -157,11 +157,11 @@ class ClusterStatus:
     provider: str | None
     """The quorum provider, such as "corosync_votequorum"; None if there is none or cmap is unavailable."""
     node_id: int
-    """The ID of the queried node; 0 if neither votequorum nor cmap provides it."""
+    """The ID of the node that was queried; 0 if neither votequorum nor cmap provides it."""
     ring_id: RingId
     quorate: bool
-    """Whether the partition has quorum. The quorum service, votequorum and the QUORATE flag all agreed on
-    this value. False while a quorum decision is pending."""
+    """Whether the partition has quorum. The value is cross-checked between the quorum service, votequorum's
+    notifications and the QUORATE flag. It is False while a quorum decision is pending."""
     members: tuple[Member, ...]
     """The members, in corosync's order."""
     info: NodeInfo | None
@@ -170,20 +170,21 @@ class ClusterStatus:
     """The node list, sorted by node ID; empty if cmap is unavailable. This node is listed under its current
     ID (see `next_node_id`)."""
     margin: Margin | None = None
-    """The further failures that this partition would survive; None if unknown."""
+    """How many more failures this partition can tolerate; None if unknown."""
     being_decided: bool = False
     """Whether a quorum decision is pending because nodes have left or joined since the last one."""
     rings_since: int = 0
     """The number of memberships formed since the last quorum decision. More than 1 means that the nodes
     cannot agree on a membership."""
     undecided_for: float = 0.0
-    """Approximately how many seconds the decision has been pending. Estimated from what this connection
-    observed and from `rings_since`, since each failed membership takes one consensus timeout."""
+    """Approximately how many seconds the decision has been pending. This is how long we have observed it
+    to be pending, or an estimate from `rings_since` if that is longer. The estimate assumes that each failed
+    membership took one consensus timeout."""
     next_node_id: int = 0
-    """The ID that this node will have after corosync restarts, if a reload of corosync.conf changed it;
-    otherwise 0."""
+    """If a reload of corosync.conf changed this node's ID, the new ID, which takes effect when corosync
+    restarts. Otherwise 0."""
     quorate_before: bool = False
-    """The result of the last quorum decision. Differs from `quorate` only while a new one is pending."""
+    """The result of the last quorum decision. Differs from `quorate` only while a decision is pending."""
 
     @property
     def waits_for_device(self) -> bool:
@@ -201,7 +202,8 @@ class ClusterStatus:
 
     @property
     def names(self) -> dict[int, str]:
-        """Node names by ID, for all of `nodes`. Falls back to the address, and then to an empty string."""
+        """The name of each node in `nodes`, by ID. A node without a name maps to its address, or to an empty
+        string if it has no address either."""
         return {node.node_id: node.name or node.address for node in self.nodes}
 
     @property

@@ -106,8 +106,8 @@ class QuorumState(enum.Enum):
     - `QUORATE` is the only state in which a program may fence other nodes, take over their services or write
       to shared storage.
     - On `NOT_QUORATE`, stop everything that requires quorum, because another partition may have it.
-    - On `UNKNOWN`, do not fence, and stop soon. The other nodes detect that this node's corosync is gone and
-      may be about to fence this node, so do not wait for a restart longer than that detection takes.
+    - On `UNKNOWN`, do not fence, and stop soon. Once the other nodes detect that this node's corosync is
+      gone, they may fence this node. If you wait for corosync to restart, give up before that can happen.
     """
 
     QUORATE = "quorate"
@@ -128,8 +128,8 @@ class QuorumView:
 
     state: QuorumState
     since: float
-    """When the watcher first saw this state without a later interruption, in seconds on the event loop's
-    clock (`time.monotonic` for the blocking watcher)."""
+    """When the watcher last entered this state, in seconds on the event loop's clock (`time.monotonic` for
+    the blocking watcher). Even a brief interruption between two views resets this time."""
     status: ClusterStatus | None
     """The complete status; None if the state is UNKNOWN."""
     changes: tuple[Change, ...]
@@ -138,10 +138,11 @@ class QuorumView:
     dropped: int
     """The number of changes before `changes` that were discarded because too many had accumulated."""
     error: CsError | None
-    """Why the state is UNKNOWN; otherwise None. Every failover causes `BeingDecided` for a few seconds."""
+    """Why the state is UNKNOWN, or None in any other state. During every failover, this is `BeingDecided` for
+    a few seconds."""
     reported: ClusterStatus | None = None
     """The status as corosync reported it. Unlike `status`, it is also available while a quorum decision is
-    pending and without a quorum provider. None if corosync did not respond."""
+    pending, or if corosync has no quorum provider. None if corosync did not respond."""
     asked_at: float = field(default=0.0, compare=False)
     """When the query started, in seconds of CLOCK_BOOTTIME, which keeps running while the machine is
     suspended. Later events may be missing from this view."""
@@ -205,7 +206,7 @@ class QuorumView:
 
     @property
     def margin(self) -> Margin | None:
-        """The further failures that this partition would survive; None if unknown."""
+        """How many more failures this partition can tolerate; None if unknown."""
         if self.status is None:
             return None
         return self.status.margin
