@@ -26,7 +26,10 @@ from .networks import normalize
 MINUTES_PER_YEAR: Final = 365.25 * 24 * 60
 
 _MAX_SITUATIONS: Final = 40_000
-"""The size above which the distribution is sampled. Node failures alone need more than 15 nodes for this."""
+"""If the distribution has more situations than this, we replace it with a random sample.
+
+If only nodes can fail, it takes more than 15 nodes to reach this limit.
+"""
 
 _SAMPLE_SIZE: Final = 4000
 
@@ -41,7 +44,7 @@ _AreaOutcome = tuple[_Counts, bool, float]
 
 
 def unavailability(mtbf: float, mttr: float) -> float:
-    """Return the probability of being down, given the mean times between failures and to repair."""
+    """Return the probability of being down, given mean time between failures and mean time to repair."""
     return mttr / (mtbf + mttr)
 
 
@@ -162,7 +165,8 @@ class Estimate:
                     quorum += probability * device_probability
                 elif quorate > 1:
                     split_brain += probability * device_probability
-        # The lower bound keeps the error above zero if a sample happens to contain no outage.
+        # If the sample happens to contain no outage, its variance is zero. We apply a lower bound so that
+        # the result doesn't appear to be exact.
         variance = max(quorum * (1 - quorum), 1 / _SAMPLE_SIZE)
         return Availability(quorum, split_brain, error=sqrt(samplings * variance / _SAMPLE_SIZE))
 

@@ -1,9 +1,9 @@
 """The entry point of the model checker.
 
 Cheap methods run first: vote counting (`proofs`), simultaneous failures (`failures`) and, for large clusters,
-known counterexamples (`known_scenarios`). A single search then covers all remaining properties. If it runs
-out of time, the verdict states the number of faults for which it holds. Every counterexample is replayed in
-the model before it is reported.
+known counterexamples (`known_scenarios`). A single search then covers all remaining properties. If the
+search runs out of time, the verdict states how many faults were fully covered. Every counterexample is
+replayed in the model before it is reported.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ from .search import Bounds, Progress, Search, Stopped
 from .successors import MAX_SMALL_CLUSTER, Successors
 
 _MAX_NODES_FOR_ORDERING: Final = 16
-"""The largest cluster in which failures are tried in different orders."""
+"""We only try failures in different orders if the cluster has at most this many nodes."""
 
 _KNOWN_SCENARIO_FAULTS: Final = 2
 """The number of faults in each known scenario."""
 
 _MAX_COLD_START_SETS: Final = 4
-"""The number of node sets listed in the cold start verdict."""
+"""The maximum number of node sets listed in the cold start verdict."""
 
 
 def check(
@@ -61,7 +61,7 @@ def check(
 ) -> Report:
     """Check which failures a configuration survives.
 
-    A `KeyboardInterrupt` during the search stops it, and the report contains the results so far.
+    If a `KeyboardInterrupt` occurs during the search, the search stops and reports its results so far.
 
     Args:
         config: The configuration to check.
@@ -92,7 +92,7 @@ def check(
     isolations = analysis.isolations()
     cold_start = tuple(analysis.cold_start())
 
-    # The shortcuts assume that no operator interferes.
+    # The proofs and known scenarios assume that there is no operator, so we skip them if there is one.
     decided = {} if operator else _decide_without_search(cluster, bounds)
     if bounds.seconds is not None:
         elapsed = time.monotonic() - started
@@ -217,8 +217,8 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
 def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) -> Verdict | None:
     """Report whether a single failure causes loss of quorum.
 
-    Losing the only node of a one-node cluster is not a finding. Such a cluster only gets a verdict if it
-    depends on its quorum device.
+    A one-node cluster obviously can't survive the loss of its node, so we don't report that. Such a cluster
+    only gets a verdict if it loses quorum when the quorum device fails.
     """
     fatal = [failure for failure in failures if failure.is_fatal and failure.size == 1]
     if len(config.nodes) == 1:
@@ -253,7 +253,7 @@ def _cold_start_verdict(
         outcome = Reachability.UNSETTLED
         text = "one or two nodes are not enough, and there are too many larger sets to check"
     else:
-        # Unlike the cases above, this one is a problem.
+        # The cases above are only informational, but a cluster that can never gain quorum is a problem.
         meaning = "after a power cut, some set of nodes can gain quorum"
         text = "no set of nodes gains quorum"
         return Verdict(COLD_START, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)

@@ -38,7 +38,10 @@ _CONSEQUENCES: Final = {
 """The consequence of a difference, by key pattern. The first matching pattern applies."""
 
 _DERIVED_KEYS: Final = ("totem.consensus", "totem.hold", "totem.token_retransmit")
-"""Keys whose defaults depend on the token timeout and the node count. Those are reported instead."""
+"""Keys whose defaults are computed from the token timeout and the node count.
+
+If no file sets such a key, we skip it, because we already report the difference that it derives from.
+"""
 
 _SECRET_KEYS: Final = ("totem.key",)
 

@@ -16,7 +16,7 @@ from .devices import DeviceKind, DeviceModel
 from .healthy_cluster import HealthyCluster
 
 WARNING_PREFIX: Final = "WARNING: "
-"""Marks the sentences from `describe_rules` that point out a likely mistake."""
+"""`describe_rules` puts this prefix on each sentence that points out a likely mistake."""
 
 _MAX_EXACT_COUNT: Final = 1_000_000
 

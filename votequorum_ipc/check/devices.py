@@ -35,7 +35,7 @@ class DeviceKind(enum.StrEnum):
     LMS = "lms"
     """qnetd's last man standing: votes for the largest partition."""
     EXCLUSIVE = "exclusive"
-    """Votes for at most one partition, which it may choose and change freely."""
+    """Votes for at most one partition. It may choose any partition, and change its choice at any time."""
     CARELESS = "careless"
     """Decides for each node independently, so it may vote for several partitions."""
 
@@ -49,7 +49,8 @@ class DeviceModel:
         nodeids: All nodes of the cluster.
         tie_breaker: The node that breaks ties: the lowest, the highest, or a node id.
         keeps_active: Whether ffsplit prefers the half that previously had the vote.
-        keeps_vote: Whether nodes that lose contact with an lms device keep its vote until their ring changes.
+        keeps_vote: If True, a node that loses contact with an lms device keeps the device's vote until the
+            node's ring changes.
     """
 
     kind: DeviceKind
@@ -78,7 +79,10 @@ class DeviceModel:
 
     @property
     def special_nodes(self) -> tuple[int, ...]:
-        """The tie breaker node if ties are possible. The device treats all other nodes equally."""
+        """The nodes that the device treats differently from the rest.
+
+        This is the tie breaker node if a tie is possible, and empty otherwise.
+        """
         can_split_evenly = len(self.nodeids) % 2 == 0
         if self.kind is DeviceKind.LMS or (self.kind is DeviceKind.FFSPLIT and can_split_evenly):
             return (self._tie_breaker_node(self.nodeids),)
@@ -86,9 +90,10 @@ class DeviceModel:
 
     @property
     def is_qnetd(self) -> bool:
-        """Whether this models corosync-qnetd, whose failure is a separate event.
+        """Whether this models corosync-qnetd.
 
-        The other kinds need no failure event, because they may stop voting at any time.
+        The search has a separate event for a failure of qnetd. The other kinds of device don't need that
+        event, because they may stop voting at any time anyway.
         """
         return self.kind in (DeviceKind.FFSPLIT, DeviceKind.LMS)
 
@@ -111,7 +116,8 @@ class DeviceModel:
             yield frozenset()
             yield from map(frozenset, groups)
         elif self.kind is DeviceKind.CARELESS:
-            # `spontaneous_changes` already covers vote changes just before and after the membership change.
+            # We leave the votes unchanged here. The device may change them just before or just after the
+            # membership change, but `spontaneous_changes` already covers that.
             yield voted_for.intersection(chain.from_iterable(groups))
         else:
             yield frozenset()
@@ -171,7 +177,8 @@ class DeviceModel:
     def _lms_winners(self, groups: Groups) -> frozenset[int]:
         """Return the largest partition or, in a tie, the partition that contains the tie breaker.
 
-        If the tie breaker is configured as a node id, only that node wins a tie.
+        If the tie breaker is configured as a node id, then only that node gets the vote in a tie. The rest
+        of its partition does not.
         """
         max_size = max(map(len, groups))
         largest = [group for group in groups if len(group) == max_size]

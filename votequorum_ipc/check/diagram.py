@@ -24,7 +24,7 @@ _CHARACTER_WIDTH: Final = 7.5
 _MAX_COLUMNS: Final = 8
 
 _MAX_NODES: Final = 32
-"""The maximum number of nodes drawn per frame. The caption then states the total."""
+"""The maximum number of nodes drawn per frame. If there are more, the caption gives the total."""
 
 
 @dataclass(frozen=True)

@@ -1,8 +1,8 @@
 """The outcomes of simultaneous failures and cold starts, computed without a search.
 
-Each failure hits a healthy cluster and each start follows a power cut, so `HealthyCluster` can compute the
-outcome directly. Only one representative of each class of equivalent node sets is examined. Sequential
-failures are the exception: they are simulated in the full model.
+We assume that the cluster is healthy before each failure, and that all nodes are down before each cold start.
+That lets `HealthyCluster` compute the outcome directly. Sequential failures are the exception: we simulate
+them in the full model. If several node sets are equivalent, we only examine one of them.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class FailureAnalysis:
         self._device_cases = (False, True) if self.has_device else (False,)
 
     def count_quorate(self, groups: Groups, *, device_fails: bool = False) -> int:
-        """Return the number of quorate partitions after a split. Nodes in no group have failed."""
+        """Return the number of quorate partitions after a split. Unlisted nodes count as failed."""
         quorate = self._cluster.split(groups, device_works=not device_fails).quorate
         return sum(not quorate.isdisjoint(group) for group in groups)
 
@@ -102,7 +102,8 @@ class FailureAnalysis:
     def tolerated(self, *, device_fails: bool = False) -> int:
         """Return how many arbitrary nodes can fail simultaneously without loss of quorum.
 
-        The result is -1 if quorum is lost even without a node failure, and at most 2 if `is_limited`.
+        The result is -1 if quorum is lost even without a node failure. If `is_limited` is true, we only try
+        up to two failures, so the result is at most 2.
         """
         for nodeids in self._node_sets():
             if not self.survives(nodeids, device_fails=device_fails):

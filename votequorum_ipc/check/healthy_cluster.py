@@ -77,11 +77,11 @@ class HealthyCluster:
         return [tuple(members) for members in classes.values()]
 
     def split(self, groups: Groups, *, device_works: bool = True) -> Outcome:
-        """Return the outcome of splitting the cluster into `groups`. Nodes in no group have failed."""
+        """Return the outcome of splitting the cluster into `groups`. Unlisted nodes count as failed."""
         return self._outcome(groups, device_works=device_works, cold_start=False)
 
     def can_cold_start(self, nodeids: tuple[int, ...]) -> bool:
-        """Return whether these nodes gain quorum if only they start after a power cut."""
+        """Return whether these nodes gain quorum after a power cut if all other nodes stay down."""
         outcome = self._outcome((nodeids,), device_works=True, cold_start=True)
         return outcome.quorate.issuperset(nodeids)
 
@@ -125,8 +125,8 @@ class HealthyCluster:
             for group in groups:
                 quorate |= self._quorate_nodes(group, voted_for, cold_start)
             outcomes.append(Outcome(frozenset(quorate), voted_for))
-        # An abstract device is free to vote, so assume its best choice. The choices of corosync-qnetd
-        # depend on timing, so assume the worst.
+        # A generic device may vote however it likes, so we assume that it makes the best choice. If
+        # corosync-qnetd has several choices, timing decides between them, so we assume the worst one.
         if self.device is not None and not self.device.is_qnetd:
             return max(outcomes, key=lambda outcome: len(outcome.quorate))
         return min(outcomes, key=lambda outcome: len(outcome.quorate))
@@ -141,7 +141,7 @@ class HealthyCluster:
         return [frozenset()]
 
     def _quorate_nodes(self, group: tuple[int, ...], voted_for: frozenset[int], cold_start: bool) -> set[int]:
-        """Return the quorate nodes of a partition, of which only some may have the device's vote."""
+        """Return the quorate nodes of a partition. The device might vote for only some of its members."""
         compute_state = self.state_after_start if cold_start else self._state_after_split
         with_vote = voted_for.intersection(group)
         without_vote = set(group) - with_vote

@@ -1,8 +1,8 @@
 """Counterexamples from small clusters, scaled up to clusters that are too large to search.
 
 A search of four nodes shows how each option can lead to a split brain or to flapping. The same scenarios
-work in a large cluster if single nodes are replaced by groups of nodes. Each scenario is run in the model,
-and only reported if it has the expected effect.
+work in a large cluster if single nodes are replaced by groups of nodes. We run each scenario in the model,
+and only report it if it has the expected effect.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ class _Scenario:
     Attributes:
         splits: The partitions after each split.
         wait_for_windows: Whether the last_man_standing windows expire after each split.
-        first_sender: The index of the member that sends first in the first partition of each split, or None
-            for the default order.
+        first_sender: Which member sends its state first after each split, as an index into the first
+            partition. None selects the default order.
     """
 
     splits: tuple[Groups, ...]
@@ -40,7 +40,7 @@ class _Scenario:
 def try_known_scenarios(
     healthy: HealthyCluster, properties: Collection[Property], seconds: float | None = None
 ) -> dict[str, tuple[str, Story]]:
-    """Run the known scenarios until `seconds` have passed.
+    """Run the known scenarios, stopping early if they take longer than `seconds`.
 
     Returns:
         A description and a counterexample for each property that was observed, by property name.

@@ -1,8 +1,9 @@
 """Plan changes to the links of a running knet cluster.
 
 corosync cannot change the addresses, port or protocol of an existing link, so such a link must be removed and
-added again. The nodes must stay connected through another link in the meantime. If neither file provides one,
-a temporary link is added. It reuses addresses that are known to work, on a different port.
+added again. The nodes must stay connected through another link in the meantime. If neither the old nor the
+new file has a suitable link, we add a temporary one. It reuses addresses that are known to work, on a
+different port.
 """
 
 from __future__ import annotations
@@ -66,10 +67,14 @@ class LinkChanges:
         return bool(self._modified or self._added or self._removed)
 
     def steps(self) -> list[str] | None:
-        """Return the steps after which the new file can be reloaded, or None if no link number is free."""
+        """Return the steps that must be taken before the new file can be reloaded.
+
+        Returns None if we need a temporary link but all link numbers are in use.
+        """
         if not self:
             return []
-        # A link must also be removed first if a new link takes over its port.
+        # If the new file reuses the port of a link that it drops, we have to remove that link before the
+        # reload, just like a modified link.
         blocking = {link for link in self._removed if self._old_ports[link] in self._new_ports.values()}
         to_remove = self._modified | blocking
         steps = []

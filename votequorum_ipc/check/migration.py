@@ -12,7 +12,7 @@ Each reload changes as little as possible. The order is:
 
 Nodes are normally added before others are removed. If the links change as well, departing nodes are removed
 first, because the new file has no addresses for them. After each step, the model determines how many further
-node failures the cluster tolerates. `settings` classifies the changed keys.
+node failures the cluster tolerates. The `settings` module determines how each changed key can be applied.
 """
 
 from __future__ import annotations
@@ -66,8 +66,8 @@ class Plan:
     """A migration plan.
 
     Attributes:
-        steps: The steps in order. Empty if no classified setting changes.
-        not_checked: The changed keys for which it is unknown how a running cluster can apply them.
+        steps: The steps in order. Empty if nothing changes apart from the keys in `not_checked`.
+        not_checked: The changed keys that we don't know how to apply to a running cluster.
     """
 
     steps: tuple[Step, ...]
@@ -94,10 +94,11 @@ class _Planner:
         self._successors = _match_machines(self._old, self._new)
         machines = [(self._old.node(nodeid), node) for nodeid, node in self._successors.items()]
         self._moved_nodes = [before.nodeid for before, after in machines if moved_links(before, after)]
-        # Without knet, a node changes its address by leaving and rejoining rather than through another link.
+        # Without knet there is no second link, so a node has to leave and rejoin to change its address.
         self._links = LinkChanges(old, new, machines if self._is_knet else [])
 
-        # The new configuration as running nodes see it: options that are read at startup keep their values.
+        # Work out what the running nodes will use after they reload the new file. Options that are only
+        # read at startup keep their old values.
         startup = {
             option.name: getattr(self._old, option.name) for option in QUORUM_OPTIONS if option.at_start
         }
@@ -146,7 +147,7 @@ class _Planner:
         return None
 
     def _full_stop(self, reason: str) -> Plan:
-        """Return a plan that restarts the whole cluster. This applies every change, classified or not."""
+        """Return a plan that restarts the whole cluster. A full restart can apply any change."""
         stop = "stop corosync on all nodes"
         if self._old.device is not None:
             stop += ", along with corosync-qdevice"
@@ -213,7 +214,10 @@ class _Planner:
         self._add_reload("the other nodes")
 
     def _set_nodes(self, nodes: Iterable[NodeConfig]) -> None:
-        """Switch to an intermediate configuration, without the options that assume the final node list."""
+        """Switch to an intermediate configuration that has these nodes.
+
+        We leave out expected_votes and two_node, because they are only correct for the final node list.
+        """
         updated = []
         for node in nodes:
             # Nodes that stay get their new votes with the first reload.
@@ -227,7 +231,7 @@ class _Planner:
         )
 
     def _add_reload(self, targets: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
-        """Add a step that reloads the current configuration, described relative to the new file."""
+        """Add a step that reloads the current configuration, noting how it differs from the new file."""
         exceptions = self._differences_from_new_file()
         self._has_new_file = not exceptions
         file = "the new file"
@@ -269,7 +273,8 @@ class _Planner:
 
     def _restart_keys(self) -> list[str]:
         keys = [key for key in self._keys(Method.ROLLING_RESTART) if key != _WAIT_FOR_ALL]
-        # If wait_for_all was not set at startup, it follows two_node on every reload.
+        # If wait_for_all was not set at startup, every reload sets it to the value of two_node. So we only
+        # need a restart if the reload leaves it with the wrong value.
         if _waits_for_all(self._reloaded) != _waits_for_all(self._new):
             keys.append(_WAIT_FOR_ALL)
         return keys

@@ -1,8 +1,8 @@
 """Enumerate the ways in which a network change can regroup the running nodes.
 
 Some nodes are interchangeable (see `Symmetry.interchangeable`). Two regroupings are equivalent if their
-partitions take the same number of nodes from each class of interchangeable nodes, and only one of them is
-returned. The result depends only on the partitions and the classes, so it is cached.
+partitions take the same number of nodes from each class of interchangeable nodes. If several regroupings are
+equivalent, we only return one. The result depends only on the partitions and the classes, so it is cached.
 
 Small clusters are regrouped in every possible way. Large ones use *simple* changes only: one partition splits
 in two, two partitions merge, all partitions merge, or a single node moves.
@@ -26,7 +26,7 @@ Regrouping = tuple[Groups, bool]
 
 @lru_cache(4096)
 def regroupings(groups: Groups, classes: NodeClasses, simple_only: bool) -> tuple[Regrouping, ...]:
-    """Return the distinct ways to regroup the nodes of the partitions `groups`."""
+    """Return the distinct ways to regroup the nodes, given their current partitions in `groups`."""
     candidates: Iterable[Groups]
     if simple_only:
         candidates = map(normalize, _simple_changes(groups, classes))

@@ -71,7 +71,8 @@ def page(
 
 
 def _escape_control_characters(value: object) -> object:
-    # Macros return `Markup`, a subclass of `str`, whose line breaks must be preserved.
+    # We test the exact type because macros return `Markup`, a subclass of `str`, and we must not escape the
+    # line breaks in their output.
     if type(value) is str:
         return printable(value)
     return value

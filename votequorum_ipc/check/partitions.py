@@ -1,4 +1,4 @@
-"""Memoized queries to the model about a single partition.
+"""Compute how a single partition changes by running the model, and cache the results.
 
 The result of a membership change depends only on the states of the members. A search evaluates millions of
 membership changes, but only thousands of them are distinct, so caching them avoids most calls to the model.
@@ -51,8 +51,8 @@ class Partition(Side):
 
     Attributes:
         nodes: The state of each member.
-        timers: The rank of each member's last_man_standing timer, or () if no timer is running. Ranks are
-            global across partitions, and timers of rank 0 expire first.
+        timers: The rank of each member's last_man_standing timer, or () if no timer is running. A
+            timer's rank is its position in the order of expiry across all partitions. Rank 0 expires first.
     """
 
     nodes: tuple[Placed, ...]
@@ -81,7 +81,7 @@ class PartitionCache:
 
     Args:
         config: The cluster's configuration.
-        reduced: Whether to strip node states of data that cannot affect quorum.
+        reduced: If True, leave out the parts of each node's state that cannot affect quorum.
 
     Attributes:
         tick: Called frequently during long computations, so that a search can enforce its time limit.
@@ -100,14 +100,15 @@ class PartitionCache:
 
     @cached_property
     def _workbench(self) -> Workbench:
-        # Created on demand: it is expensive for large clusters, which often need no search.
+        # We create the workbench lazily. It is expensive for a large cluster, and large clusters often
+        # don't need a search at all.
         return Workbench(self.config, reduced=self._reduced)
 
     def form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> tuple[Partition, ...]:
         """Return the possible results of forming a ring from `nodes`, which must be sorted by id.
 
-        There are several results if it matters which member sends its state first. Newly started timers
-        rank above all others until `renumber_timers` is called.
+        There are several results if it matters which member sends its state first. A newly started timer
+        gets a temporary rank that is higher than any other; `renumber_timers` assigns its final rank.
         """
         key = (nodes, voted_for)
         if key not in self._rings:
@@ -116,9 +117,9 @@ class PartitionCache:
 
     def _form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> Iterator[Partition]:
         if self.rules.config.last_man_standing and any(node.timer != 0 for node in nodes):
-            # votequorum starts and stops timers without checking whether they are running, so one query
-            # with all timers at rank 0 covers every combination. A timer that still has rank 0 afterwards
-            # was not touched, and gets its original rank back.
+            # votequorum starts and stops timers without checking whether they are running. So we can set
+            # all timers to rank 0, and reuse that one result for every combination of ranks. If a timer
+            # still has rank 0 afterwards, votequorum didn't touch it, and we restore its original rank.
             all_running = tuple([self._intern_node(replace(node, timer=0)) for node in nodes])
             for ring in self.form_ring(all_running, voted_for):
                 timers = [new.timer or old.timer for old, new in zip(nodes, ring.nodes, strict=True)]
@@ -136,7 +137,7 @@ class PartitionCache:
             yield self._read_workbench()
 
     def apply(self, partition: Partition, change: Callable[..., object], *args: object) -> Partition:
-        """Return the partition after `change(cluster, *args)`, which must not split it."""
+        """Return the result of `change(cluster, *args)`. The change must not split the partition."""
         key = (partition, change, *args)
         if key not in self._changes:
             self._workbench.place(partition.nodes)
@@ -156,7 +157,7 @@ class PartitionCache:
         return self._started[nodeid]
 
     def renumber_timers(self, partitions: tuple[Partition, ...], *, in_order: bool) -> tuple[Partition, ...]:
-        """Give the running timers consecutive ranks from 0, or all rank 0 if `in_order` is false."""
+        """Renumber the running timers consecutively from 0. If `in_order` is false, all get rank 0."""
         old_ranks: set[int] = set()
         for partition in partitions:
             old_ranks.update(partition.timers)

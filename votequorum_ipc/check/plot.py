@@ -43,7 +43,7 @@ class Plot:
     Attributes:
         cluster: The curve for the checked cluster.
         single_node: The curve for one unclustered node, for comparison.
-        marker: The requested estimate, or None if it is outside the plot.
+        marker: The point for the failure probability that the user gave, or None if it is outside the plot.
         x_ticks: The label for each position on the x axis.
         y_ticks: The label for each position on the y axis.
     """

@@ -1,15 +1,16 @@
 """Rule out properties by counting votes, which makes a search unnecessary.
 
-The numbers come from the model: to find out whether a partition is quorate, it is queried with a single node
-that holds all of the partition's votes. The arguments are as follows.
+The numbers come from the model: to find out whether a partition is quorate, we run the model with a single
+node that holds all of the partition's votes. The reasoning for each property is:
 
 - *Split brain.* A node's expected votes never drop below their initial value, unless last_man_standing,
   allow_downscale or an operator lowers them. A partition therefore needs a minimum number of votes, which is
-  lower if it has the device's vote. If two partitions need more votes than exist, only one can be quorate.
+  lower if it has the device's vote. If two partitions would together need more votes than exist, only one of
+  them can be quorate.
 - *Stuck.* A node's expected votes never exceed the votes of all nodes and the device, or `expected_votes` if
   that is higher. If the full cluster is quorate at that maximum, it is quorate at any lower value.
-- *Flapping.* By the same argument, every majority is always quorate. With wait_for_all, a majority may still
-  be blocked, unless the only majority is the full cluster.
+- *Flapping.* Likewise, if a majority is quorate at that maximum, it is always quorate. wait_for_all can still
+  block a majority, so with that option the proof only holds if the only majority is the full cluster.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _EXCLUSIVE_DEVICES: Final = (DeviceKind.FFSPLIT, DeviceKind.EXCLUSIVE)
 
 
 def ruled_out(cluster: HealthyCluster) -> dict[str, str]:
-    """Return the reason for each built-in property that cannot happen, by property name."""
+    """Return the built-in properties that we can rule out, as a mapping from name to reason."""
     total = sum(node.votes for node in cluster.config.nodes)
     if not _assumptions_hold(cluster, total):
         return {}
@@ -41,7 +42,11 @@ def ruled_out(cluster: HealthyCluster) -> dict[str, str]:
 
 
 def _assumptions_hold(cluster: HealthyCluster, total: int) -> bool:
-    """Return False if the quorum can overflow, or if an option counts nodes that have no votes."""
+    """Return whether the proofs are valid for this cluster.
+
+    They are not valid if the quorum can overflow. They are also not valid if a node has no votes and
+    last_man_standing or allow_downscale is enabled.
+    """
     rules = cluster.rules
     max_expected = max(rules.expected_votes, total + (rules.device_votes or 0))
     if max_expected // 2 + 1 > MAX_QUORUM:

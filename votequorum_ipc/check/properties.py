@@ -1,4 +1,4 @@
-"""Properties of states and state transitions that the search looks for."""
+"""The properties that the search checks in each state and state transition."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Situation:
     partitions: tuple[Side, ...]
     """The partitions of the running nodes."""
     down: tuple[int, ...]
-    """The nodes that are down, except for those on which corosync never starts."""
+    """The nodes that are down. Does not include the nodes that were passed to `check` as `absent`."""
     timers_run: bool
     """Whether a last_man_standing timer is running on any node."""
     device_works: bool

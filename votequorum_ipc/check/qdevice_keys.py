@@ -1,7 +1,7 @@
 """corosync-qdevice's view of a corosync.conf: which algorithm it uses, or why it fails to start.
 
-corosync starts even if corosync-qdevice does not, and then never receives the device's vote. A `device`
-section without a `net` section is assumed to belong to a custom device program.
+If corosync-qdevice fails to start, corosync still runs, but it never receives the device's vote. If a
+`device` section has no `net` section, we assume that it belongs to a custom device program.
 
 The checks and their order follow qdevice-net-instance.c and qdevice-net-algo-ffsplit.c in corosync-qdevice
 3.0.3.
@@ -27,7 +27,7 @@ def device_kind(config: ClusterConfig) -> DeviceKind | None:
         return DeviceKind.NONE
     algorithm = net.get("algorithm", "ffsplit")
     if algorithm == "2nodelms":
-        # It votes for at most one of the two nodes.
+        # 2nodelms votes for at most one partition, so the `exclusive` model covers it.
         return DeviceKind.EXCLUSIVE
     return DeviceKind(algorithm)
 

@@ -1,8 +1,8 @@
 """Find configuration changes that prevent the problems in a report.
 
-Each candidate change is applied to the configuration, and the full check is run again. A change is a remedy
-for a property only if that check rules the property out, so a check that times out yields no remedy. The
-checks are independent and can run in several processes.
+We apply each candidate change to the configuration and run the full check again. The change only counts as a
+remedy if that check rules the problem out. It is not enough for the check to time out without finding the
+problem. The checks are independent and can run in several processes.
 """
 
 from __future__ import annotations
@@ -119,7 +119,10 @@ def _disable(config: ClusterConfig, option: str) -> ClusterConfig:
 
 
 def _lacks_wait_for_all(config: ClusterConfig) -> bool:
-    """Return whether last_man_standing or two_node is used without wait_for_all, against votequorum(5)."""
+    """Return whether last_man_standing or two_node is used without wait_for_all.
+
+    According to votequorum(5), both options should be combined with wait_for_all.
+    """
     if config.last_man_standing:
         return not config.wait_for_all
     # two_node implies wait_for_all unless it is explicitly disabled.

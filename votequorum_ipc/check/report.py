@@ -53,7 +53,7 @@ class Remedy:
 
     Attributes:
         text: A description of the change.
-        still_bad: The names of the problems that the changed configuration has.
+        still_bad: The names of the problems that the configuration has after the change.
     """
 
     text: str
@@ -82,7 +82,7 @@ class Verdict:
     stories: tuple[Story, ...] = ()
     """The counterexample, if one was found, followed by any scenarios to compare it with."""
     not_looked_at: tuple[str, ...] = ()
-    """The cases that an unsuccessful search did not cover. Empty for `CANNOT_HAPPEN`."""
+    """If no example was found, the cases that the search did not cover. Empty for `CANNOT_HAPPEN`."""
     remedies: tuple[Remedy, ...] = ()
     """Verified configuration changes that prevent the problem. `check` itself leaves this empty."""
 
@@ -137,9 +137,9 @@ class Effort:
     stopped: Stopped
     """Why the search stopped."""
     faults: int | None
-    """The number of faults up to which a partial search is exhaustive.
+    """If the search stopped early, it still covered every scenario with up to this many faults.
 
-    None if the search ran to its end, or if it stopped before it had covered all single faults.
+    None if the search ran to completion, or if it stopped before it had covered all single faults.
     """
     reach: Reach
     """Which network changes were considered."""
@@ -246,7 +246,7 @@ class Report:
         return self.exit_code_accepting(())
 
     def exit_code_accepting(self, names: Collection[str]) -> int:
-        """Return the exit code, ignoring the properties in `names`."""
+        """Like `exit_code`, but don't let the properties in `names` affect the result."""
         if any(verdict.name not in names for verdict in self.bad):
             return EXIT_PROBLEM
         if any(verdict.name not in names for verdict in self.inconclusive):

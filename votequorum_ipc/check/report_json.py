@@ -19,8 +19,8 @@ All keys are always present. Values that do not apply are null.
   and `quorate` nodes, and the nodes that are `down`. Each remedy has a `text` and lists the properties that
   are `still_bad`.
 - `effort`: search statistics: the numbers of `states` and `changes` (transitions), the duration in `seconds`,
-  why the search `stopped`, the number of `faults` up to which it is exhaustive, the `network` changes that it
-  covers, `windows_in_order` and `symmetry`.
+  why the search `stopped`, the number of `faults` that it covered completely, the `network` changes that it
+  considered, `windows_in_order` and `symmetry`.
 - `running`: with `--running`, the output of `status --json`.
 - `availability`: with `--down`, the `probability` of quorum, the probability of a `split_brain`, their
   standard `error`, the availability in `nines`, and the downtime in `minutes_a_year`.

@@ -1,7 +1,7 @@
 """Scenarios: sequences of events, with the state of the cluster after each. The API calls them stories.
 
-Every counterexample from the search is replayed in the full model, without caching or symmetry reduction,
-and must produce the same result. This verifies the search each time it reports a problem.
+We replay every counterexample from the search in the full model, without caching or symmetry reduction, and
+require the same result. That way, a bug in the search can't make us report a problem that doesn't exist.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ Story = tuple[StoryStep, ...]
 
 
 class SearchDisagreesError(AssertionError):
-    """The model cannot reproduce a scenario. If it came from `check`, please report this as a bug."""
+    """The model cannot reproduce a scenario. If the scenario came from `check`, please report a bug."""
 
 
 def story_from_path(config: ClusterConfig, path: Iterable[tuple[Event | None, State]]) -> Story:
@@ -109,8 +109,8 @@ def expire_windows(cluster: Cluster) -> Iterator[StoryStep]:
 def replay(config: ClusterConfig, story: Story) -> Iterator[tuple[StoryStep, Cluster]]:
     """Replay a scenario in the model.
 
-    If the result depends on which member of a ring sends its state first, an order that reproduces the
-    scenario is chosen.
+    The result can depend on which member of a ring sends its state first. In that case, this function
+    chooses an order that reproduces the scenario.
 
     Yields:
         Each step, together with a copy of the simulated cluster after that step.
@@ -156,7 +156,7 @@ def depends_on_message_order(config: ClusterConfig, story: Story) -> bool:
 
 
 def collapse_starts(story: Story) -> Story:
-    """Merge the node starts at the beginning of a scenario into its initial step."""
+    """If a scenario begins with several nodes starting, merge those steps into its initial step."""
     starts = 0
     for step in story[1:]:
         if not isinstance(step.event, Start) or len(step.sides) != 1:

@@ -1,8 +1,9 @@
 """Explore the reachable states of a cluster with Dijkstra's algorithm.
 
 States are ordered by the number of faults needed to reach them, and then by the number of events. As a
-result, counterexamples contain as few faults as possible, and a search that times out is still exhaustive up
-to some number of faults. The search stops as soon as it has a counterexample for every property.
+result, counterexamples contain as few faults as possible. And if the search times out, it has still covered
+every scenario with up to some number of faults. The search stops once it has a counterexample for every
+property.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from .states import Identity, State
 from .successors import Move, Successors
 
 MIN_SECONDS: Final = 0.1
-"""The time that a search gets even if a shared time budget is already used up."""
+"""The minimum time limit for a search. It applies even if earlier searches have used up a shared budget."""
 
 _PROGRESS_INTERVAL: Final = 0.2
 """Seconds between progress reports."""
@@ -29,8 +30,9 @@ _PROGRESS_INTERVAL: Final = 0.2
 _FAULT_COST: Final = 1 << 32
 """The cost of a fault. An event costs 1, so a path's cost encodes both counts."""
 
-# After a finding, the search for the other properties stops once the number of expanded states exceeds
-# _EXTRA_STATES + _EXTRA_FACTOR * (the number of states expanded before the finding).
+# Once we have a counterexample for one property, we limit the effort that we spend on the others. We stop
+# after expanding _EXTRA_STATES + _EXTRA_FACTOR * N states, where N is the number of states that it took to
+# find the latest counterexample.
 _EXTRA_STATES: Final = 2500
 _EXTRA_FACTOR: Final = 10
 
@@ -112,7 +114,7 @@ class Search:
     Attributes:
         found: The cheapest finding for each property, by name.
         changes: The number of transitions examined.
-        split_brain_states: The number of states that were not expanded because they are split brains.
+        split_brain_states: The number of split-brain states. The search does not continue past them.
     """
 
     def __init__(
@@ -136,7 +138,8 @@ class Search:
         self._expanded_at_last_finding = 0
         self._hit_fault_limit = False
         self._visits: dict[Identity, Visit] = {}
-        # A heap of (cost, visit number, visit). An entry is stale if its visit has become cheaper since.
+        # A heap of (cost, visit number, visit). If we find a cheaper path to a state, we push a new entry
+        # and skip the old one when it is popped.
         self._queue: list[tuple[int, int, Visit]] = []
         self._progress = progress
         self._start_time = time.monotonic()
@@ -154,7 +157,7 @@ class Search:
 
     @property
     def settled_faults(self) -> int | None:
-        """The number of faults up to which a partial search is exhaustive. See `Effort.faults`."""
+        """The number of faults that a partial search has covered completely. See `Effort.faults`."""
         if self.stopped in (Stopped.COMPLETE, Stopped.SETTLED):
             return None
         if self.stopped is Stopped.FAULTS:
@@ -203,7 +206,8 @@ class Search:
 
     def _reason_to_stop(self, next_cost: int) -> Stopped | None:
         if self.found.keys() == self._properties.keys():
-            # Continue for a while only if a shorter counterexample is still possible.
+            # We have a counterexample for every property. If a shorter one could still exist, we keep
+            # searching for a limited number of states.
             is_optimal = next_cost >= max(finding.cost for finding in self.found.values())
             if is_optimal or self._expanded > 2 * self._expanded_at_last_finding:
                 return Stopped.SETTLED
@@ -233,7 +237,7 @@ class Search:
             self._visit(move.after, cost, visit, move.event)
 
     def _visit(self, state: State, cost: int, parent: Visit | None, event: Event | None) -> None:
-        """Queue and check a state, unless an equivalent state is already known at the same or lower cost."""
+        """Queue and check a state, unless we've already reached an equivalent one at least as cheaply."""
         identity = self.successors.symmetry.identity(state)
         visit = self._visits.get(identity)
         if visit is None:
@@ -256,8 +260,8 @@ class Search:
             if prop.look_at_change is None or not self._would_improve(prop, cost):
                 continue
             if detail := prop.look_at_change(self._situation(parent.state), self._situation(move.after)):
-                # The cheapest path to the target state may not use this transition, so the finding gets
-                # its own visit, which is never queued.
+                # The counterexample has to include this transition, but the cheapest path to the target
+                # state might not. So we give the finding its own `Visit`, which we never queue.
                 self._record(prop, Visit(move.after, -1, cost, parent, move.event), detail)
 
     def _would_improve(self, prop: Property, cost: int) -> bool:

@@ -1,9 +1,9 @@
 """The effective settings of a corosync.conf, and how a running cluster can apply a change to each.
 
-Comparing files by their effective settings ignores lines that only spell out a default, and keys that have
-no effect in that file.
+We compare files by their effective settings. That way, a line doesn't count as a difference if it only spells
+out a default, or if it has no effect in its file.
 
-The defaults and the classification come from corosync 3.1.7: `remove_ro_entries` in exec/cfg.c;
+The defaults and the `Method` of each key come from corosync 3.1.7: `remove_ro_entries` in exec/cfg.c;
 `totem_config_read`, `totem_volatile_config_read`, `get_interface_params` and `check_things_have_not_changed`
 in exec/totemconfig.c; and `votequorum_readconfig` in exec/votequorum.c. A successful reload does not prove
 that a change took effect: corosync accepts a new `mcastport`, for example, but keeps using the old one.
@@ -42,7 +42,7 @@ class Method(enum.Enum):
     RECREATE_LINK = enum.auto()
     """Remove the link and add it again, which requires a second link."""
     FULL_STOP = enum.auto()
-    """Stop all nodes before starting any with the new file."""
+    """Stop all nodes, then start them again with the new file."""
 
 
 _TOTEM_DEFAULTS: Final[Settings] = {
@@ -74,7 +74,7 @@ _NONZERO_TOTEM_DEFAULTS: Final = {
     "totem.token_retransmits_before_loss_const": 4,
     "totem.window_size": 50,
 }
-"""Reloadable keys for which 0 also selects the default."""
+"""More reloadable keys and their defaults. For these keys, a value of 0 means "use the default"."""
 
 _STARTUP_DEFAULTS: Final[Settings] = {
     "system.allow_knet_handle_fallback": "no",

@@ -4,9 +4,9 @@ Two nodes are interchangeable if they have the same votes and no rule depends on
 partition describes its members without their ids, and states that consist of the same shapes are equivalent.
 
 With any quorum option enabled, the order in which the members of a ring send their messages can affect the
-result, so strictly no two nodes are interchangeable. Small clusters are then searched without symmetry
-reduction. Larger clusters would have too many states, so they are still reduced, and the search is not
-exhaustive (see `Symmetry.is_exact`).
+result. Strictly speaking, no two nodes are interchangeable in that case, so we search small clusters without
+symmetry reduction. Larger clusters would have too many states, so we reduce them anyway, which means that the
+search is not exhaustive (see `Symmetry.is_exact`).
 """
 
 from __future__ import annotations
@@ -21,14 +21,20 @@ _MAX_UNREDUCED_NODES: Final = 4
 """The largest cluster that is searched without symmetry reduction when message order matters."""
 
 _MAX_UNREDUCED_NODES_WITH_TIE_BREAKER: Final = 6
-"""The same limit for clusters in which any node can become the lowest or highest id and break ties."""
+"""The corresponding limit if ties are broken by the lowest or highest node id.
+
+Any node can become the tie breaker in such a cluster, depending on which other nodes are present.
+"""
 
 Identity = tuple[tuple[object, ...], bool]
 """A hashable value that is equal for equivalent states."""
 
 
 class State(NamedTuple):
-    """A state of the cluster. Partitions are sorted by their first member; nodes in none are down."""
+    """A state of the cluster.
+
+    The partitions are sorted by their first member. A node that is not in any partition is down.
+    """
 
     parts: tuple[Partition, ...]
     device_works: bool = True
@@ -39,8 +45,8 @@ class Symmetry:
 
     Args:
         partitions: Provides the configuration and the rules.
-        special_nodes: Nodes that are unique for a reason unknown to votequorum, such as the quorum device's
-            tie breaker.
+        special_nodes: Additional nodes to treat as unique, although votequorum's own rules don't single them
+            out. An example is the quorum device's tie breaker.
         enabled: If False, no two nodes are interchangeable.
 
     Attributes:

@@ -2,7 +2,7 @@
 
 Most events regroup the running nodes. `_Transitions` looks up the result of each new ring in the
 `PartitionCache`, applies the quorum device's vote and renumbers the timers. `Successors` has one generator
-per kind of event. Among interchangeable nodes, only the one with the lowest id is tried.
+per kind of event. If several nodes are interchangeable, we only try the one with the lowest id.
 
 Small clusters are regrouped in every possible way (`Reach.ANY_NETWORK`), which also covers the failure of a
 single link. If B can reach both A and C but A cannot reach C, the membership protocol forms one ring after
@@ -31,10 +31,10 @@ MAX_SMALL_CLUSTER: Final = 6
 """The largest cluster in which every network change and every combination of crashes is considered."""
 
 _MAX_SIMULTANEOUS_CRASHES: Final = 2
-"""The number of nodes in a partition that can crash simultaneously in larger clusters."""
+"""Above `MAX_SMALL_CLUSTER` nodes, we only let this many nodes of a partition crash simultaneously."""
 
 _MAX_NODES_WITH_ORDERED_WINDOWS: Final = 4
-"""In larger clusters, all running last_man_standing windows are assumed to expire together."""
+"""If a cluster has more nodes than this, we assume that all last_man_standing windows expire together."""
 
 
 class Move(NamedTuple):
@@ -69,7 +69,7 @@ class Successors:
     def __init__(self, cluster: HealthyCluster, *, operator: bool = False, reduce: bool = True) -> None:
         if operator and cluster.rules.tie_breaker is not TieBreaker.NONE:
             # An operator's command recalculates quorum without a membership change. The tie breaker then
-            # reads the previous membership, which reduced states omit.
+            # reads the previous membership. Reduced states don't record that, so we need complete states.
             reduce = False
         self.cluster = cluster
         self.device = cluster.device
@@ -114,12 +114,17 @@ class Successors:
             yield state
 
     def omissions(self, faults: int | None) -> list[str]:
-        """Describe the cases that even a complete search omits, given a limit on faults (None: no limit)."""
+        """Describe the cases that the search omits even if it runs to completion.
+
+        `faults` is the maximum number of faults in a scenario, or None if there is no limit.
+        """
         omitted = []
         if self.reach is Reach.BY_TWO:
             omitted.append("network changes other than a single split, merge or node move")
             if faults is None or faults > _MAX_SIMULTANEOUS_CRASHES:
-                omitted.append(f"more than {_MAX_SIMULTANEOUS_CRASHES} nodes of a partition crashing at once")
+                omitted.append(
+                    f"more than {_MAX_SIMULTANEOUS_CRASHES} nodes of a partition crashing simultaneously"
+                )
         if self.cluster.rules.config.last_man_standing and not self.windows_in_order:
             omitted.append("last_man_standing windows that expire at different times")
         if not self.symmetry.is_exact:
@@ -184,7 +189,10 @@ class Successors:
                 yield Move(after, faults, events.Network(groups, heals))
 
     def _node_classes(self, state: State) -> NodeClasses:
-        """Group the running nodes into interchangeable classes. Only isolated nodes span partitions."""
+        """Group the running nodes into classes of interchangeable nodes.
+
+        Nodes in different partitions can only share a class if each of them is alone in its partition.
+        """
         if self.symmetry.is_trivial:
             return tuple((nodeid,) for partition in state.parts for nodeid in partition.members)
         classes: list[Group] = []
@@ -248,9 +256,9 @@ class _Transitions:
         return frozenset(chain.from_iterable(partition.voted_for for partition in self.state.parts))
 
     def regroup(self, groups: Groups) -> Iterator[State]:
-        """Yield the possible states after the nodes form `groups`. Nodes in no group are down.
+        """Yield the possible states after the nodes form `groups`. Unlisted nodes are down.
 
-        There are several if the device has a choice or if the order of messages matters.
+        There can be more than one state if the device has a choice or if the order of messages matters.
         """
         works = self.state.device_works
         if self._device is None:

@@ -82,7 +82,8 @@ class Suggestion:
     Attributes:
         name: A short name. It appears in the JSON output.
         config: The suggested configuration.
-        price: Ranks configurations that are equally safe. An option costs about 1, a machine about 10.
+        price: A relative cost, used to rank configurations that are equally safe. Enabling an option costs
+            about 1, and adding a machine about 10.
         prerequisites: A description of what the configuration requires.
         device: The algorithm of the quorum device, if there is one.
         nodeids_to_add: The nodes that the cluster does not have yet.
@@ -179,7 +180,8 @@ def _candidates(requirement: Requirement) -> Iterator[Suggestion]:
     for candidate in _with_existing_nodes(requirement):
         if _meets(requirement, candidate):
             yield candidate
-    # Add as few nodes as possible, and none if the existing nodes suffice without options.
+    # Find the smallest number of extra nodes that meets the requirement without any options. If that number
+    # is zero, we've already yielded the configuration above.
     for count in range(_MAX_ADDED_NODES + 1):
         candidate = _with_added_nodes(requirement, count)
         if _meets(requirement, candidate):

@@ -1,10 +1,11 @@
 """Run `corosync-vqsim`, which simulates a cluster using corosync's own votequorum code.
 
 With `-n`, vqsim prints each node's quorum decisions as they happen. It does not signal that a command has
-finished, so the next command is sent after a period without output.
+finished, so we wait until its output has been quiet for a while before we send the next command.
 
-In corosync 3.1.7, vqsim's `-c` option rejects every path. The configuration is therefore bind-mounted over
-/etc/corosync in a private mount namespace, along with an empty state directory for expected votes tracking.
+In corosync 3.1.7, vqsim's `-c` option rejects every path. We therefore bind-mount the configuration over
+/etc/corosync in a private mount namespace. We also mount an empty state directory for expected votes
+tracking.
 `stdbuf` makes vqsim's output line-buffered.
 """
 
@@ -95,7 +96,7 @@ def _wait_until_idle(log: Path, idle_time: float) -> None:
 def _unshare_command() -> list[str]:
     """Return a command prefix that creates mount and pid namespaces.
 
-    The pid namespace terminates vqsim's node processes, which would otherwise outlive vqsim.
+    Without the pid namespace, vqsim's node processes would keep running after vqsim exits.
     """
     command = ["unshare", "--mount", "--pid", "--fork", "--kill-child"]
     if os.geteuid() != 0:

@@ -2,7 +2,7 @@
 
 vqsim identifies partitions by number. Nodes that crash simultaneously are first moved to a separate
 partition, so that the other nodes lose them in a single membership change. vqsim's quorum device stops
-polling when its node joins a new ring, so it is turned off and on again after every step.
+polling when its node joins a new ring, so we turn the device off and on again after every step.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _DEVICE_TIMEOUT_MS: Final = 300
 _DEVICE_SYNC_TIMEOUT_MS: Final = 400
 
 _TIMER_DELAY: Final = 1.05
-"""Seconds to wait for any of the timeouts above, including a safety margin."""
+"""A delay, in seconds, that is long enough for any of the timeouts above to expire, with a safety margin."""
 
 _WAIT_FOR_WINDOW: Final = "# wait for the last_man_standing window to expire"
 
@@ -89,7 +89,7 @@ class _Translator:
     def _choose_partitions(self, groups: list[list[int]]) -> tuple[int, ...]:
         """Assign a distinct partition number to each group of running nodes.
 
-        vqsim forms new rings after every command, so this minimizes the number of move commands.
+        vqsim forms new rings after every command, so we choose the numbers that need the fewest moves.
         """
         unused = self._unused_partition()
         options = []

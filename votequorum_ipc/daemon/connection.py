@@ -1,12 +1,12 @@
 """The server side of one client connection.
 
-Each connection has a task, `ServerConnection.run`, and nothing else in this module blocks. The task waits for
-an edge on the connection's epoll object and then handles a batch of requests before it yields to the other
-clients.
+Each connection has a task that runs `ServerConnection.run`. Nothing else in this module blocks. The task
+waits for an event on the connection's edge-triggered epoll object, handles a batch of requests, and then
+yields to the other clients.
 
 Events are passed to the transport as they occur. If the transport is full, they are queued in an outbox until
-the client catches up. No further request is read while a response is queued, so responses are never lost. An
-error caused by a client closes only that client's connection.
+the client catches up. While a response is queued, we don't read any more requests from that client, so we
+never have to drop a response. If a client causes an error, we close only that client's connection.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ from .gate import Gate
 from .limits import MAX_BATCH, MAX_OUTBOX_BYTES
 from .transport import ServerTransport
 
-# The flow control levels QB_IPCS_RATE_NORMAL and QB_IPCS_RATE_OFF_2. At the latter, clients may still send.
+# The flow control levels QB_IPCS_RATE_NORMAL and QB_IPCS_RATE_OFF_2. Clients may still send requests at
+# QB_IPCS_RATE_OFF_2.
 _FLOW_OPEN: Final = 0
 _FLOW_PAUSED: Final = 2
 
@@ -107,10 +108,10 @@ class ServerConnection:
             transport: The transport created for the client.
             credentials: The client's credentials.
             process: Handles one request.
-            is_paused: Returns whether flow control currently stops the reading of requests.
+            is_paused: Returns True if we should not read requests at the moment, because of flow control.
             on_close: Called when the connection has been closed.
-            max_outbox_bytes: The limit for queued events, if not `MAX_OUTBOX_BYTES`.
-            gate: While it is closed, nothing is read or sent.
+            max_outbox_bytes: The maximum total size of the queued events. Defaults to `MAX_OUTBOX_BYTES`.
+            gate: While this gate is closed, the connection neither reads nor sends.
         """
         self.credentials = credentials
         self.max_msg_size = transport.max_msg_size
@@ -144,12 +145,16 @@ class ServerConnection:
         self._put(message, self._responses, "responses")
 
     def notify(self, message: bytes) -> None:
-        """Send an event. It is queued if the transport is full, and a queue overflow drops the client."""
+        """Send an event.
+
+        If the transport is full, the event is queued. If the queue overflows, the client is disconnected.
+        """
         self._put(message, self._events, "dispatched")
         if self.closed or self._backlog:
             return
         if self._events or self._transport.doorbells_due():
-            # The task is sleeping without a timeout, but now has a send to retry.
+            # The task had nothing to retry when it went to sleep, so it didn't set a timeout. Wake it up
+            # so that it retries this send.
             self.wake()
 
     def _put(self, message: bytes, outbox: Outbox, counter: str) -> None:
@@ -179,8 +184,8 @@ class ServerConnection:
         self.closed = True
         self.wake()
         self._epoll.close()
-        # Like libqb, close the socket first, so that the client notices before the rings go away. The
-        # shutdown takes effect even if another process has inherited the file descriptor.
+        # Like libqb, close the socket first, so that the client notices before the rings go away. We
+        # call shutdown() because it takes effect even if another process has inherited the file descriptor.
         with contextlib.suppress(OSError):
             self._setup.shutdown(socket.SHUT_RDWR)
         self._setup.close()
@@ -257,7 +262,7 @@ class ServerConnection:
         return handled
 
     async def _wait(self) -> None:
-        """Wait for an epoll edge, for `wake`, or until it is time to retry a send."""
+        """Wait until epoll reports an event, `wake` is called, or it is time to retry a send."""
         backlog = len(self._responses) + len(self._events) + self._transport.doorbells_due()
         if backlog < self._backlog:
             self._backoff = _MIN_BACKOFF

@@ -2,8 +2,8 @@
 
 The server binds one socket for requests and responses, and another for events. The client binds its ends only
 after it has learned their names, so the server connects lazily, on the first send. The setup socket is only
-used to detect a disconnect. Of the control file, the server only writes the flow control level; clients
-ignore the message counts next to it.
+used to detect a disconnect. The only field that the server writes in the control file is the flow control
+level. The file also has message counts, but clients ignore them.
 
 Any local user can send to an abstract address, so the server checks the sender's uid on every request.
 
@@ -74,7 +74,8 @@ class ServerDatagram:
             try:
                 message, sender = receive(self._requests, self.max_msg_size + 1)
             except OSError:
-                # Either there is no data or the client has disconnected. The setup socket detects the latter.
+                # Either there is no data or the client has disconnected. If it has disconnected, we'll find
+                # out from the setup socket.
                 return None
             if sender is None or sender.uid != self._client.uid:
                 continue
@@ -110,7 +111,8 @@ class ServerDatagram:
         try:
             sock.connect(abstract(f"{self._base}-{channel}"))
         except ConnectionRefusedError:
-            # A client binds its sockets before it sends the first request.
+            # A client binds its sockets before it sends its first request. So if we've already received a
+            # request, this error means that the client has disconnected.
             if self._has_received_request:
                 raise
             return False

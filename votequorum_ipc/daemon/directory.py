@@ -1,7 +1,7 @@
 """The per-connection directory in /dev/shm, named as in libqb.
 
-C clients expect to own the directory. An owner can modify it at any time, so the server creates all files
-before it transfers ownership.
+C clients expect to own the directory. Once the client owns it, the client can change its contents at any
+time, so the server creates all files before it transfers ownership.
 
 Source: `handle_new_connection` in libqb's lib/ipc_setup.c.
 """
@@ -33,7 +33,7 @@ def transfer_ownership(directory: str, client: Credentials) -> None:
     if client.uid == os.geteuid():
         return
     try:
-        # The directory must come last: once the client owns it, it can replace any path inside.
+        # The directory must come last, because a client that owns it can replace any path inside.
         for entry in (*path.iterdir(), path):
             os.chown(entry, client.uid, client.gid, follow_symlinks=False)
     except PermissionError:

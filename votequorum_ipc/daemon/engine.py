@@ -2,7 +2,7 @@
 
 Every change to the cluster goes through `Engine.apply`, which delivers the model's outputs to the clients
 before it returns. Nothing happens spontaneously: time only passes in `advance`, or while `keep_time` runs.
-The node services are built on the engine, and `Simulation` on those.
+The node services are built on the engine, and `Simulation` is built on the node services.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Engine:
         self._activity = trio.Event()
         self._alarms: dict[int, _Alarm] = {}
         self._alarm_ids = itertools.count()
-        # The trio time up to which the model has been advanced, or None unless `keep_time` is running.
+        # The trio time up to which the model has been advanced, or None if `keep_time` isn't running.
         self._synced_at: float | None = None
 
     def attach(self, nodeid: int, kind: ServiceKind, receive: Callable[[Output], None]) -> Conn:
@@ -89,7 +89,8 @@ class Engine:
 
     def submit(self, conn: Conn, request: Request) -> None:
         """Pass a client's request to the model. The response may be delivered now or later."""
-        # cpg requests can be frequent and do not affect the other services, so they skip `on_change` too.
+        # We don't call `on_change` for the requests in `_READS`. We also skip it for cpg requests, because
+        # they can be frequent and don't affect the other services.
         is_cpg = conn.service is ServiceKind.CPG
         if not is_cpg and not isinstance(request, _READS):
             self.apply(self.model.request, conn, request)
@@ -186,7 +187,8 @@ class Engine:
         self._deliver(self.model.advance(max(0.0, instant - self.model.now)))
 
     def _deliver(self, outputs: Outputs) -> None:
-        # Delivery is reentrant: it can drop a client, which causes more outputs. Those are queued behind.
+        # Delivering an output can disconnect a client, which produces more outputs and calls this method
+        # again. The nested call only appends to the queue, so the outputs are still delivered in order.
         self._undelivered.extend(outputs)
         if self._is_delivering:
             return

@@ -9,7 +9,7 @@ LEAST_GRANTED_MSG_SIZE: Final = 8192
 
 MOST_GRANTED_MSG_SIZE: Final = 1 << 20
 """The maximum message size granted to a client, in bytes. corosync's C libraries request this size. A
-shared-memory connection uses three times as much memory."""
+shared-memory connection has three rings, so it uses three times this much memory."""
 
 MAX_CONNECTIONS: Final = 512
 """The maximum number of clients across all services of a server. Further clients get EMFILE."""
@@ -22,7 +22,7 @@ HANDSHAKE_SECONDS: Final = 10.0
 
 MAX_BATCH: Final = 50
 """The maximum number of consecutive requests handled for one client (libqb's MAX_RECV_MSGS). It also limits
-the number of datagrams from other users that are discarded in one turn."""
+how many datagrams from other users we discard before we yield to other clients."""
 
 MAX_OUTBOX_BYTES: Final = 1 << 20
 """The maximum size of the events queued for one client. A client that falls further behind is dropped."""

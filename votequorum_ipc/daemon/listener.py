@@ -4,8 +4,8 @@ The socket starts listening when the `Listener` is created, so clients can conne
 them and starts a task for each, which performs the handshake and then serves the connection. `close` closes
 everything synchronously, without waiting for those tasks.
 
-A forked child closes its copies of the sockets. A single open copy would keep the address in use and leave
-the clients waiting.
+A forked child closes its copies of the sockets. If it kept them open, the address would stay in use after the
+parent had closed the listener, and clients would keep waiting for a response.
 
 Source: `qb_ipcs_us_publish` and `qb_ipcs_us_connection_acceptor` in libqb's lib/ipc_setup.c.
 """
@@ -196,7 +196,8 @@ class Listener:
         try:
             await send_all(sock, accepted(transport), trio.lowlevel.wait_writable)
             if not connection.closed:
-                # Notify the service last, because no event may precede the setup response.
+                # We notify the service last, because it may send events, and the client must receive the
+                # setup response first.
                 self._clients[connection] = True
                 self.service.connected(connection)
         except BaseException:

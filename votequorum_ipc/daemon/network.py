@@ -23,7 +23,7 @@ DEFAULT_MTU: Final = 1397
 """The MTU that knet measures on an Ethernet link, in bytes."""
 
 _LATENCY_LIMIT: Final = 4294
-"""The exclusive upper bound of a latency in seconds. knet reports microseconds in a uint32."""
+"""Latencies must be less than this many seconds, because knet reports them as microseconds in a uint32."""
 
 _MAX_MTU: Final = 0xFFFF
 
@@ -69,7 +69,10 @@ class SimulatedNetwork:
     def __init__(self) -> None:
         self._partitions: tuple[frozenset[int], ...] = ()
         self.qualities: Qualities = {}
-        """The links that have been changed. The mapping is replaced, never mutated, so it can be shared."""
+        """The qualities of the links that have been changed.
+
+        We replace this mapping instead of mutating it, so it is safe to keep a reference as a snapshot.
+        """
 
     def quality(self, nodeid: int, peer: int, number: int) -> LinkQuality:
         """Return the quality of link `number` from `nodeid` to `peer`."""
@@ -83,7 +86,7 @@ class SimulatedNetwork:
         self.qualities = qualities
 
     def disconnected(self) -> set[tuple[int, int]]:
-        """Return (node, peer) for each pair of nodes with at least one disconnected link."""
+        """Return (node, peer) for each pair of nodes that has at least one disconnected link."""
         return {(nodeid, peer) for (nodeid, peer, _), link in self.qualities.items() if not link.connected}
 
     def partition(self, groups: Collection[Collection[int]]) -> None:

@@ -58,7 +58,7 @@ class Server:
         listener.close()
 
     def close(self) -> None:
-        """Withdraw all services."""
+        """Stop serving all services, and close their connections."""
         while self._listeners:
             self._listeners.pop().close()
 

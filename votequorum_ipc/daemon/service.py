@@ -23,7 +23,7 @@ REFUSED = REFUSAL.encode(error=CsErrorCode.INVALID_PARAM)
 """The response to an unknown or malformed request (corosync's `cs_ipcs_msg_process`)."""
 
 OVERLOADED = REFUSAL.encode(error=CsErrorCode.TRY_AGAIN)
-"""The response of an overloaded daemon (corosync's `cs_ipcs_msg_process`)."""
+"""The response that an overloaded daemon sends (corosync's `cs_ipcs_msg_process`)."""
 
 Handler = Callable[[Any, ServerConnection, Any], None]
 """Called with the service, the client and the decoded request. It must respond exactly once, now or later."""
@@ -66,7 +66,7 @@ class Service:
     changing this."""
 
     busy = False
-    """If True, every request that has a response fails with CS_ERR_TRY_AGAIN."""
+    """If True, every request that expects a response fails with CS_ERR_TRY_AGAIN."""
 
     def is_paused_for(self, client: ServerConnection) -> bool:
         """Return whether a client's requests are left unread. The default is `paused`."""
@@ -76,7 +76,7 @@ class Service:
         """Called after a client has completed the handshake. From then on it can receive events."""
 
     def disconnected(self, client: ServerConnection) -> None:
-        """Called when the connection of a client that was passed to `connected` has been closed."""
+        """Called after a client's connection has been closed, if `connected` was called for that client."""
 
     def process(self, client: ServerConnection, message: bytes) -> None:
         """Decode a request and call its handler. `message` is untrusted and may be malformed."""

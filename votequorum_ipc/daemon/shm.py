@@ -1,11 +1,11 @@
 """The server side of the shared-memory transport: three rings, with notifications over the setup socket.
 
-The client sends one notification byte per request, which the server consumes only after it has written the
-response. That frees space in the client's socket buffer and thereby wakes the client (see
-`votequorum_ipc.ipc.shm`). After consuming bytes the server checks the ring again, so a client whose bytes do
-not match its requests only affects itself. The server sends one byte per event.
+The client sends one notification byte per request. The server doesn't read that byte until it has written the
+response, because reading it frees space in the client's socket buffer, which wakes the client up (see
+`votequorum_ipc.ipc.shm`). After reading notification bytes, the server checks the ring again. So if a client
+sends too many or too few bytes, only that client is affected. The server sends one byte per event.
 
-The client can write to the rings and even truncate them. They are opened in untrusted mode, which turns any
+The client can write to the rings and even truncate them. We open the rings in untrusted mode, which turns any
 corruption into a `MessageError`.
 
 Sources: libqb's lib/ipc_shm.c and lib/ipcs.c.
@@ -112,7 +112,8 @@ class ServerShm:
         self._request.flow_control = level
 
     def stop_receiving(self) -> None:
-        # libqb checks before each request that both ends have the ring open.
+        # Before each request, a libqb client checks that both ends have the ring open. Setting the reference
+        # count to 1 makes that check fail.
         self._request.ref_count = 1
 
     def close(self) -> None:

@@ -100,7 +100,7 @@ class Simulation:
 
         Raises:
             Busy: If a node's address is in use. No node is started in that case.
-            ConfigurationError: If corosync would not start with a configuration that was reloaded.
+            ConfigurationError: If the configuration was reloaded, and corosync would not start with it.
         """
         self.model.check_groups(set(nodeids))
         listeners: dict[int, _Listeners] = {}
@@ -118,7 +118,8 @@ class Simulation:
 
             def start() -> Outputs:
                 outputs = self.model.up(*nodeids)
-                # This must not happen earlier, because `_changed` withdraws the nodes that the model lacks.
+                # We can't record the nodes until the model has started them. If we did it earlier,
+                # `_changed` would see that they aren't running and close their listeners.
                 self._served |= listeners
                 self._local |= local_nodes
                 cleanup.pop_all()
@@ -149,9 +150,9 @@ class Simulation:
     def set_busy(self, node: int, busy: bool = True) -> None:
         """Make a node's daemon fail connection attempts and calls with `TryAgain`, or stop doing so.
 
-        corosync rejects connections this way while it starts, and calls that need a multicast while it is
-        overloaded. The simulator rejects every call that has a response. Events and cluster membership are
-        not affected. The setting also applies after the node is restarted.
+        corosync rejects connections this way while it is starting up. When it is overloaded, it also rejects
+        any call that needs a multicast. The simulator rejects every call that expects a response. Events and
+        cluster membership are not affected. The setting persists if the node is restarted.
         """
         self._set_fault(self._busy, node, busy)
 
@@ -159,7 +160,7 @@ class Simulation:
         """Make a node's daemon fail connection attempts with `Access`, or stop doing so.
 
         corosync does this to users who are not listed under `uidgid`; the simulator also does it to root.
-        Existing connections keep working. The setting also applies after the node is restarted.
+        Existing connections keep working. The setting persists if the node is restarted.
         """
         self._set_fault(self._denying, node, denied)
 
@@ -240,7 +241,7 @@ class Simulation:
         self._changed()
 
     def qdevice(self, node: int, vote: bool | None = True, *, name: str = "simulated") -> None:
-        """Run a quorum device on a node. It keeps polling until it is removed or the node stops.
+        """Run a quorum device on a node. The device keeps polling until you remove it or the node stops.
 
         Args:
             node: The node.
@@ -398,7 +399,7 @@ class Simulation:
             local.icmap.put(name, key)
 
     def _listen(self, local: LocalNode, cleanup: contextlib.ExitStack) -> _Listeners:
-        """Start the services of a node, and register their withdrawal with `cleanup`."""
+        """Start the services of a node, and add a callback to `cleanup` that stops them."""
         listeners: _Listeners = {}
         cleanup.callback(self._withdraw, listeners)
         for service_class in NODE_SERVICES:

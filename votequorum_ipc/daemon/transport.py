@@ -1,9 +1,9 @@
 """The interface between a server connection and its transport.
 
-As on the client side, transport methods never block. Only the connection waits, on one edge-triggered epoll
-object, and an edge merely means that there may be work to do. A transport registers its sockets for incoming
-data only. When a send fails because the transport is full, the connection retries it on a timer, as corosync
-does.
+As on the client side, transport methods never block. The connection does all the waiting, on a single
+edge-triggered epoll object. An epoll event only means that there might be work to do. A transport registers
+its sockets for incoming data only. When a send fails because the transport is full, the connection retries it
+on a timer, as corosync does.
 """
 
 from __future__ import annotations
@@ -48,7 +48,10 @@ class ServerTransport(Protocol):
         """Send an event. Return False if the transport is full."""
 
     def settle(self, answered: int) -> bool:
-        """Consume the notification bytes of `answered` requests, and send any that are pending.
+        """Read the notification bytes for the requests just handled, and send our own pending ones.
+
+        Args:
+            answered: The number of requests that were just handled.
 
         Returns:
             True if the caller should check for requests again without waiting.

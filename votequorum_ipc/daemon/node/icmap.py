@@ -1,9 +1,9 @@
 """A node's default cmap map, which holds both derived keys and keys written by clients.
 
-Derived keys come from the configuration, the membership and votequorum. They are computed lazily, when a
-client reads or tracks a key, and only the ones that changed are written to the map. A value written by a
-client therefore persists until its source changes, as in corosync, whose modules write a key when it changes.
-A reload restores the keys from corosync.conf.
+Derived keys come from the configuration, the membership and votequorum. We compute them lazily, when a
+client reads or tracks a key, and only write the ones that changed to the map. So if a client overwrites a
+derived key, the client's value stays until the derived value changes. corosync behaves the same way, because
+its modules only write a key when it changes. A reload restores the keys from corosync.conf.
 
 Sources: exec/icmap.c, exec/cfg.c, and `set_icmap_ro_keys_flag` in exec/main.c of corosync 3.1.7.
 """
@@ -58,10 +58,10 @@ READ_ONLY: Final = frozenset(
 )
 
 _RELOADED_PREFIXES: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.")
-"""A reload sets these keys from the file, and deletes those that are not in the file."""
+"""A reload sets the keys with these prefixes from the file. If the file lacks such a key, it is deleted."""
 
 _NOT_RELOADED: Final = READ_ONLY | {"quorum.provider"}
-"""A reload does not change these keys, even if the file does (`remove_ro_entries`)."""
+"""A reload does not change these keys, even if the file has new values for them (`remove_ro_entries`)."""
 
 
 class Icmap:
@@ -137,7 +137,7 @@ class Icmap:
         return name in self._read_only or name.startswith(READ_ONLY_PREFIXES)
 
     def put(self, name: str, key: Key | None) -> None:
-        """Set a key, or delete it if `key` is None, on behalf of the daemon. Nothing is validated."""
+        """Set a key on behalf of the daemon, without validation. If `key` is None, delete the key."""
         self._refresh()
         self._store(name, key)
 

@@ -3,7 +3,7 @@
 Like corosync, a node only has configuration keys for the settings in its file. The effective totem settings,
 including the defaults, are under `runtime.config.totem.`.
 
-Sources: cmap_keys(7), and for the types `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7.
+Sources: cmap_keys(7). The types come from `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ CmapKeys = dict[str, Key]
 
 
 def addresses(node: cluster.NodeConfig) -> dict[int, str]:
-    """Return a node's addresses by link number. The default is a loopback address derived from its id."""
+    """Return a node's addresses by link number.
+
+    If the node has no configured address, it gets a loopback address that is derived from its id.
+    """
     if node.links:
         return node.links
     host = node.nodeid % _LOOPBACK_SIZE

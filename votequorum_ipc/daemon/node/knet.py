@@ -1,8 +1,8 @@
 """One node's knet link statistics: state, latency and heartbeat traffic.
 
-Nothing is counted as time passes. The node only records a snapshot whenever its configuration, its membership
-or a link's quality changes, and a link replays these snapshots when a client reads its counters. Counters
-start at 0 when the node starts. Data and PMTU packets are not simulated.
+We don't update the counters as time passes. Instead, the node records a snapshot whenever its configuration,
+its membership or a link's quality changes. When a client reads a link's counters, we compute them by
+replaying these snapshots. Counters start at 0 when the node starts. Data and PMTU packets are not simulated.
 
 Sources: `struct knet_link_status` in libknet.h, and `cs_knet_stats` in exec/stats.c of corosync 3.1.7.
 """
@@ -24,7 +24,7 @@ _PING_SIZE: Final = 26
 """The size of an unencrypted ping or pong, in bytes."""
 
 _MAX_SNAPSHOTS: Final = 1000
-"""When the history grows beyond this length, all links replay it and it is truncated."""
+"""If there are more snapshots than this, we bring all links up to date and discard the old snapshots."""
 
 _LOOPBACK: Final = LinkQuality(latency=0.0, mtu=65535)
 
@@ -173,7 +173,7 @@ class Links:
         return self._quality(self._history[-1], peer, number).mtu
 
     def counters(self, now: float, peer: int, number: int) -> dict[str, int]:
-        """Return the statistics of a link, by name. Omitted statistics are 0."""
+        """Return the statistics of a link, by name. Any statistic that is missing from the result is 0."""
         values = {"enabled": 1, "mtu": self.mtu(peer, number)}
         if peer == self._nodeid:
             return values | {"connected": 1, "up_count": 1, "latency_min": MAX_UINT32}
@@ -185,7 +185,7 @@ class Links:
         return snapshot.qualities.get((self._nodeid, peer, number), LinkQuality())
 
     def _end(self, peer: int, number: int) -> LinkEnd:
-        """Return this node's end of a link, brought up to date."""
+        """Bring this node's end of a link up to date, and return it."""
         end = self._ends.setdefault((peer, number), LinkEnd())
         for snapshot in self._history[end.replayed :]:
             quality = self._quality(snapshot, peer, number)

@@ -1,4 +1,4 @@
-"""A simulated quorum device that always polls in time with a fixed vote."""
+"""A simulated quorum device that casts a fixed vote and always polls before its timeout expires."""
 
 from __future__ import annotations
 

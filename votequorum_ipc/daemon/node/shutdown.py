@@ -4,8 +4,9 @@ Only one shutdown can be pending. As in corosync, the decision uses three counte
 and no votes. A client that disconnects counts as a yes. The requester gets its response when all votes are in
 or the timeout expires.
 
-Quirks that clients can observe are preserved. Every reply is counted, even repeated ones from one client, and
-only trackers that have themselves requested a shutdown at some point are notified of a timeout.
+We reproduce the corosync quirks that clients can observe. If a client replies more than once, every reply
+counts. And if the vote times out, a tracker is only notified if it has itself requested a shutdown at some
+point.
 
 Source: exec/cfg.c of corosync 3.1.7.
 """
@@ -89,7 +90,7 @@ class Shutdown:
         return CsErrorCode.OK
 
     def untrack(self, client: ServerConnection) -> None:
-        """Remove a client, which turns its vote into a yes and cancels a shutdown that it requested."""
+        """Remove a client and count its vote as a yes. If it requested the pending shutdown, cancel that."""
         if client is self._requester:
             self._finish(CsErrorCode.BUSY)
         if client not in self._trackers:

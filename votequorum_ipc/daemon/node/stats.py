@@ -29,7 +29,7 @@ MAX_SCHEDMISS: Final = 10
 _UNMEASURED_MINIMUMS: Final = {
     name: 2**64 - 1 for name in stat_types.KNET_HANDLE if name.endswith("time_min")
 }
-"""knet reports UINT64_MAX as the minimum of a duration that it has never measured."""
+"""If knet has never measured a duration, it reports the minimum as UINT64_MAX."""
 
 _CLEAR_PREFIX: Final = "stats.clear."
 
@@ -86,7 +86,7 @@ class NodeStatistics:
         self.on_client()
 
     def override(self, name: str, value: int) -> None:
-        """Fix the value of a statistic until it is cleared.
+        """Make a statistic report `value` until the statistic is cleared.
 
         Raises:
             ValueError: If the statistic does not exist or cannot be set, or the value does not fit its type.
@@ -173,7 +173,7 @@ class NodeStatistics:
         return self._groups().get(name)
 
     def _groups(self) -> dict[str, _Group]:
-        """Return all groups except the per-link ones, which are numerous in a large cluster."""
+        """Return all groups except the per-link ones. We skip those because a large cluster has so many."""
         groups = {
             "stats.pg": _Group(stat_types.PG),
             "stats.srp": _Group(stat_types.SRP, self._totem_values),

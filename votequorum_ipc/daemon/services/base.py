@@ -30,8 +30,11 @@ class NodeService(Service):
     """Whether requests are left unread during a membership change (exec/ipc_glue.c)."""
 
     serves_new_clients_during_sync: ClassVar[bool] = True
-    """Whether, with `detection_delay`, a client that connects during a membership change is served. corosync
-    only throttles the connections that exist when the change starts."""
+    """If True, a client that connects during a membership change is served without waiting for it to finish.
+
+    This matches corosync, which only throttles the connections that exist when the change starts. It only
+    applies if `detection_delay` is enabled.
+    """
 
     def __init__(self, local: LocalNode) -> None:
         self.local = local
@@ -114,7 +117,7 @@ class ModelService(NodeService):
 
 
 def reply(layout: Layout, respond: Callable[[Any, ServerConnection, Any], Reply]) -> tuple[Layout, Handler]:
-    """Build a route whose handler sends the `Reply` that `respond` returns."""
+    """Build a route that calls `respond` and sends the resulting `Reply` to the client."""
 
     def handler(service: NodeService, client: ServerConnection, request: Any) -> None:
         result = respond(service, client, request)
@@ -139,7 +142,10 @@ def forward(layout: Layout, convert: Callable[[Any], cluster.Request]) -> tuple[
 
 @cache
 def response_to(service: str, request: Layout) -> Layout:
-    """Return the response layout with the same name as a request, or else votequorum's generic status."""
+    """Return the layout of the response to a request.
+
+    This is the response layout with the same name. If there is none, it is votequorum's generic status.
+    """
     for layout in SERVICES[service]:
         if layout.kind is Kind.RESPONSE and layout.name == request.name:
             return layout
@@ -147,7 +153,7 @@ def response_to(service: str, request: Layout) -> Layout:
 
 
 def encoder(layout: Layout, fields: Sequence[str]) -> Callable[[Any], bytes]:
-    """Return an encoder for an event type. `fields` names the wire field for each of its attributes."""
+    """Return an encoder for an event type. `fields` names the wire field for each event attribute."""
 
     def encode(event: Any) -> bytes:
         values = [getattr(event, name) for name in event.__match_args__]
@@ -157,5 +163,8 @@ def encoder(layout: Layout, fields: Sequence[str]) -> Callable[[Any], bytes]:
 
 
 def track_flags(number: int) -> TrackFlags:
-    """Convert a request's track flags. Unknown bits are dropped, because enum caches every value it sees."""
+    """Convert a request's track flags, dropping any unknown bits.
+
+    The enum class caches every value that it sees, so otherwise a client could make us use unbounded memory.
+    """
     return TrackFlags(number & _KNOWN_TRACK_FLAGS)

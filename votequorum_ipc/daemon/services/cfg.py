@@ -1,7 +1,7 @@
 """The cfg service: node addresses and link status, configuration reloads, and killing or stopping nodes.
 
-The response to a kill or shutdown is sent before the node stops, as in corosync, where the command first has
-to travel around the ring.
+We respond to a kill or shutdown request before we stop the node. Clients see the same order with corosync,
+because there the command first has to travel around the ring.
 
 Source: exec/cfg.c and exec/totemknet.c of corosync 3.1.7.
 """

@@ -107,7 +107,7 @@ class CmapService(NodeService):
     # Tracking
 
     def changed(self) -> None:
-        """Notify the trackers of statistics. corosync polls for these changes once per second."""
+        """Notify the clients that track statistics. corosync polls for such changes once per second."""
         for client, tracker in self._trackers(self._stats):
             old = tracker.reported
             new = self._tracked_statistics(tracker)
@@ -120,7 +120,7 @@ class CmapService(NodeService):
                     client.notify(_encode_notification(tracker, name, change, value, value))
 
     def _tracked_statistics(self, tracker: _Tracker) -> CmapKeys:
-        """Return the statistics that a tracker covers. A prefix tracker ignores their values."""
+        """Return the statistics that a tracker covers. For a prefix tracker, the values are placeholders."""
         if tracker.is_prefix:
             return dict.fromkeys(self._stats.names(tracker.key), _NO_VALUE)
         key = self._stats.get(tracker.key)
@@ -139,7 +139,10 @@ class CmapService(NodeService):
         return trackers
 
     def _update_watch(self) -> None:
-        """Watch the default map only while it is tracked, because a watched map is recomputed eagerly."""
+        """Start or stop watching the default map, depending on whether any client tracks it.
+
+        We avoid watching it unnecessarily, because a watched map is recomputed after every change.
+        """
         if self._trackers(self._icmap):
             self._icmap.watch(self._on_key_change)
         else:
@@ -192,7 +195,8 @@ class CmapService(NodeService):
             return CsErrorCode.NOT_EXIST
         if 0 < buffer_size < len(key.raw):
             return CsErrorCode.INVALID_PARAM
-        # The value field has the size of the client's buffer, which is 0 if it only wants the length.
+        # The value field has the size of the client's buffer. That size is 0 if the client only wants the
+        # length of the value.
         value = key.raw.ljust(buffer_size, b"\0")[:buffer_size]
         return {"value_len": len(key.raw), "type": key.type, "value": value}
 

@@ -118,7 +118,7 @@ class CpgService(ModelService):
 
 def _iteration_items(processes: Iterable[Process], request: Any) -> list[Process]:
     """Return the items of an iteration in corosync's order."""
-    # corosync prepends each new group, and inserts further members right after a group's first one.
+    # corosync prepends each new group, and inserts each later member right after the group's first member.
     groups: dict[str, list[Process]] = {}
     for process in processes:
         groups.setdefault(process.group, []).insert(1, process)
