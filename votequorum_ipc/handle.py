@@ -40,7 +40,7 @@ ResponseT = TypeVar("ResponseT")
 
 
 _ITERATION_BATCH_SIZE: Final = 32
-"""The number of items of an iteration that are requested in one batch."""
+"""The number of items to request at a time from an iterator in the daemon."""
 
 
 Callback = Callable[[Any], Awaitable[None] | None]
@@ -55,7 +55,7 @@ class Handle(Generic[EventT]):
     """An initialized handle. As an async context manager, it calls `finalize` on exit."""
 
     STARTS_EVENTS: ClassVar[str | None] = None
-    """The name of the method that must be called before any event is sent."""
+    """The name of the method that the client must call before the daemon sends any events."""
 
     def __new__(cls, *args: Any, **kwargs: Any) -> Self:
         if not args:
@@ -77,7 +77,8 @@ class Handle(Generic[EventT]):
 
         Args:
             connection: The connection, which the handle takes ownership of.
-            decoders: A decoder for each event id. It returns None for a fragment that completes no event.
+            decoders: A decoder for each event id. A decoder returns None if the message is a fragment and the
+                event is not complete yet.
             callbacks: The callback for each event class.
             hints: Explanations of errors.
         """
@@ -96,7 +97,8 @@ class Handle(Generic[EventT]):
         `KeyboardInterrupt` at any earlier point leaves it in place."""
         self._decode_started: bytes | None = None
         self._decode_finished: bytes | None = None
-        """The last messages whose decoding was started and finished, to recover from an interruption."""
+        """The last message that we started to decode, and the last one that we finished. They let us recover
+        if a signal handler interrupts the decoding."""
 
     @property
     def connection(self) -> Connection:
@@ -137,15 +139,15 @@ class Handle(Generic[EventT]):
         Each event goes to only one task; if two tasks need all events, use two handles. Iterating before
         `trackstart` emits a warning, because no event would ever arrive.
 
-        Events are received while any task is waiting on this handle, for an event or a response. At other
-        times the daemon holds them, first in a 12 KiB ring and then in its own memory.
+        The handle only receives events while a task is waiting on it, either for an event or for a response.
+        At other times the daemon holds the events, first in a 12 KiB ring and then in its own memory.
 
         Raises:
             Library: The connection to the daemon was lost. All earlier events are delivered first.
             BadHandle: The handle was finalized.
             MessageError: An event could not be decoded. That event is skipped.
             QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
-                connection. `Cpg` leaves the excess with the daemon instead.
+                connection. `Cpg` never raises this, because it leaves the excess events with the daemon.
         """
         return _EventIterator(self)
 
@@ -169,7 +171,7 @@ class Handle(Generic[EventT]):
         """Call the callbacks for events, like `votequorum_dispatch` and `quorum_dispatch`.
 
         An event without a callback counts as dispatched, and is dropped. If another task finalizes the handle
-        while this one is waiting, the call returns. Exceptions from callbacks propagate.
+        while this call is waiting, the call returns. Exceptions from callbacks propagate.
 
         Args:
             flags: How many events to dispatch, and whether to wait for them.
@@ -205,7 +207,10 @@ class Handle(Generic[EventT]):
             raise TryAgain("no event is pending")
 
     async def _fetch_event_to_dispatch(self, *, wait: bool) -> bool:
-        """Put an event into `_ready`. Returns False if there is none, or if finalized during the wait."""
+        """Put an event into `_ready`.
+
+        Returns False if there is no event, or if the handle is finalized while we wait for one.
+        """
         if self._fetch_event():
             return True
         if not wait:
@@ -226,8 +231,9 @@ class Handle(Generic[EventT]):
     def _fetch_event(self) -> bool:
         """Move the next event to `_ready` if it has arrived. Returns whether `_ready` holds an event.
 
-        A signal handler may raise after any call in here. A message therefore stays in the connection's queue
-        until it has been decoded, and the next call resumes where this one stopped.
+        A signal handler may raise an exception after any function call in this method. We therefore leave a
+        message in the connection's queue until it has been decoded, so that the next attempt can resume where
+        this one stopped.
         """
         if self._ready and not self._finalized:
             self._connection.check_thread()
@@ -305,8 +311,8 @@ class Handle(Generic[EventT]):
             call: The request, and the layout of its response.
             response_size: The maximum size of the response, if its layout has no fixed size.
             deferred: Whether the daemon may handle later requests before it responds.
-            undo: Given the response, returns the call that deletes what the daemon created. That call is
-                sent if this one is cancelled.
+            undo: Given the response, returns a call that deletes whatever the daemon created. It is used if
+                the original request is cancelled.
             rollback: Like `undo`, but only used while the handle is being finalized. See
                 `Connection.request`.
 
@@ -345,12 +351,12 @@ class Handle(Generic[EventT]):
         *,
         most: float = INFINITY,
     ) -> list[ItemT]:
-        """Return all items of an iterator in the daemon, or stop soon after `most` items.
+        """Return all items of an iterator in the daemon, stopping early if there are more than `most`.
 
         `step` and `end` create their calls from the response to `begin`, which has the iterator's handle.
         """
-        # corosync reads the prefix of a cmap iterator from the request buffer at the first step, so no other
-        # request may come between the two.
+        # corosync doesn't copy the prefix of a cmap iterator. It reads the prefix from the request buffer
+        # during the first step, so no other request may come between `begin` and that step.
         responses = await self._connection.request_pair(
             begin.data,
             functools.partial(_dependent_request, begin, step),
@@ -438,7 +444,7 @@ def parse_dispatch_flags(flags: DispatchFlags) -> tuple[bool, bool]:
 
 
 def explain_callback_error(error: TypeError) -> None:
-    """Add a hint if the error came from the callback's signature rather than from its body."""
+    """Add a hint to the error if it was raised because the callback takes the wrong arguments."""
     if error.__traceback__ is not None and error.__traceback__.tb_next is None:
         error.add_note("a callback takes one argument: the event, whose attributes hold the values")
 

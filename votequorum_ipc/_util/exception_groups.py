@@ -13,7 +13,8 @@ def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Itera
     Args:
         levels: The number of nested groups to unwrap, one for each internal nursery. A group that was raised
             inside the innermost nursery stays a group.
-        alike: All tasks in the nursery do the same thing, so the first exception represents all of them.
+        alike: If true, also unwrap a group of several exceptions, and raise the first. Use this if all tasks
+            in the nursery do the same thing.
     """
     try:
         yield

@@ -11,7 +11,8 @@ from typing import Any
 def original(module: ModuleType, name: str) -> Any:
     """Return an attribute of a standard library module as it was before monkey patching.
 
-    Neither library is imported here: a program that has patched anything has already imported the patcher.
+    We don't import gevent or eventlet here. If the program has patched anything, it has already imported the
+    module that did the patching.
     """
     # AttributeError means that the patcher is not loaded, or that another thread is still importing it.
     with contextlib.suppress(AttributeError):

@@ -45,8 +45,8 @@ def boottime() -> float:
 def suspended() -> float:
     """Return the total seconds that the machine has spent in suspend since boot.
 
-    If this value has increased, the other nodes may have formed a new membership without this node, and the
-    local corosync has not noticed yet.
+    If this value has increased, the other nodes may have formed a new membership while this node was
+    suspended, and the local corosync may not have noticed yet.
     """
     return boottime() - time.monotonic()
 

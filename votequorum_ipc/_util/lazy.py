@@ -1,7 +1,7 @@
 """Lazy imports for names that need trio or an optional dependency.
 
-All other imports are ordinary. Use this module as follows, so that type checkers and PyInstaller see a plain
-import, and still report a misspelled name:
+Everything else is imported normally. Use this module as shown below, so that type checkers and PyInstaller
+see a plain import, and type checkers still report a misspelled name:
 
 ```python
 if TYPE_CHECKING:

@@ -24,8 +24,8 @@ _JSON_ESCAPE: Final = re.compile(
 def json_text(value: Any, **options: Any) -> str:
     """Serialize `value` to JSON that strict parsers accept.
 
-    Python represents bytes that are not valid UTF-8 as lone surrogates, which many JSON parsers reject. They
-    are written as literal backslash escapes instead, as in `printable`.
+    Python represents bytes that are not valid UTF-8 as lone surrogates, which many JSON parsers reject. We
+    write such surrogates as literal backslash escapes instead, as `printable` does.
 
     Args:
         value: The value to serialize.

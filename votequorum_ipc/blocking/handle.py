@@ -1,8 +1,8 @@
 """The base class of the blocking clients.
 
-A blocking handle wraps an async handle. Each call runs one of that handle's coroutines in the calling thread,
-holding the handle's `RunLock` except while it waits. A timeout cancels the coroutine, which leaves the handle
-usable.
+A blocking handle wraps an async handle. Each call runs one of the async handle's coroutines in the calling
+thread. The thread holds the handle's `RunLock`, and releases it whenever the coroutine waits. A timeout
+cancels the coroutine, which leaves the handle usable.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Handle(Generic[EventT]):
     def finalize(self, *, timeout: float | None = None) -> None:
         """Close the connection and release all resources, even if the timeout expires.
 
-        Threads that are waiting in `dispatch` return, and other pending calls raise `BadHandle`.
+        Any `dispatch` call that is waiting in another thread returns. Other pending calls raise `BadHandle`.
 
         Raises:
             BadHandle: The handle has already been finalized, as in C. Exiting a `with` block after calling
@@ -96,7 +96,7 @@ class Handle(Generic[EventT]):
             BadHandle: The handle was finalized.
             MessageError: An event could not be decoded. That event is skipped.
             QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
-                connection. `Cpg` leaves the excess with the daemon instead.
+                connection. `Cpg` never raises this, because it leaves the excess events with the daemon.
         """
         return _EventIterator(self, timeout)
 
@@ -111,8 +111,8 @@ class Handle(Generic[EventT]):
         deadline = _Deadline(timeout)
         while True:
             deadline.run(wait(), self._lock)
-            # Removing the event is the last step, so that KeyboardInterrupt cannot lose it on the way out.
-            # The lock is no longer held, and another thread may be faster.
+            # We remove the event last, so that it isn't lost if KeyboardInterrupt is raised on the way out.
+            # We no longer hold the lock here, so another thread may take the event first.
             try:
                 return self._handle._ready.popleft()[0]
             except IndexError:
@@ -202,7 +202,7 @@ class Handle(Generic[EventT]):
 
 
 class _EventIterator(Iterator[EventT]):
-    """Unlike a generator, this can still be used after it has raised `Timeout`."""
+    """An iterator over events. Unlike a generator, it can still be used after it has raised `Timeout`."""
 
     def __init__(self, handle: Handle[EventT], timeout: float | None) -> None:
         self._handle = handle

@@ -1,7 +1,7 @@
 """The asyncio backend. It also works with compatible loops such as uvloop.
 
-A suspended task waits for a future. A connection's epoll object stays registered with the loop between waits,
-until an edge arrives while no task is waiting.
+A suspended task waits for a future. A connection's epoll object stays registered with the loop between waits.
+If it becomes readable while no task is waiting, we unregister it until the next wait.
 
 asyncio can throw `CancelledError` into a task that has been woken but has not run yet. The code here
 therefore never assumes that a completed wait returns normally.
@@ -95,7 +95,8 @@ class _Edges:
 
     def _on_edge(self) -> None:
         if self._edge is None:
-            # The epoll object stays readable until the next I/O task polls it, so the loop would spin.
+            # No task is waiting. The epoll object stays readable until a task polls it, so the loop would
+            # spin if we left it registered.
             self._unregister()
         else:
             _complete(self._edge)
@@ -120,7 +121,8 @@ class _ShieldedTask(asyncio.Task[None]):
     """A task that can only be cancelled from inside, for example by its own timeouts.
 
     `asyncio.shield` is not enough: `asyncio.run` and many shutdown handlers cancel every task directly.
-    Callbacks and child tasks inherit the task's context, so a context variable identifies its own requests.
+    We use a context variable to recognize a `cancel()` call from inside, because the task's callbacks and
+    child tasks inherit its context.
     """
 
     def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:

@@ -1,7 +1,7 @@
 """The interface to trio, asyncio and the blocking runner, and detection of which one is running.
 
-Everything above this package is written once, as coroutines that only wait through a `Backend`. The functions
-in this module detect the backend on each call. A connection detects it once, when it is opened.
+The rest of the library is written only once, as coroutines that do all their waiting through a `Backend`. The
+functions in this module detect the backend on each call. A connection detects it once, when it is opened.
 
 trio and asyncio are imported lazily, so that blocking programs load neither.
 """
@@ -60,7 +60,7 @@ class Edges(Protocol):
     """Lets a connection's I/O task wait for the connection's edge-triggered epoll object."""
 
     async def wait(self, seconds: float | None) -> None:
-        """Wait for an edge, an `interrupt` or the timeout. May return spuriously."""
+        """Wait for an epoll event, a call to `interrupt`, or the timeout. May return spuriously."""
 
     def interrupt(self) -> None:
         """Make `wait` return. Only called while a task is waiting."""
@@ -114,7 +114,7 @@ class Backend(Protocol):
         """Wrap a connection's epoll object. Raises `OSError` if the process is out of file descriptors."""
 
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
-        """Store a token in `suspended[waiter]`, and sleep until it is passed to `resume`.
+        """Store a token in `suspended[waiter]`, and sleep until that token is passed to `resume`.
 
         The caller of `resume` must remove the entry. Cancellation also removes it. May return spuriously.
         """
@@ -150,7 +150,7 @@ class BlockingRun:
         """Whether the run has released its lock in order to wait."""
         self.is_finished = False
         self.postponed: Callable[[], None] | None = None
-        """Work that a signal handler could not do because this run held the lock."""
+        """Work that a signal handler has postponed until this run releases the lock."""
 
 
 BLOCKING_RUNS: Final[dict[int, BlockingRun]] = {}
@@ -215,7 +215,10 @@ def current_run_lock() -> RunLock | None:
 
 
 def running_loops() -> tuple[str, ...]:
-    """Return the event loops running in this thread. trio is first, because it can be a guest of asyncio."""
+    """Return the event loops that are running in this thread.
+
+    trio comes first, because it can run inside asyncio in guest mode.
+    """
     # A loop cannot be running unless the program has imported it. AttributeError means that another thread
     # is still importing it.
     loops: tuple[str, ...] = ()
@@ -263,7 +266,8 @@ def move_on_after(seconds: float) -> Scope:
 async def shielded(seconds: float, function: Callable[..., Coroutine[Any, Any, object]], *args: Any) -> None:
     """Run `function(*args)` for at most `seconds`, shielded from cancellation.
 
-    trio delivers a postponed cancellation at the next checkpoint. Under asyncio, this function raises it.
+    If the caller is cancelled in the meantime, trio delivers the cancellation at the next checkpoint. Under
+    asyncio, this function raises `CancelledError` once `function` has finished.
     """
     backend = current()
 

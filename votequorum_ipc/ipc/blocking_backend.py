@@ -35,7 +35,7 @@ _MAX_WAIT: Final = 86400.0
 """Maximum duration of one wait, in seconds. poll(2) accepts at most 2**31 milliseconds."""
 
 _POLL_INTERVAL: Final = 0.005
-"""Seconds between checks when no other thread can wake the caller."""
+"""How often to poll, in seconds, when no other thread is able to wake the caller."""
 
 _REENTRANT_CALL: Final = (
     "a signal handler interrupted a call on this handle, and a thread can only make one call at a time; "
@@ -61,7 +61,7 @@ def run_blocking(
 
     Raises:
         Timeout: The timeout expired.
-        Busy: This is a signal handler that has interrupted a call with the same lock.
+        Busy: The caller is a signal handler, and it interrupted a call that uses the same lock.
         RuntimeError: The coroutine waited for something that needs an event loop.
     """
     outer = BLOCKING_RUNS.get(threading.get_ident())
@@ -98,7 +98,7 @@ def timeout_error(timeout: float) -> Timeout:
 
 
 def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[BlockingRun]:
-    """Return the runs that use `lock`, out of `run` and the runs that it is nested in."""
+    """Search `run` and its enclosing runs, and return the ones that use `lock`."""
     runs = []
     while run is not None and lock is not None:
         if run.lock is lock:
@@ -124,15 +124,16 @@ def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: Blocking
             result: T = stop.value
             return result
         except BaseException:
-            # If a signal handler raised this, it may have prevented the coroutine from waking another thread.
+            # If a signal handler raised this exception, the coroutine may have been interrupted just before
+            # it could wake another thread. Wake them all to be safe.
             if lock is not None and lock.sleepers:
                 lock.wake_all()
             raise
         coroutine.close()
         raise RuntimeError("a blocking call awaited something that requires an event loop")
     finally:
-        # Python only runs signal handlers around calls and in loops. The order of these statements ensures
-        # that all of them take effect even if a handler raises.
+        # Python only runs signal handlers around calls and in loops. These statements are ordered so that all
+        # of them take effect even if a handler raises an exception.
         run.is_finished = True
         try:
             if lock is not None:
@@ -209,7 +210,7 @@ def _block(
         lock.release()
         run.is_waiting = True
         if run.postponed is not None:
-            run.postponed()  # closes the file descriptors, so do not poll them afterwards
+            run.postponed()  # this closes the file descriptors, so we must not poll them
             run.postponed = None
         else:
             _poll_until(poll, seconds, deadline)
@@ -245,7 +246,8 @@ class _Edges:
     """Implements `Edges` for a connection that belongs to one thread."""
 
     def __init__(self, epoll: select.epoll) -> None:
-        # epoll.poll() would consume the edges, which the connection must do itself.
+        # Calling epoll.poll() here would consume events that the connection needs to see, so we only wait for
+        # the epoll object to become readable.
         self._poller = new_poller([epoll.fileno()])
 
     async def wait(self, seconds: float | None) -> None:
@@ -283,7 +285,8 @@ class _SharedEdges:
 
     def close(self) -> None:
         self._is_closed = True
-        # Closing a file descriptor does not wake a thread that polls it, so that thread closes the flag.
+        # Closing a file descriptor does not wake a thread that is polling it. If a thread is waiting, we
+        # leave the flag open, and that thread closes it after waking up.
         if not self._is_waiting:
             self._interrupted.close()
 
@@ -308,10 +311,11 @@ class _Sleeper:
 def _suspend(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None:
     run = _current_run()
     if run.lock is None:
-        # Without other threads, this can only be waiting for a call that a signal handler has interrupted.
+        # No other thread shares the connection, so we must be in a signal handler, about to wait for the call
+        # that the handler interrupted. That would deadlock.
         raise Busy(_REENTRANT_CALL)
     if _runs_with_lock(run.outer, run.lock):
-        # A signal handler is closing the handle. The interrupted call cannot wake it, so it has to poll.
+        # A signal handler is closing the handle. The interrupted call cannot run to wake us, so we poll.
         _block(_sleep, _POLL_INTERVAL)
         return
     sleeper = _Sleeper()
@@ -343,7 +347,7 @@ class _Event:
 
 
 class _Lock:
-    """A fair lock for the threads that share a `RunLock`. Unlike that lock, it stays held during waits."""
+    """A fair lock for the threads that share a `RunLock`. Unlike a `RunLock`, it is held during waits."""
 
     def __init__(self) -> None:
         self._queue: list[BlockingRun] = []
@@ -440,13 +444,14 @@ class BlockingBackend:
 
 
 def _wait_for_edges(connections: Sequence[Any], interrupt: _Event | None) -> None:
-    """Wait for an edge on any of the connections, or for `interrupt`. May return spuriously."""
+    """Wait for an epoll event on any connection, or for `interrupt`. May return spuriously."""
     run = _current_run()
     fds = [connection.epoll.fileno() for connection in connections]
     if run.lock is None:
         _block(new_poller(fds).poll)
         return
-    # Another thread may consume an edge first. It then sets this flag if the edge brought news.
+    # Another thread may consume the epoll event before we see it. If that thread receives an event from the
+    # daemon or notices a disconnect, it sets this flag to wake us.
     try:
         flag = PollableFlag()
     except OSError:

@@ -25,7 +25,7 @@ class Connecting(Coroutine[Any, Any, T], Generic[T]):
     def __await__(self) -> Generator[Any, Any, T]:
         return self._coroutine.__await__()
 
-    if not TYPE_CHECKING:  # __getattr__ would hide this mistake from type checkers
+    if not TYPE_CHECKING:  # otherwise type checkers would accept any attribute, and miss a forgotten await
 
         def __getattr__(self, name: str) -> Any:
             raise AttributeError(
@@ -50,7 +50,7 @@ class Connecting(Coroutine[Any, Any, T], Generic[T]):
 
 
 def connecting(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Connecting[T]]:
-    """Make an async function that returns a context manager usable in `async with`."""
+    """Decorate an async function that returns a context manager, so that `async with function()` works."""
     return cast(
         "Callable[P, Connecting[T]]", functools.update_wrapper(_ConnectingFunction(function), function)
     )
@@ -59,7 +59,8 @@ def connecting(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Con
 class _ConnectingFunction(functools.partial[Any]):
     """Wraps the result of an async function in `Connecting`.
 
-    `inspect.iscoroutinefunction` looks through a `partial`, so mocks of the function are awaitable.
+    This is a `partial` because `inspect.iscoroutinefunction` unwraps those. The decorated function therefore
+    still counts as async, and mocks of it are awaitable.
     """
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:

@@ -84,9 +84,9 @@ class Connection:
             undo: For requests that create something in the daemon, such as an iterator. If the call is
                 cancelled, `undo` is called with the dropped response, and returns a request that deletes the
                 object, or None. That request is sent the next time a task waits on this connection.
-            rollback: For deferred requests whose response the daemon sends even if the client has
-                disconnected. `aclose` waits for the response. If the call was cancelled and the response
-                arrives during that wait, `rollback` is used like `undo`.
+            rollback: For deferred requests that the daemon responds to even if the client has disconnected.
+                `aclose` waits for the response to such a request. If the call was cancelled and the response
+                arrives while `aclose` is waiting, `rollback` is called in the same way as `undo`.
 
         Raises:
             TooBig: The message is larger than `max_msg_size`.
@@ -106,7 +106,8 @@ class Connection:
         except BaseException:
             self._exchange.abandon(call)
             if self._lifetime.is_open:
-                # If the response arrived together with the cancellation, an undo request is queued now.
+                # If the response arrived together with the cancellation, abandon() may have just queued an
+                # undo request, which we need to send.
                 self._waiting.send()
             raise
         if call.error is not None:
@@ -151,9 +152,10 @@ class Connection:
         Args:
             message: The first request.
             follow_up: Given the first response, returns the second request, or None if there is none. It may
-                run in another task. A `CsError` that it raises counts as None.
+                run in another task. If it raises `CsError`, no second request is sent.
             response_size: The maximum size of either response, as for `request`.
-            undo: As for `request`. It applies to the first request, even if only the second one fails.
+            undo: As for `request`. It undoes the first request, and is also used if the first request
+                succeeds but the second one fails.
 
         Returns:
             One response for each request that was sent.
@@ -190,8 +192,9 @@ class Connection:
     async def send(self, message: bytes, *, refuse_if_paused: bool = False) -> None:
         """Send a message that has no response, and return once it is sent.
 
-        Never use this for a request that has a response, or all later responses go to the wrong calls. If the
-        call is cancelled, the message may or may not have been sent. Raises the same errors as `request`.
+        Never use this for a request that has a response, because all later responses would be matched with
+        the wrong calls. If the call is cancelled, the message may or may not have been sent. Raises the same
+        errors as `request`.
 
         Args:
             message: The message.
@@ -289,9 +292,10 @@ class Connection:
         return count
 
     def leave_events(self) -> None:
-        """Leave events beyond `MAX_UNREAD_EVENT_BYTES` with the daemon, instead of closing the connection.
+        """Keep the connection open when unread events exceed `MAX_UNREAD_EVENT_BYTES`.
 
-        Use this if events carry application data. The daemon keeps them in its memory, without a limit.
+        The daemon then keeps further events in its own memory, without a limit, until the program catches up.
+        Use this if events carry application data.
         """
         self._exchange.leaves_events = True
 
@@ -395,7 +399,7 @@ class Connection:
         await self.aclose()
 
     def __del__(self) -> None:
-        # The attribute is missing if __init__() failed. At interpreter exit, an atexit hook does the cleanup.
+        # `_lifetime` is missing if __init__() failed. At interpreter exit, an atexit hook does the cleanup.
         lifetime = getattr(self, "_lifetime", None)
         if lifetime is not None and lifetime.is_open and not sys.is_finalizing():
             lifetime.close_leaked()

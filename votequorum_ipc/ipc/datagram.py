@@ -5,12 +5,13 @@ only signals a disconnect. Only the peer can send to a connected datagram socket
 client's sockets are connected before they are bound.
 
 The control block counts the messages that have been sent but not yet received. For each message that it
-receives, the client has the kernel decrement the counter atomically. The server increments a counter after
-sending, so a counter can briefly be -1, as with libqb's client.
+receives, the client has the kernel decrement the counter atomically. The server only increments a counter
+after it has sent the message, so the counter can briefly be -1. The same happens with libqb's client.
 
-The request counter is not incremented for every request. It is set to 1 for the first request, when no other
-process can be modifying it, and left alone while requests are in flight. The server treats it as the queue
-length, and reads any further requests one at a time. A count that is too high would make the server wait.
+We don't increment the request counter for every request. If no requests are in flight, no other process can
+be modifying the counter, so we set it to 1. Otherwise we leave it alone. The server treats the counter as the
+length of the queue. If the count is too low, the server still reads the remaining requests, one at a time. If
+it were too high, the server would wait for requests that don't exist.
 
 See libqb's lib/ipc_socket.c and `protocol_specs/libqb-ipc.md`.
 """
@@ -50,7 +51,7 @@ class SocketTransport(Transport):
     def __init__(
         self, setup_socket: socket.socket, response: Any, epoll: select.epoll, *, trusted: bool
     ) -> None:
-        """Connect the sockets and open the control block. The arguments are those of `ShmTransport`."""
+        """Connect the sockets and open the control block. See `ShmTransport` for the arguments."""
         self.setup_socket = setup_socket
         self._max_msg_size = int(response.max_msg_size)
         self._control_path = checked_path(response.request, "connection response.request")
@@ -138,8 +139,8 @@ class SocketTransport(Transport):
 
     def close(self, *, server_gone: bool) -> None:
         self.close_copy()
-        # Like libqb's client, remove the control file and its directory even if the server is alive. They are
-        # never opened again.
+        # Like libqb's client, remove the control file and its directory even if the server is alive. Neither
+        # side opens them again.
         remove_shared(self._control_path)
 
 

@@ -1,8 +1,8 @@
 """Logs every message of a connection at DEBUG level.
 
 The logging wrapper is only installed if that level is enabled when the connection is opened, so it costs
-nothing otherwise. Programs often enable DEBUG for all loggers, so fields that can hold keys, passwords or
-application data are reduced to their size.
+nothing otherwise. Programs often enable DEBUG for all loggers, so we redact fields that can hold keys,
+passwords or application data, and log the size of the message instead.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _SECRET_FIELDS: Final = ("value", "old_value", "new_value", "message", "extra_in
 """cmap values, cpg messages and the extra info of quorum devices."""
 
 _REQUEST_HEADER_SIZE: Final = 16
-"""The number of bytes shown of an unknown message. They only contain its id and size."""
+"""How many bytes of an unknown message to log. These bytes only contain the id and the size."""
 
 
 def with_debug_log(transport: Transport, service: str) -> Transport:

@@ -1,12 +1,12 @@
 """Builds error messages that explain why a connection failed, and what to do about it.
 
-An errno says little, but the environment often reveals the cause:
+The errno alone is rarely helpful, but the environment often reveals the cause:
 
-- corosync's other sockets show whether it is stopped, lacks the service, or listens somewhere else.
-- The namespaces of this process reveal a container that does not share the host's network.
+- corosync's other sockets show whether corosync is stopped, lacks the service, or listens somewhere else.
+- This process's namespaces show whether it runs in a container, which may not share the host's network.
 - If a shared file is missing while the server is still connected, this process has a different /dev/shm.
 
-A message never claims anything that /proc does not show. This code only runs after a failure.
+The messages only state facts that we were able to check. This code only runs after a failure.
 """
 
 from __future__ import annotations
@@ -96,7 +96,10 @@ def _not_running_hint() -> str:
 
 
 def _listens(service: str, address: Address, listening: Container[str]) -> bool:
-    """Return whether a service's socket has a listener. False if the address cannot name other services."""
+    """Return whether a service's socket has a listener.
+
+    Returns False if the service's address cannot be derived from `address`.
+    """
     try:
         service_address = sibling(address, service)
     except InvalidParam:

@@ -1,7 +1,8 @@
 """Tracks the requests, responses and events of a connection. Nothing here waits or uses an event loop.
 
-Requests are sent in order, and as many are pipelined as there is space for their responses. Responses carry
-no request id, so each one belongs to the oldest call in `unanswered`. There are three special cases:
+Requests are sent in order. We pipeline them for as long as the transport has space for their responses.
+Responses carry no request id, so each one belongs to the oldest call in `unanswered`. There are three special
+cases:
 
 | call | handling |
 |---|---|
@@ -9,10 +10,11 @@ no request id, so each one belongs to the oldest call in `unanswered`. There are
 | `cost` is 0: the service sends no response | it is complete once it is sent |
 | not `wanted`: cancelled, or sent by `post` | its response is dropped, and passed to `undo` if there is one |
 
-Events are moved from the transport to a local queue whenever a task polls the connection. If they filled the
-event ring instead, corosync would queue the rest in its own memory, without a limit, and retry 20 times per
-second. When the local queue exceeds its limit, the program receives the queued events and then an error.
-Connections whose events carry application data can opt to leave the excess with corosync instead.
+Events are moved from the transport to a local queue whenever a task polls the connection. If we let the event
+ring fill up, corosync would queue further events in its own memory, without a limit, and try to send them 20
+times per second. When the local queue exceeds its limit, the program receives the queued events and then an
+error. If a connection's events carry application data, it can choose to leave the excess events with corosync
+instead.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ _EVENT_OVERHEAD: Final = 48
 
 LENGTH_CHECK_INTERVAL: Final = 200e-6
 """Seconds between checks for truncated shared files. A check takes 2 to 3 us, so this costs a busy connection
-about 1% of its time. An idle connection checks before each use."""
+about 1% of its time. A connection that is used less often checks before each use."""
 
 Undo = Callable[[bytes], bytes | None]
 """Given the response to a cancelled request, returns a request that reverts its effect, or None."""
@@ -92,7 +94,7 @@ class PendingCall(Waiter):
         self.follow_up: Callable[[bytes], PendingCall | None] | None = None
         """Given the response, returns the call to send next, ahead of all queued calls."""
         self.refuse_if_paused = False
-        """Whether to fail with `TryAgain` at `FLOW_CONTROL_PAUSED` too."""
+        """Whether to also fail with `TryAgain` if the flow control level is `FLOW_CONTROL_PAUSED`."""
         self.response = b""
         self.error: CsError | None = None
 
@@ -111,9 +113,10 @@ class Exchange:
         """Whether events beyond the limit stay with the daemon, as all events do with the C library."""
         self._check_lengths_at = 0.0
         self.event_waiters: dict[Waiter, None] = {}
-        """Waiters for an event or a disconnect. All are woken, and the first one to run gets the event."""
+        """The tasks waiting for an event or a disconnect. We wake them all, and the first to run gets the
+        event."""
         self.readiness: Readiness | None = None
-        """Tells foreign event loops whether `events` is non-empty."""
+        """The file descriptor that other event loops poll to find out whether `events` is non-empty."""
         self.error: CsError | None = None
         """The error that made the connection unusable."""
         self._pending_undos = 0
@@ -189,7 +192,8 @@ class Exchange:
         try:
             self._fail(error)
         except BaseException:
-            # A signal handler has raised. Finish the job, or other threads would wait forever.
+            # A signal handler raised an exception partway through. We must still wake the remaining waiters,
+            # or other threads would wait forever.
             self._fail(error)
             raise
 
@@ -219,8 +223,9 @@ class Exchange:
                     self._receive()
                 self._abort(_as_cs_error(error))
                 return
-            # A signal handler has raised, and the operation may be half done. The next response could go to
-            # the wrong call, or corosync could block waiting for a notification byte.
+            # A signal handler raised an exception, so the operation may be incomplete. If we kept using the
+            # connection, the next response could go to the wrong call, or corosync could block waiting for a
+            # notification byte.
             reason = f"{type(error).__name__} was raised while a message was being sent or received"
             self._abort(Library(f"the connection was closed because {reason}; reconnect to continue"))
             raise
@@ -247,7 +252,7 @@ class Exchange:
     def _send(self) -> None:
         level = self._transport.flow_control()
         if level == FLOW_CONTROL_TRY_AGAIN:
-            # A call without a waiter stays queued, because there is no caller to retry it.
+            # If no task is waiting for a call, nobody would retry it, so we keep it queued.
             self._reject([call for call in self.unsent if call.wanted])
             return
         if level == FLOW_CONTROL_PAUSED:

@@ -1,9 +1,9 @@
 """The handshake that starts every connection.
 
-It uses a stream socket, the setup socket, which stays open afterwards so that each side notices when the
-other one disconnects. SO_PASSCRED makes the kernel attach the server's pid, uid and gid to the response. The
-option is set before connecting, so that a server cannot send anything without credentials, and `identity`
-checks them before the response is parsed.
+The handshake uses a stream socket, called the setup socket. It stays open afterwards so that each side
+notices when the other one disconnects. SO_PASSCRED makes the kernel attach the server's pid, uid and gid to
+the response. We set this option before connecting, so that a server cannot send anything without credentials.
+The `identity` module checks the credentials before the response is parsed.
 
 See libqb's lib/ipc_setup.c and `protocol_specs/libqb-ipc.md`.
 """
@@ -43,7 +43,7 @@ async def set_up(
 ) -> Setup:
     """Connect to a service and perform the handshake. The caller must close the returned socket.
 
-    The arguments and errors are those of `votequorum_ipc.ipc.connect`.
+    See `votequorum_ipc.ipc.connect` for the arguments and errors.
     """
     if isinstance(address, socket.socket):
         sock = address
@@ -111,5 +111,5 @@ def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.
 
 
 def nothing_listens(error: CsError) -> bool:
-    """Return whether connecting failed because the service does not exist, rather than temporarily."""
+    """Return whether connecting failed because nothing is listening on the service's socket."""
     return isinstance(error.__cause__, ConnectionRefusedError | FileNotFoundError)

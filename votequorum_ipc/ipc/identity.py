@@ -2,17 +2,17 @@
 
 Any user can listen on an abstract socket name while corosync is down, so the name proves nothing. The kernel
 attaches the sender's credentials to the handshake response (SCM_CREDENTIALS), and only root can forge them.
-With `address=None`, the server must run as root, like corosync, or as the caller's own user, like a test
-double. Any other server is rejected before its response is parsed. An explicit address is the caller's
-choice, and is only checked against `server_uids`.
+With `address=None`, the server must run either as root (as corosync does) or as the caller's own user (as a
+test double does). Any other server is rejected before its response is parsed. If the caller passes an
+explicit address, we trust that choice, and only check the server against `server_uids`.
 
 Checking the sender is not enough, because any user can accept a connection and start a setuid program such as
-sudo with that socket as its output. The user who called listen() (SO_PEERCRED) is therefore checked too. Root
-may always be the listener, since a server may drop its privileges later.
+sudo with that socket as its output. We therefore also check the user who called listen() (SO_PEERCRED). Root
+is always accepted as the listener, since a server may drop its privileges after it starts listening.
 
 In a user namespace, the kernel reports every unmapped user as the overflow uid (65534), which could be the
-host's root or anyone else. It reports the same uid for a message without credentials. Neither is trusted
-unless `server_uids` contains 65534.
+host's root or anyone else. It reports the same uid for a message without credentials. In both cases, we only
+trust the server if `server_uids` contains 65534.
 """
 
 from __future__ import annotations

@@ -7,9 +7,9 @@
 | the daemon disconnects | calls raise `Library`; the program must still close the connection |
 | the process forks | calls in the child raise `BadHandle`; the child only releases its own copies |
 
-The daemon normally removes a connection's files. If it has died, the client removes them on close, as libqb's
-client does. A daemon that is shutting down closes its connections a few milliseconds before it exits, so the
-client waits briefly before deciding.
+The daemon normally removes a connection's files. If the daemon has died, the client removes them on close, as
+libqb's client does. A daemon that is shutting down closes its connections a few milliseconds before it exits,
+so the client waits briefly before it checks whether the daemon is still alive.
 """
 
 from __future__ import annotations
@@ -37,12 +37,14 @@ _POLL_INTERVAL: Final = 0.01
 """Number of checks for the server's exit, and the seconds between them. The values are libqb's."""
 
 MAX_LINGER: Final = 60.0
-"""Maximum time that closing waits for the response to a request with a `rollback`, in seconds. It covers a
-membership change in which a quorum device uses up its default `sync_timeout` of 30 seconds."""
+"""Maximum time that closing waits for the response to a request with a `rollback`, in seconds. This is long
+enough for a membership change, even if a quorum device delays it by the default `sync_timeout` of 30
+seconds."""
 
 _MAX_LINGER_UNREAD: Final = 0.2
-"""The limit if the request is still unread in shared memory, where a disconnect discards it. Over sockets,
-the daemon may read the request before it notices the disconnect."""
+"""The shorter limit that applies while the daemon has not read the request from shared memory. Disconnecting
+discards such a request. With the socket transport, the daemon may still read the request before it notices
+the disconnect, so this limit does not apply."""
 
 
 class Lifetime:
@@ -67,8 +69,8 @@ class Lifetime:
     def register(self) -> None:
         """Keep this object alive until it is closed.
 
-        Call this only once a `Connection` refers to it. Otherwise an exception from a signal handler could
-        leak it.
+        Don't call this until a `Connection` refers to the object. If a signal handler raised an exception
+        before then, nothing would close the object, and it would leak.
         """
         _open.add(self)
 
@@ -99,7 +101,7 @@ class Lifetime:
             raise copy.copy(self._exchange.error)
 
     def check_connected(self) -> None:
-        """Like `check_open`, but also raise the error that disconnected the connection."""
+        """Like `check_open`, but also raise the original error if the connection was lost."""
         self.check_thread()
         if self._exchange.error is not None:
             raise copy.copy(self._exchange.error)
@@ -180,8 +182,9 @@ class Lifetime:
             if not (exchange.unanswered or exchange.unsent):
                 return
             if was_read and not call.ready and not call.wanted and call.undo is None:
-                # The daemon really has deferred the response. An immediate response would have meant that the
-                # request changed nothing, so that there was nothing to roll back.
+                # The daemon has read the request without responding, so it really has deferred the response.
+                # If it had responded immediately, the request would have changed nothing, and there would be
+                # nothing to roll back.
                 exchange.schedule_rollback(call)
             was_read = was_read or self._transport.server_has_read_requests()
             is_discardable = not was_read and self._transport.name == "shm"
@@ -198,7 +201,8 @@ class Lifetime:
     def _server_is_dead(self) -> bool:
         pid = self._setup.server.pid
         if not pid:
-            # Without a pid, libqb's client removes the files whenever the connection was lost.
+            # We can't check without a pid, so we assume that the daemon is dead. libqb's client does the
+            # same, and removes the files whenever the connection was lost.
             return True
         return _has_exited(pid)
 
@@ -261,7 +265,7 @@ os.register_at_fork(after_in_child=_close_copies)
 def _close_at_exit() -> None:
     """Close leaked connections before the interpreter tears down its modules.
 
-    Connections that another thread could still be using are left to the kernel.
+    If another thread could still be using a connection, we leave it for the kernel to close.
     """
     for lifetime in list(_open):
         may_be_in_use = lifetime.run_lock is not None and threading.active_count() > 1

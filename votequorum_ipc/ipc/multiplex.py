@@ -19,7 +19,8 @@ async def wait_for_any(
     Args:
         connections: The connections to wait for.
         seconds: The timeout.
-        interrupt: An event of the running backend, such as a `trio.Event`. Setting it ends the wait.
+        interrupt: An event of the running backend, such as a `trio.Event`. Set it to make this function
+            return early.
 
     Returns:
         Whether `Connection.has_news` is true for any of the connections.

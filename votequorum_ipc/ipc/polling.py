@@ -46,9 +46,9 @@ def new_poller(fds: Iterable[int], events: int = select.POLLIN) -> Poller:
 class _GreenPoller:
     """Waits in the hub of gevent or eventlet.
 
-    The hub only sees a temporary epoll object that wraps the file descriptors. Another greenlet may close
-    them during the wait, which can abort gevent's event loop. Two greenlets may also wait for the same file
-    descriptor, which eventlet forbids.
+    We wrap the file descriptors in a temporary epoll object, and only give that to the hub. This avoids two
+    problems. If another greenlet closes a file descriptor that the hub is watching, gevent's event loop can
+    abort. And eventlet does not allow two greenlets to wait for the same file descriptor.
     """
 
     def __init__(self, fds: Iterable[int], events: int) -> None:

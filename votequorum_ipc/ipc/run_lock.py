@@ -21,8 +21,8 @@ from typing import Final
 _NO_TIMEOUT: Final = -1
 
 _MIN_TIMEOUT: Final = 0.1
-"""Minimum time to wait for the lock, in seconds. Other threads only hold it briefly, and that must not make a
-call with `timeout=0` fail."""
+"""Minimum time to wait for the lock, in seconds. Other threads only hold the lock briefly, and a call with
+`timeout=0` should not fail just because one of them happens to hold it."""
 
 
 class RunLock:
@@ -64,7 +64,7 @@ class RunLock:
                 pass
 
     def ensure_acquired(self) -> None:
-        """Acquire the lock after an exception has left it unknown whether this thread holds it."""
+        """Acquire the lock, whether or not this thread already holds it. For use after an exception."""
         with contextlib.suppress(RuntimeError):
             self.release()
         self.acquire()
@@ -79,7 +79,7 @@ _all_locks: Final = weakref.WeakSet[RunLock]()
 
 
 def _reset_after_fork() -> None:
-    # The thread that holds a lock may not exist in the child.
+    # A lock may be held by a thread that does not exist in the child, and would never be released.
     for lock in _all_locks:
         lock._reset()
 

@@ -1,11 +1,11 @@
 """The shared-memory transport: one ring each for requests, responses and events.
 
 The client sends a notification byte on the setup socket for each request, and the server sends one for each
-event. The server sends none for a response, but it reads the request's byte after responding. That frees
-space in the client's socket buffer and causes an EPOLLOUT edge.
+event. The server sends no byte for a response. However, it reads the request's byte after responding, which
+frees space in the client's socket buffer and triggers an EPOLLOUT event.
 
-If an edge arrives without a response, either the byte is still unread or corosync has deferred the response.
-The kernel's count of unread data distinguishes the two cases.
+If we wake up and find no response, either the server has not read the byte yet, or corosync has deferred the
+response. To distinguish the two cases, we query how much data is still unread in the socket.
 
 See libqb's lib/ipc_shm.c and lib/ipcs.c, and `protocol_specs/libqb-ipc.md`.
 """
@@ -34,8 +34,8 @@ class ShmTransport(Transport):
     """Implements `Transport`."""
 
     name = "shm"
-    # The server blocks until it has the byte of each request that it took from the ring, so sending a byte
-    # must never fail. Linux's default socket buffer holds 277 one-byte messages.
+    # After taking a request from the ring, the server blocks until it receives that request's notification
+    # byte, so sending the byte must never fail. Linux's default socket buffer holds 277 one-byte messages.
     max_unanswered = 128
 
     def __init__(
@@ -80,9 +80,10 @@ class ShmTransport(Transport):
         return self._request.flow_control
 
     def send(self, messages: Sequence[bytes]) -> int:
-        # While earlier requests are in the ring, their bytes can wake the server at any time. It would take
-        # the new requests too, and block until it has their bytes. If this process were stopped before
-        # sending them, corosync would freeze. An edge follows when the server has taken the earlier requests.
+        # Don't add requests while earlier ones are still in the ring. The server could wake up for the
+        # earlier ones at any time, take the new requests too, and block until it receives their notification
+        # bytes. If this process were stopped before sending those bytes, corosync would freeze. We get an
+        # epoll event once the server has taken the earlier requests, and try again then.
         if self._request.queued():
             return 0
         count = self._request.put(messages)

@@ -15,7 +15,7 @@ from .backend import INFINITY, Event, current
 T = TypeVar("T")
 
 BackgroundTask = Callable[[Callable[[], object]], Coroutine[Any, Any, None]]
-"""An async function whose argument is a function that cancels the main work."""
+"""An async function that takes one argument: a callback that cancels the main work."""
 
 
 async def run_with_background_task(work: Callable[[], Awaitable[T]], background: BackgroundTask) -> T | None:

@@ -1,8 +1,9 @@
 """The interface that a connection needs from a transport.
 
-No transport method blocks. A transport registers its sockets, edge-triggered, with the connection's epoll
-object, and tasks only wait on that. After any edge, the woken task checks everything. This is how a response
-in shared memory can wake a task even though the server sends no notification for it.
+No transport method blocks. A transport registers its sockets with the connection's epoll object in
+edge-triggered mode, and tasks only ever wait on that object. Whatever the epoll event was, the woken task
+checks for responses, events and disconnects. This is how a task notices a response in shared memory, even
+though the server sends no notification for it.
 """
 
 from __future__ import annotations
@@ -26,13 +27,17 @@ FLOW_CONTROL_TRY_AGAIN: Final = 1
 corosync sets during synchronization, requests are sent and wait in the ring."""
 
 FLOW_CONTROL_PAUSED: Final = 2
-"""The flow control level at which the server leaves requests unread. Only libcpg's mcast refuses to send."""
+"""The flow control level at which the server leaves requests unread.
+
+Of the C clients, only libcpg's mcast refuses to send at this level.
+"""
 
 DAEMON_GONE_HINT: Final = "corosync has stopped or crashed; check its log, restart it and reconnect"
 
 _BEING_FREED: Final = 1
-"""The value of TIOCOUTQ for data that has been read but not freed yet: `sock_wfree` keeps one unit while it
-wakes the sender. An unread byte counts as its whole buffer, which is several hundred units."""
+"""The value that TIOCOUTQ reports if the data has been read but not freed yet. The kernel's `sock_wfree`
+leaves the count at 1 while it wakes the sender. This cannot be mistaken for an unread byte, which adds the
+size of its whole buffer (several hundred bytes) to the count."""
 
 
 class Transport(Protocol):
@@ -82,7 +87,7 @@ class Transport(Protocol):
         return
 
     def server_has_read_requests(self) -> bool:
-        """Return whether the server has read everything from `request_socket`. True if that is unknown."""
+        """Return whether the server has read everything from `request_socket`, or True if we can't check."""
         try:
             (unread,) = struct.unpack("=i", fcntl.ioctl(self.request_socket, termios.TIOCOUTQ, bytes(4)))
         except OSError:
@@ -90,7 +95,7 @@ class Transport(Protocol):
         return bool(unread <= _BEING_FREED)
 
     def needs_polling(self) -> bool:
-        """Return whether the next response will arrive without an edge."""
+        """Return whether the next response will arrive without triggering an epoll event."""
         return False
 
     def hang_up(self) -> None:

@@ -1,9 +1,12 @@
-"""Schedules the tasks that wait on a connection. One of them does the I/O for all, so none runs in the
-background. Under the blocking backend, the tasks are threads.
+"""Schedules the tasks that wait on a connection.
+
+One of the waiting tasks does the I/O for all of them, so no background task is needed. Under the blocking
+backend, the tasks are threads.
 
 The first task that has to wait becomes the I/O task. It lets the other tasks queue their requests, sends them
-as a batch, and checks for its response: first by spinning briefly, then after each edge of the connection's
-epoll object. The other tasks are suspended until their response arrives or it is their turn to do the I/O.
+as a batch, and checks for its own response. It spins briefly at first, and then checks again after each event
+on the connection's epoll object. The other tasks are suspended until their response arrives or it is their
+turn to do the I/O.
 
 | state of a waiter | stored in | next state |
 |---|---|---|
@@ -12,7 +15,8 @@ epoll object. The other tasks are suspended until their response arrives or it i
 | I/O task | `io_task` | ready or cancelled |
 | ready | nowhere; the waiter holds its result | returns to the caller |
 
-Whenever a task stops waiting and there is no I/O task, it wakes a successor. No waiter is left unserved.
+When a task stops waiting and there is no I/O task, it wakes the first suspended task to take over. This
+guarantees that some task is doing the I/O for as long as any task is waiting.
 """
 
 from __future__ import annotations
@@ -28,12 +32,13 @@ from .transport import DAEMON_GONE_HINT, EDGES, Transport
 
 _MIN_DELAY: Final = 0.0005
 _MAX_DELAY: Final = 0.02
-"""Bounds of the exponential backoff, in seconds, when polling for a response that causes no edge."""
+"""Bounds of the backoff, in seconds, when polling for a response that won't trigger an epoll event."""
 
 _SPIN_ITERATIONS: Final = 30
 _MAX_FAILED_SPINS: Final = 3
 _SPIN_RETRY_PERIOD: Final = 100
-"""After `_MAX_FAILED_SPINS` consecutive failures, spinning is only retried once in this many calls."""
+"""If spinning fails `_MAX_FAILED_SPINS` times in a row, we stop, and retry every `_SPIN_RETRY_PERIOD`
+calls."""
 
 
 class Waiting:
@@ -45,7 +50,7 @@ class Waiting:
         """The backend's resume token for each suspended waiter, in arrival order."""
         self.io_task: Waiter | None = None
         self._io_task_is_asleep = False
-        """Whether the I/O task is waiting for an edge. If not, it is about to send all queued requests."""
+        """Whether the I/O task is waiting on epoll. If not, it is about to send all queued requests."""
         self._waiter_count = 0
         self._transport = transport
         self._epoll = epoll
@@ -78,7 +83,8 @@ class Waiting:
                     continue
                 await self._backend.suspend(waiter, self.suspended)
                 if self._io_task_is_asleep and not waiter.ready:
-                    # A spurious wake-up. The I/O task may be stuck behind a signal handler.
+                    # This was a spurious wake-up. A signal handler may be blocking the I/O task's thread, so
+                    # we poll the connection ourselves.
                     self.poll()
         finally:
             self._waiter_count -= 1
@@ -89,7 +95,8 @@ class Waiting:
         """Receive everything that has arrived, and send queued requests. Does not block."""
         setup_socket = self._transport.setup_socket
         try:
-            # Consume the edges first, so that anything arriving after receive() ends the next wait.
+            # Consume the epoll events before receiving. That way, anything that arrives after receive()
+            # triggers a new event and wakes us from the next wait.
             hung_up = False
             for fd, events in self._epoll.poll(0):
                 if events & HANG_UP and fd == setup_socket.fileno():
@@ -98,13 +105,14 @@ class Waiting:
             if hung_up and self.exchange.error is None:
                 self.exchange.fail(Library(f"the daemon closed the connection: {DAEMON_GONE_HINT}"))
         except BaseException:
-            # A signal handler has raised. Re-arm the socket, or a hang-up could go unnoticed.
+            # A signal handler raised an exception, and we may have consumed a hang-up event without handling
+            # it. Re-arm the socket so that epoll reports the hang-up again.
             self._epoll.modify(setup_socket, EDGES)
             raise
         self.exchange.send()
         if self.exchange.unanswered and self.io_task is not None:
-            # This may have consumed the only edge for a response that is still to come. In that case the I/O
-            # task has to switch to a timer.
+            # We may have consumed the only epoll event for a response that has not arrived yet. Wake the I/O
+            # task, so that it can switch to polling on a timer if it needs to.
             self.wake(self.io_task)
 
     def wake(self, waiter: Waiter) -> None:
@@ -163,7 +171,7 @@ class Waiting:
                 return
 
     async def _wait_for_edge(self) -> None:
-        """Wait for an edge, or until it is time to poll for a deferred response.
+        """Wait for an epoll event, or until it is time to poll for a deferred response.
 
         Raises:
             NoMemory, NoSpace: The kernel cannot register another file descriptor.
@@ -180,10 +188,11 @@ class Waiting:
             self._io_task_is_asleep = False
 
     def _next_poll_delay(self) -> float | None:
-        """Return the seconds until the next poll, or None if an edge will announce the next response.
+        """Return the seconds until the next poll, or None if the next response will trigger an epoll event.
 
-        The edge comes from the daemon reading a request's notification byte, which it normally does after
-        responding. A response that is still missing once all bytes have been read will cause no edge.
+        The event is triggered when the daemon reads a request's notification byte, which it normally does
+        after responding. If the daemon has read all the bytes and a response is still missing, no event will
+        be triggered when that response arrives, so we have to poll.
         """
         if not self.exchange.unanswered:
             self._delay = _MIN_DELAY

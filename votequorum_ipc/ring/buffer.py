@@ -1,20 +1,22 @@
 """libqb's ring buffer.
 
 A ring consists of two files, `<stem>-header` and `<stem>-data`. One process writes chunks and another reads
-them. The writer owns `write_pt` and the reader owns `read_pt`; both count 4-byte words. A semaphore publishes
-each chunk, and its value is the length of the queue.
+them. The writer owns `write_pt` and the reader owns `read_pt`; both count 4-byte words. The writer publishes
+each chunk by posting a semaphore, so the semaphore's value is the length of the queue.
 
 The peer can overwrite the ring or truncate its files at any time. Sizes are therefore read once and kept in
 private memory, and every pointer, length and magic number is validated each time it is read. A `trusted` ring
-is memory-mapped. Its user must check the lengths of its `files`, and a truncation between that check and an
-access is fatal. An untrusted ring is accessed through system calls, and tolerates anything the peer does. See
-`memory` and `semaphore`.
+is memory-mapped, so the caller must check the lengths of its `files` before using it. If a file is truncated
+between that check and an access, the process crashes. An untrusted ring is accessed through system calls, and
+tolerates anything the peer does. See `memory` and `semaphore`.
 
 The semaphore operations act as memory barriers, but the reader's final store to `read_pt` comes after them.
 That store hands the chunk's space back to the writer, so the chunk must have been copied by then. Processors
-such as aarch64 can reorder the store before the loads; `_barrier` prevents that. libqb's reader also clears
-the chunk's size and marks it as reclaimed. Those two stores are omitted here, because nothing reads them: the
-writer only looks at the pointers, and this reader checks the pointers before the magic number.
+such as aarch64 can reorder the store before the loads; `_barrier` prevents that.
+
+libqb's reader also clears the chunk's size and marks the chunk as reclaimed. We omit those two stores,
+because nothing reads them: the writer only uses the pointers, and our reader checks the pointers before the
+magic number.
 
 See libqb's lib/ringbuffer.c and lib/ringbuffer_int.h, and `protocol_specs/libqb-ipc.md`.
 """
@@ -48,7 +50,7 @@ _MARGIN: Final = (_HEADER_WORDS + 1) * WORD
 """The space that a chunk needs in addition to its data, in bytes: its header, and one word for padding."""
 
 _PADDING: Final = (b"", bytes(3), bytes(2), bytes(1))
-"""The padding after a message, indexed by its length modulo the word size."""
+"""The padding after a message, indexed by the message's length modulo the word size."""
 
 _FORCED_ALIGNMENT: Final = max(mmap.PAGESIZE, 16 << 10)
 _ALIGNMENT: Final = _FORCED_ALIGNMENT if MACHINE.startswith("ppc") else mmap.PAGESIZE
@@ -107,9 +109,10 @@ class Ring:
         self._try_wait = semaphore.try_wait
         self.queued = semaphore.value
         """Returns the number of published chunks that the reader has not taken yet."""
-        # Releasing this lock and acquiring it again is a memory barrier. The release is a store-release,
-        # which waits for earlier loads. The acquisition is a load-acquire, which later stores wait for, and
-        # aarch64 keeps the two in order. x86 never moves a store ahead of a load, and needs no barrier.
+        # Releasing this lock and acquiring it again acts as a memory barrier. Earlier loads must complete
+        # before the release (a store-release), and later stores cannot start before the acquisition (a
+        # load-acquire). aarch64 never reorders those two operations. x86 needs no barrier, because it never
+        # moves a store ahead of a load.
         self._barrier: threading.Lock | None = None
         if MACHINE != "x86_64":
             barrier = original(threading, "Lock")()

@@ -110,7 +110,8 @@ def remove_shared(*paths: str) -> None:
     for path in paths:
         remove_shared_file(path)
     for directory in {path.rpartition("/")[0] for path in paths}:
-        # A path directly below /dev/shm cannot be redirected, and rmdir() needs no free file descriptor.
+        # The peer cannot redirect a path directly below /dev/shm, so it is safe to call rmdir() on the path.
+        # That also works if we are out of file descriptors.
         if f"{directory.rpartition('/')[0]}/" == SHM_DIRECTORY:
             with contextlib.suppress(OSError):
                 Path(directory).rmdir()

@@ -3,9 +3,10 @@
 A mapping is fast, but accessing it after the file was truncated raises SIGBUS, which Python cannot catch.
 `MappedMemory` is therefore only used if the server runs as root, which could kill this process anyway.
 
-`GuardedMemory` is used for all other peers. It calls pread() and pwrite(), which merely return fewer bytes
-for a truncated file. It only maps the file to get an address for futex(), which reports EFAULT in that case.
-This process never dereferences that address, so nothing the peer does to the file can kill it.
+`GuardedMemory` is used for all other peers. It calls pread() and pwrite(), which don't raise SIGBUS if the
+file was truncated; a read just returns fewer bytes. It only maps the file to get an address for futex(),
+which fails with EFAULT after a truncation. We never dereference that address, so nothing the peer does to the
+file can kill this process.
 
 A pread() or pwrite() takes 0.6 to 0.8 us, and an access through a mapping takes 0.04 us.
 """
@@ -74,7 +75,7 @@ class MappedMemory(Memory):
 
 
 class GuardedMemory(Memory):
-    """Implements `Memory` with system calls. An integer index accesses a word, and a slice bytes."""
+    """Implements `Memory` with system calls. Index it with an integer for a word, or a slice for bytes."""
 
     def __init__(self, fd: int, size: int) -> None:
         """Duplicate `fd`. The caller keeps ownership of the original."""
@@ -94,7 +95,8 @@ class GuardedMemory(Memory):
 
     def __setitem__(self, key: Any, value: Any) -> None:
         if isinstance(key, slice):
-            # A write would extend a truncated file again, and the peer would read a message of zeros.
+            # If the file was truncated, writing would extend it again, and the peer would read a message full
+            # of zeros.
             check_lengths([self])
             self._write(key.start, value)
         else:

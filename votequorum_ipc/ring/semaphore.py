@@ -1,13 +1,13 @@
 """Atomic counters in shared memory: a ring's semaphore, and the message counters of the socket transport.
 
-With a trusted peer, the C library's `sem_post` and `sem_trywait` are used, at 0.14 us each. They are unsafe
-with any other peer: glibc aborts or hangs if the words after the value are corrupt, and accessing a truncated
-file raises SIGBUS.
+With a trusted peer, we use the C library's `sem_post` and `sem_trywait`, which take 0.14 us each. They are
+unsafe with any other peer: glibc aborts or hangs if the words that follow the semaphore's value are corrupt,
+and accessing a truncated file raises SIGBUS.
 
-With an untrusted peer, `futex(FUTEX_WAKE_OP)` is used instead, at 1.0 us. It adds to the value and wakes a
-waiter in one call, reads no other word, and reports EFAULT for a truncated file. Decrementing checks the
-value and then adds -1. That needs no compare-and-swap, because each counter has a single reader, and only the
-reader decrements it. A futex operation is a full memory barrier on every architecture.
+With an untrusted peer, we use `futex(FUTEX_WAKE_OP)` instead, which takes 1.0 us. It adds to the value and
+wakes a waiter in one call, reads no other word, and reports EFAULT for a truncated file. To decrement, we
+check the value and then add -1. That needs no compare-and-swap, because each counter has a single reader, and
+only the reader decrements it. A futex operation is a full memory barrier on every architecture.
 
 The futex method also works for counters that are not a `sem_t`, and across C libraries. In contrast, musl's
 `sem_post` increments a glibc semaphore but does not wake its waiter.
@@ -100,8 +100,9 @@ def atomic_adder(memory: Memory, word: int, amount: int) -> Callable[[], int]:
     That function returns 0, or raises `MessageError` if the file was truncated.
     """
     address = memory.address(word)
-    # Convert the arguments only once, because that takes as long as the call. A spurious wake-up is harmless:
-    # the waiter checks the value and waits again.
+    # Convert the arguments up front, because converting them takes as long as the system call itself. The
+    # call wakes a waiter even when it decrements, but that is harmless: the waiter checks the value and waits
+    # again.
     arguments = (
         futex_number(),
         address,

@@ -84,8 +84,9 @@ def datagram_socket(max_msg_size: int, name: str, peer: str | None = None) -> so
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
         sock.setblocking(False)  # the sockets of gevent and eventlet ignore SOCK_NONBLOCK
-        # libqb treats a name that begins with "/" as abstract, even with filesystem sockets. Connect before
-        # binding, or any process that knows the name could send a datagram in between.
+        # libqb treats a name that begins with "/" as abstract, even with filesystem sockets. We connect
+        # before binding. Otherwise, any process that knows the name could send us a datagram between the two
+        # calls.
         if peer is not None:
             sock.connect(abstract(peer))
         sock.bind(abstract(name))

@@ -1,4 +1,4 @@
-"""construct definitions of every message. This package does no I/O.
+"""Defines every message with the `construct` library. This package does no I/O.
 
 `votequorum`, `quorum`, `cmap`, `cfg` and `cpg` define corosync's services, and `setup` defines libqb's own
 messages and shared memory. `ServiceMessages` declares another libqb service in the same way.
@@ -36,7 +36,7 @@ _BUILT_IN: Final = {
 SERVICES: Final[dict[str, tuple[Layout, ...]]] = {
     name: messages.layouts for name, messages in _BUILT_IN.items()
 }
-"""The messages of each of corosync's services. "setup" has those with which every connection starts."""
+"""The messages of each of corosync's services. The key "setup" holds libqb's handshake messages."""
 
 
 def service_messages(service: str | ServiceMessages) -> ServiceMessages:

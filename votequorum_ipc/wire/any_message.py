@@ -1,4 +1,4 @@
-"""The construct that parses any message that one side of a service sends."""
+"""A construct that parses any message from a service's client, or any message from its server."""
 
 from __future__ import annotations
 

@@ -12,7 +12,9 @@ ResponseT = TypeVar("ResponseT")
 
 
 class Call(Generic[ResponseT]):
-    """One call of a service. Type checkers verify `fields` against the request, and know the response's type.
+    """One call to a service.
+
+    Type checkers use `request` to check `fields`, and `response` to infer the type of the result.
 
     Raises:
         InvalidParam: If a value does not fit its field.

@@ -17,7 +17,7 @@ MAX_INTERFACES = 16
 INTERFACE_NAME_MAX_LEN = 128
 INTERFACE_STATUS_MAX_LEN = 512
 NODE_STATUS_V1 = 1
-"""The only version of the node status. In C, these constants have the prefix CFG_."""
+"""The only version of the node status struct. In C, these constants have the prefix CFG_."""
 
 REASON_LENGTH = 256
 """CS_MAX_NAME_LENGTH."""
@@ -120,4 +120,4 @@ TRACKSTOP = MESSAGES.request("trackstop", 11, since="3.1.1")
 TRACKSTOP_RESPONSE = MESSAGES.response("trackstop", 3, since="3.1.1")
 
 TESTSHUTDOWN = MESSAGES.event("testshutdown", 10, *padded("flags" / c.Int32un))
-"""The header's `error` is CS_ERR_TIMEOUT if the shutdown was cancelled because replies were missing."""
+"""The header's `error` is CS_ERR_TIMEOUT if the shutdown was cancelled because a client did not reply."""

@@ -26,7 +26,7 @@ DELETE = MESSAGES.request("delete", 1, "key_name" / _KEY)
 DELETE_RESPONSE = MESSAGES.response("delete", 1)
 
 GET = MESSAGES.request("get", 2, "key_name" / _KEY, "value_len" / c.Int64un)
-"""`value_len` is the size of the caller's buffer. With 0, only the type and length are returned."""
+"""`value_len` is the size of the caller's buffer. If it is 0, only the type and length are returned."""
 GET_RESPONSE = MESSAGES.response(
     "get",
     2,

@@ -22,10 +22,10 @@ MAX_MSG_SIZE: Final = 1 << 20
 """The maximum message size that the C library requests when it connects (IPC_REQUEST_SIZE)."""
 
 AGREED: Final = 2
-"""CPG_TYPE_AGREED, for `guarantee`. corosync implements only this order, and ignores the field."""
+"""CPG_TYPE_AGREED, a value for `guarantee`. corosync ignores that field and always uses agreed order."""
 
 DELIVER_INITIAL_TOTEM_CONF: Final = 1
-"""CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF, as `flags`."""
+"""CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF, a value for the `flags` of a join request."""
 
 PARTIAL_FIRST: Final = 1
 PARTIAL_CONTINUED: Final = 2
@@ -33,13 +33,13 @@ PARTIAL_LAST: Final = 3
 """The values of a fragment's `type` (LIBCPG_PARTIAL_*)."""
 
 ITERATION_NAME_ONLY: Final = 1
-"""CPG_ITERATION_NAME_ONLY: each group once, with zeros instead of a member."""
+"""CPG_ITERATION_NAME_ONLY: list each group once. The node id and pid are 0."""
 
 ITERATION_ONE_GROUP: Final = 2
-"""CPG_ITERATION_ONE_GROUP: each member of the named group."""
+"""CPG_ITERATION_ONE_GROUP: list each member of the named group."""
 
 ITERATION_ALL: Final = 3
-"""CPG_ITERATION_ALL: each member of each group."""
+"""CPG_ITERATION_ALL: list each member of each group."""
 
 GROUP_NAME = MarCpgName()
 

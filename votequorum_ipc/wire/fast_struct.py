@@ -2,10 +2,10 @@
 
 construct makes several Python calls per field, which would take longer than the round trip to corosync.
 `FastStruct` replaces each run of plain fields with one `PlainRun`, and leaves every other field to construct.
-A field is plain only if its exact type is known here. When a run fails, its fields are converted again one
-at a time, so errors are construct's own.
+A field only counts as plain if this module knows its exact class. If converting a run fails, we convert its
+fields again one at a time, so that the caller gets construct's usual error.
 
-tests/wire/test_fast_struct.py compares it with `construct.Struct` on random definitions.
+tests/wire/test_fast_struct.py compares `FastStruct` with `construct.Struct` on random definitions.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from .fields import (
 Context = dict[str, Any]
 
 RUN_ERRORS: Final = (struct.error, c.ConstructError, KeyError, OverflowError, TypeError)
-"""What `PlainRun.pack` and `PlainRun.unpack` raise for invalid input."""
+"""The exceptions that `PlainRun.pack` and `PlainRun.unpack` raise for invalid input."""
 
 _FIXED_FIELDS: Final = (CharArray, MarName, MarCpgName, Tupled)
 _COUNTED_FIELDS: Final = (BytesOf, ListOf, RestOfMessage)
@@ -56,7 +56,7 @@ def _plain_format(field: c.Construct) -> str | None:
         code = primitive_format(field_type)
     if code is None:
         return None
-    # Padding must be anonymous and everything else named, so that names and values correspond.
+    # We pair names with values by position, so padding must have no name and every other field must have one.
     is_padding = code.endswith("x")
     if is_padding == bool(field.name):
         return None
@@ -75,7 +75,7 @@ def _exact_bytes(length: int) -> Callable[[Any, str], bytes]:
 
 
 class PlainRun(c.Construct):  # type: ignore[misc]
-    """Adjacent plain fields. It reads their values from the context and stores them there."""
+    """A run of adjacent plain fields. Parsing stores their values in the context; building reads them."""
 
     def __init__(self, fields: Sequence[c.Construct]) -> None:
         super().__init__()
@@ -168,7 +168,7 @@ def build_fields(fields: Iterable[c.Construct], stream: IO[bytes], context: Cont
 
 
 def _record_path(error: Any, field: c.Construct, path: str) -> None:
-    """Give an exception from an adapter or a lambda the `path` attribute that construct's own have."""
+    """Set `path` on an exception from an adapter or a lambda, as construct does for its own exceptions."""
     if runs_user_code(field) and getattr(error, "path", None) is None:
         error.path = f"{path} -> {field.name}" if field.name else path
 
@@ -190,7 +190,7 @@ def nested_context(definition: c.Struct, parent: Context, stream: IO[bytes]) -> 
 
 
 def root_context(*, parsing: bool) -> Context:
-    """Return the context with which `Construct.parse` or `Construct.build` starts."""
+    """Return the initial context that `Construct.parse` or `Construct.build` would create."""
     context: Context = c.Container(_parsing=parsing, _building=not parsing, _sizing=False)
     context["_params"] = context
     return context
@@ -235,7 +235,7 @@ class FastStruct(c.Struct):  # type: ignore[misc]
         return context
 
     def _container(self, context: Context) -> c.Container:
-        """Return the parsed fields. Those after a `StopIf` may be missing."""
+        """Return the parsed fields. Fields after a `StopIf` may be missing."""
         result = c.Container(_io=context["_io"])
         for name in self._subcons:
             if name in context:

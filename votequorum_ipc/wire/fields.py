@@ -1,8 +1,8 @@
 """Constructs for the C idioms in corosync's messages.
 
-Any construct can be a field of a message. These add what construct lacks: C strings whose array may hold
-uninitialized bytes after the terminator, and lists whose length is checked against a limit before memory is
-allocated. They also work in a plain `construct.Struct`.
+Any construct can be a field of a message. This module adds two things that construct lacks: C strings whose
+array may hold uninitialized bytes after the terminator, and lists whose length is checked against a limit
+before memory is allocated. Both also work in a plain `construct.Struct`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ NATIVE_BYTE_ORDER: Final = ("=", "<" if sys.byteorder == "little" else ">")
 """The `struct` prefixes that select this machine's byte order."""
 
 AS_TUPLES: Final = "_as_tuples"
-"""The context key with which `Layout.decode` asks a `ListOf` for plain tuples."""
+"""`Layout.decode` sets this context key to make `ListOf` return plain tuples."""
 
 
 def unnamed(field: c.Construct) -> c.Construct:
@@ -35,9 +35,8 @@ def fixed_size(field: c.Construct) -> int | None:
     """Return the size of a field in bytes, or None if the size depends on the data."""
     code = primitive_format(field)
     if code is not None:
-        return struct.calcsize(
-            f"={code}"
-        )  # `sizeof` is much slower, and importing calls this for every field.
+        # `sizeof` is much slower, and this runs for every field at import time.
+        return struct.calcsize(f"={code}")
     try:
         return int(field.sizeof())
     except (c.SizeofError, KeyError, AttributeError):  # The last two come from context expressions.
@@ -90,7 +89,7 @@ def struct_format(definition: c.Struct) -> str:
 
 
 class FixedField(c.Subconstruct):  # type: ignore[misc]
-    """Base class of fields that convert a fixed number of bytes without a context. `subcon` is the layout."""
+    """Base class of fixed-size fields that need no context. `subcon` describes the layout of the bytes."""
 
     def __init__(self, subcon: c.Construct) -> None:
         super().__init__(subcon)
@@ -178,7 +177,8 @@ class MarName(FixedField):
 class MarCpgName(MarName):
     """`mar_cpg_name_t` (corosync/ipc_cpg.h): a uint32 length and an array of 128 bytes; 136 bytes in total.
 
-    Only the length ends the string. Many C programs count the trailing NUL, which makes it part of the name.
+    The length field alone determines where the string ends. Many C programs include the trailing NUL in the
+    length, so the NUL becomes part of the name.
     """
 
     LENGTH = 128
@@ -188,7 +188,7 @@ class MarCpgName(MarName):
 
 
 class Tupled(FixedField):
-    """A nested C struct of integers, parsed into a named tuple. It builds from a sequence or a mapping.
+    """A nested C struct of integers, parsed into a named tuple. Building accepts a sequence or a dict.
 
     Args:
         record: The named tuple class. Its fields must be those of `subcon`.
@@ -293,21 +293,21 @@ class CountedField(c.Construct):  # type: ignore[misc]
 
 
 class BytesOf(CountedField):
-    """As many bytes as the earlier field `count` holds, and at most `most`. It builds from any buffer."""
+    """Up to `most` bytes. The earlier field `count` holds the length. Building accepts any buffer."""
 
     def __init__(self, count: str, *, most: int) -> None:
         super().__init__(count, most)
 
 
 class RestOfMessage(CountedField):
-    """The remaining bytes of the message, at most `most`. It builds from any buffer."""
+    """The remaining bytes of the message, up to a limit of `most`. Building accepts any buffer."""
 
     def __init__(self, *, most: int) -> None:
         super().__init__(None, most)
 
 
 class ListOf(CountedField):
-    """As many items as the earlier field `count` holds, and at most `most`.
+    """A list of up to `most` items. The earlier field `count` holds the number of items.
 
     `item` must be a number such as `Int32un`, or a `Tupled`. Use `construct.Array` for other items.
     """
@@ -355,7 +355,7 @@ class CountOf(c.Subconstruct):  # type: ignore[misc]
         self.flagbuildnone = True
 
     def count(self, context: Mapping[str, Any], path: str) -> int:
-        """Return the length of the counted field. `path` is that of the enclosing struct."""
+        """Return the length of the counted field. `path` is the path of the enclosing struct."""
         counted = unnamed(context["_subcons"][self.of])
         if isinstance(counted, CountedField):
             return counted.count_items(context[self.of], f"{path} -> {self.of}")

@@ -1,4 +1,4 @@
-"""The header with which every libqb message starts (qb/qbipc_common.h)."""
+"""The header at the start of every libqb message (qb/qbipc_common.h)."""
 
 from __future__ import annotations
 
@@ -39,7 +39,8 @@ def message_id(data: bytes) -> int:
 def reply_error(data: bytes) -> int:
     """Return the `error` field of any response or event: 1 (CS_OK) or another `cs_error_t`.
 
-    Check it before the id, because corosync rejects an unknown request with a bare header whose id is 0.
+    Check this field before the id, because corosync rejects an unknown request by sending a bare header whose
+    id is 0.
 
     Raises:
         MessageError: If `data` is shorter than a response header, or its length differs from `size`.

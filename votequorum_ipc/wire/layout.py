@@ -1,4 +1,4 @@
-"""Declaring messages: `Layout` is one message, and `ServiceMessages` collects those of a service.
+"""`Layout` defines one message, and `ServiceMessages` collects all the messages of a service.
 
 A definition is a construct `Struct` that reads like the C header, padding included. It encodes and decodes
 the message at run time, and the specification's tables and the fuzzing strategies are derived from it.
@@ -221,12 +221,12 @@ class Layout:
         for part in parts(self.construct):
             is_number = isinstance(part.field, c.FormatField)
             if is_number and where == f"{self}.{part.name}" and part.name in fields:
-                # construct's own message has the format code of the struct module instead of the type.
+                # construct's error would show a `struct` format code, so we name the type instead.
                 return InvalidParam(f"{where}: expected {part.type}, got {fields[part.name]!r}")
         return InvalidParam(f"{where}: {reason_of(error)}")
 
     def _is_from_field(self, error: Exception) -> bool:
-        """Return whether a field raised an exception, as opposed to a signal handler, for example."""
+        """Return whether an exception came from a field, and not from something like a signal handler."""
         return isinstance(error, c.ConstructError) or self._has_path(error)
 
     def _has_path(self, error: Exception) -> bool:
@@ -273,7 +273,7 @@ def event(
 class ServiceMessages:
     """Declares and collects the messages of a libqb service.
 
-    The object is accepted wherever the name of a service is, as in `identify` and `strategies.valid`. Any
+    Functions such as `identify` and `strategies.valid` accept this object in place of a service name. Any
     construct can be a field::
 
         shop = ServiceMessages("shop")
@@ -294,7 +294,7 @@ class ServiceMessages:
 
     @property
     def layouts(self) -> tuple[Layout, ...]:
-        """The messages in the order of their declaration, except for those with `is_failure`."""
+        """The messages in the order they were declared. Layouts that set `is_failure` are left out."""
         return tuple(layout for layout in self._layouts if not layout.is_failure)
 
     @property
@@ -341,7 +341,7 @@ class ServiceMessages:
         since: str = "",
         is_failure: bool = False,
     ) -> Layout:
-        """Declare a response. Give it the name of its request; the arguments are those of `request`.
+        """Declare a response. Give it the same name as its request. See `request` for the arguments.
 
         `is_failure` declares an alternative layout that the server sends only with an error.
         """
@@ -357,7 +357,7 @@ class ServiceMessages:
         since: str = "",
         has_error: bool = True,
     ) -> Layout:
-        """Declare an event. The arguments are those of `request`.
+        """Declare an event. See `request` for the arguments.
 
         Pass `has_error=False` if the server leaves the header's `error` uninitialized.
         """
@@ -376,7 +376,7 @@ class ServiceMessages:
         return layout
 
     def candidates(self, raw: bytes, from_server: bool = False) -> list[Layout]:
-        """Return the layouts that have the id of a message. `wire.identify` chooses among them."""
+        """Return the layouts whose id matches the message `raw`. `wire.identify` chooses among them."""
         id_ = message_id(raw)
         return [layout for layout in self._sent_by(server=from_server) if layout.id == id_]
 

@@ -141,7 +141,8 @@ class MessageStruct(FastStruct):
         return context
 
     def _emitparse(self, code: object) -> NoReturn:
-        # Makes `compile()` call this object, instead of generating the code of a Struct without checks.
+        # Raising here makes `compile()` fall back to calling this object. Otherwise it would generate the
+        # code for a plain Struct, which skips our checks.
         raise NotImplementedError
 
     def _emitbuild(self, code: object) -> NoReturn:
@@ -177,7 +178,7 @@ class MessageStruct(FastStruct):
         return self._build_message(values, message, self._own_context(message, parsing=False), path)
 
     def check_header(self, data: bytes, path: str) -> None:
-        """Raise `ParseError` unless the header and the length of `data` are those of this message."""
+        """Raise `ParseError` unless the header and the length of `data` match this definition."""
         length = len(data)
         if length < self.min_size:
             raise TruncatedError(f"expected at least {self.min_size} bytes, got {length}", f"{path} -> size")
@@ -215,7 +216,7 @@ class MessageStruct(FastStruct):
             )
 
     def _check_counts(self, size: int, context: Context, path: str) -> None:
-        """Blame the counts if they disagree with `size`, rather than the field that ran out of bytes."""
+        """If the counts disagree with `size`, report them instead of the field that ran out of bytes."""
         counts = {}
         expected = self.min_size
         for field in self._lists:
@@ -237,7 +238,8 @@ class MessageStruct(FastStruct):
         if context.get("id") is None:
             context["id"] = self._id
         if context.get("size") is None:
-            # While the size is unknown it stays None, so that a field that depends on it fails visibly.
+            # If we don't know the size yet, leave it as None. A field that depends on the size then raises an
+            # error instead of using a wrong value.
             context["size"] = self.min_size if self.is_fixed_size else None
         message.write(bytes(_HEADER_SIZE))
         build_fields(self._steps, message, context, path)

@@ -1,7 +1,8 @@
 """Introspection of definitions: the offset and type of each field, and annotated hex dumps.
 
-`parts` lists the fields of a definition, and `pieces` the fields of an actual message with their values.
-Nested fields have names like "ring_id.seq". The specification's tables and dumps are generated from these.
+`parts` lists the fields of a definition. `pieces` lists the fields of an actual message, with their values.
+Nested fields have names like "ring_id.seq". The specification's tables and dumps are generated from these two
+functions.
 """
 
 from __future__ import annotations
@@ -195,7 +196,7 @@ class Piece(NamedTuple):
     size: int
     value: Any
     used: int
-    """The number of significant bytes. Padding and the bytes after the end of a string are not."""
+    """The number of significant bytes. This excludes padding and the bytes after the end of a string."""
     field: c.Construct
     """The type of the field."""
 

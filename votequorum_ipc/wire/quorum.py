@@ -1,7 +1,7 @@
 """The messages of the `quorum` service, from corosync's include/corosync/ipc_quorum.h.
 
-The C structs of the events have trailing padding. Their lists start before that padding, so on the wire it
-follows the last list, and `size` includes it.
+The C structs of the events have trailing padding, but their lists start where that padding would be. On the
+wire, the padding therefore comes after the last list. It is included in `size`.
 """
 
 import construct as c

@@ -12,7 +12,7 @@ from typing import Any
 def record_type(title: str, fields: tuple[str, ...]) -> Any:
     """Return the named tuple class for a message.
 
-    The class is not an attribute of any module, so its instances are pickled as a call to this function.
+    pickle cannot look the class up in any module, so unpickling an instance calls this function instead.
     """
     name = re.sub(r"\W|^(?=\d)", "_", title)
     record = namedtuple(name, fields, rename=True)  # type: ignore[misc]

@@ -32,7 +32,10 @@ RESPONSE = c.Struct(*RESPONSE_HEADER)
 CONNECTION_REQUEST = MESSAGES.request(
     "connection", AUTHENTICATE, *padded("max_msg_size" / c.Int32un), c_name="qb_ipc_connection_request"
 )
-"""The first message on the setup socket. The server uses this size or its own, whichever is larger."""
+"""The first message on the setup socket.
+
+The server uses either the requested `max_msg_size` or its own configured size, whichever is larger.
+"""
 
 CONNECTION_RESPONSE = MESSAGES.response(
     "connection",
