@@ -135,13 +135,11 @@ def test_a_failure_of_one_message_ends_with_that_message_and_nothing_in_it() -> 
         ),
         2,
     )
-    assert case.frame.fields == {
-        "error": 1,
-        "context": 0,
-        "ring_id": (0, 0),
-        "node_list": (),
-    }
-    assert (case.field, case.value) == ("node_list_entries", 1)
+    fields = dict(case.frame.fields)
+    # Both are minimal: a count of 1 without a node, and a count of 0 with one.
+    assert (fields.pop("node_list"), case.value) in [((), 1), ((0,), 0)]
+    assert fields == {"error": 1, "context": 0, "ring_id": (0, 0)}
+    assert case.field == "node_list_entries"
 
 
 def test_arbitrary_bytes_shrink_to_none() -> None:
