@@ -130,7 +130,7 @@ def test_with_keep_time_a_call_that_waits_for_the_cluster_is_answered() -> None:
 def test_after_the_block_calls_say_that_the_cluster_has_ended() -> None:
     with simulated_cluster_in_thread(nodes=1) as cluster:
         address = cluster.address(1)
-    with pytest.raises(RuntimeError, match="the simulated cluster has ended"):
+    with pytest.raises(RuntimeError, match="the simulated cluster has stopped"):
         cluster.heal()
     with pytest.raises(Library):
         Votequorum.initialize(address=address)
@@ -198,7 +198,7 @@ def test_a_process_that_dies_is_an_error_of_the_next_call() -> None:
             while True:
                 cluster.heal()
 
-        with pytest.raises(RuntimeError, match="the simulated cluster has ended"):
+        with pytest.raises(RuntimeError, match="the simulated cluster has stopped"):
             heal_for_ever()
         leftovers.remove_files(int(match[1]))
 
