@@ -14,7 +14,7 @@ from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotificati
 DEVICE_NAME = "example"
 
 
-async def main(address: str | None = None) -> None:
+async def main(address: str | None) -> None:
     ring_id = RingId(0, 0)
 
     def on_nodelist(event: NodelistNotification) -> None:
@@ -55,4 +55,4 @@ async def main(address: str | None = None) -> None:
 
 
 if __name__ == "__main__":
-    trio.run(main, *sys.argv[1:2])
+    trio.run(main, sys.argv[1] if len(sys.argv) > 1 else None)

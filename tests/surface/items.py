@@ -130,9 +130,9 @@ def fields(cls: type) -> dict[str, str]:
     if not (dataclasses.is_dataclass(cls) or hasattr(cls, "_fields")):
         return {}
     found = {
-        name: str(kind)
+        name: getattr(kind, "__forward_arg__", str(kind))  # A named tuple wraps its annotations.
         for base in cls.__mro__
-        for name, kind in vars(base).get("__annotations__", {}).items()
+        for name, kind in inspect.get_annotations(base).items()
     }
     return {name: kind for name, kind in found.items() if not name.startswith("_") and "ClassVar" not in kind}
 
@@ -142,7 +142,7 @@ def attributes(cls: type) -> set[str]:
     found: set[str] = set()
     for base in cls.__mro__:
         if base.__module__.startswith(PACKAGE):
-            found |= {*vars(base), *vars(base).get("__annotations__", ())}
+            found |= {*vars(base), *inspect.get_annotations(base)}
             with contextlib.suppress(OSError, TypeError):  # a dataclass has no source for it
                 source = inspect.getsource(inspect.getattr_static(base, "__init__"))
                 found |= {*re.findall(r"^\s+self\.(\w+)(?:: .*)? = ", source, re.M)}
