@@ -34,7 +34,7 @@ PUBLIC = [
     ".testing",
     ".wire",
 ]
-DIRECTIVE = re.compile(r"^\.\. auto(?:class|function|data|exception):: (\S+)$", re.MULTILINE)
+DIRECTIVE = re.compile(r"^\.\. (?:auto|py:)(?:class|function|data|exception):: ([\w.]+)", re.MULTILINE)
 DOCUMENTED = {
     name
     for page in (ROOT / "docs" / "reference").rglob("*.md")

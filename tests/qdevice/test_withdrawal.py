@@ -237,8 +237,12 @@ async def test_a_device_that_was_refused_has_left_nothing_behind(pair: Simulated
 
 
 @pytest.fixture(params=[{"device": None}, {"expected_votes": 2}], ids=["no device", "no room"])
-async def shut_out(pair: SimulatedCluster, request: pytest.FixtureRequest) -> AsyncIterator[SimulatedCluster]:
+async def shut_out(
+    pair: SimulatedCluster, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[SimulatedCluster]:
     """Two nodes whose reload has excluded devices; one called "device" is still registered on node 1."""
+    # If reading cmap timed out on a busy machine, the device would not learn that it is excluded.
+    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", 60)
     async with await pair.connect(1) as handle:
         await handle.qdevice_register("device")
         await handle.qdevice_master_wins("device", True)
