@@ -343,7 +343,7 @@ class Votequorum(Handle[VotequorumEvent]):
 
 
 def _node_info(response: wire.GetinfoResponse) -> NodeInfo:
-    return NodeInfo(
+    fields = (
         response.nodeid,
         _STATES.get(response.state) or NodeState(response.state),
         response.votes,
@@ -355,6 +355,7 @@ def _node_info(response: wire.GetinfoResponse) -> NodeInfo:
         response.qdevice_votes,
         response.qdevice_name,
     )
+    return tuple.__new__(NodeInfo, fields)  # Skips the named tuple's slow Python-level constructor.
 
 
 def _device_name(name: str) -> str:

@@ -109,7 +109,9 @@ class PlainRun(c.Construct):  # type: ignore[misc]
 
     def pack(self, fields: Mapping[str, Any]) -> bytes:
         """Return the bytes for a mapping that has a value for each of `names`."""
-        values = list(map(fields.__getitem__, self.names))
+        values = []
+        for name in self.names:
+            values.append(fields[name])
         for index, encode in self._encoders:
             values[index] = encode(values[index], "")
         return self._struct.pack(*values)

@@ -16,8 +16,9 @@ import construct as c
 from ..errors import CsErrorCode, InvalidParam, MessageError
 from .any_message import AnyMessage
 from .exceptions import field_name, reason_of
+from .fast_struct import RUN_ERRORS, PlainRun
 from .fields import fixed_size, unnamed
-from .header import CS_OK, REQUEST_HEADER, RESPONSE_HEADER, message_id, reply_error
+from .header import CS_OK, ID_AND_SIZE, REQUEST_HEADER, RESPONSE_HEADER, message_id, reply_error
 from .message import MessageStruct
 from .parts import dump, offset_of, parts, table
 from .records import record_type
@@ -91,6 +92,9 @@ class Layout:
         self.least_size = self.construct.min_size
         self.fixed_size = self.least_size if self.construct.is_fixed_size else None
 
+        self._only_run: PlainRun | None = self.construct.only_run
+        self._id_and_size = (self.id, self.least_size)
+        self._fixed_header = ID_AND_SIZE.pack(*self._id_and_size)
         self._field_names = frozenset(self.fields)
         self._byte_arrays: dict[str, int] = {}
         for field in subcons:
@@ -134,6 +138,15 @@ class Layout:
         """
         if self.defaults:
             fields = self.defaults | fields
+        run = self._only_run
+        if run is not None and len(fields) == len(run.names):
+            try:
+                return self._fixed_header + run.pack(fields)
+            except RUN_ERRORS:
+                pass  # The general path reports which field is wrong.
+        return self._encode_any(fields)
+
+    def _encode_any(self, fields: dict[str, Any]) -> bytes:
         if fields.keys() != self._field_names:
             self._check_names(fields)
         if self._byte_arrays:
@@ -156,6 +169,19 @@ class Layout:
         """
         if type(data) is not bytes:
             data = memoryview(data).tobytes()
+        run = self._only_run
+        if (
+            run is not None
+            and len(data) == self.least_size
+            and ID_AND_SIZE.unpack_from(data) == self._id_and_size
+        ):
+            try:
+                return tuple.__new__(self.record, run.unpack(data, ID_AND_SIZE.size))
+            except RUN_ERRORS:
+                pass  # The general path reports which field is wrong.
+        return self._decode_any(data)
+
+    def _decode_any(self, data: bytes) -> Any:
         try:
             values = self.construct.parse_values(data, self.title)
         except Exception as error:

@@ -14,7 +14,6 @@ import construct as c
 
 from .exceptions import ParseError, TruncatedError
 from .fast_struct import (
-    RUN_ERRORS,
     Context,
     FastStruct,
     PlainRun,
@@ -79,6 +78,8 @@ class MessageStruct(FastStruct):
         min_size: The total size of the fields of fixed size.
         max_size: The size when every list is at its limit, or None if there is no known limit.
         is_fixed_size: Whether the size is independent of the data.
+        only_run: The `PlainRun` that converts the whole body, if there is one. It needs neither a stream nor
+            a context.
     """
 
     def __init__(self, id_: int, defaults: Mapping[str, Any], *subcons: c.Construct) -> None:
@@ -112,12 +113,10 @@ class MessageStruct(FastStruct):
             self._lists = variable_fields
             self.max_size = self.min_size + sum(field.most * field.width for field in self._lists)
 
-        # Most of corosync's messages are a single run, which needs neither a stream nor a context.
-        self._only_run: PlainRun | None = None
-        self._fixed_header = ID_AND_SIZE.pack(id_, self.min_size)
+        self.only_run: PlainRun | None = None
         match self._steps or [PlainRun([])]:
             case [PlainRun() as run] if run.names == self.value_names:
-                self._only_run = run
+                self.only_run = run
 
     # --- construct's interface ---
 
@@ -152,28 +151,15 @@ class MessageStruct(FastStruct):
 
     def parse_values(self, data: bytes, path: str) -> Sequence[Any]:
         """Parse exactly one message, and return the values of `value_names`."""
-        run = self._only_run
-        size = len(data)
-        if run is not None and size == self.min_size and ID_AND_SIZE.unpack_from(data) == (self._id, size):
-            try:
-                return run.unpack(data, _HEADER_SIZE)
-            except RUN_ERRORS:
-                pass  # The general path below reports the field.
         self.check_header(data, path)
         message = io.BytesIO(data)
         context = self._own_context(message, parsing=True)
         context[AS_TUPLES] = True
-        self._parse_body(message, size, context, path)
+        self._parse_body(message, len(data), context, path)
         return list(map(context.get, self.value_names))
 
     def build_bytes(self, values: Mapping[str, Any], path: str) -> bytes:
         """Build a message, and return its bytes."""
-        run = self._only_run
-        if run is not None and len(values) == len(run.names):
-            try:
-                return self._fixed_header + run.pack(values)
-            except RUN_ERRORS:
-                pass  # The general path below reports the field.
         message = io.BytesIO()
         return self._build_message(values, message, self._own_context(message, parsing=False), path)
 
