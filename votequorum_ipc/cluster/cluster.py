@@ -5,7 +5,7 @@ in the same order. The method returns everything that was sent to clients. Three
 
 - A membership change waits for a quorum device to poll, or for its sync timeout to expire.
 - With a `Latency`, multicasts stay in flight until `advance` or `settle` delivers them.
-- With `detection_delay`, nodes take as long as corosync to notice a failure (see `detection`).
+- With `detection_delay`, nodes notice a failure only after corosync's timeouts (see `detection`).
 
 A ring id consists of the lowest member's id and a sequence number. A new ring takes the highest sequence
 number that any of its members has seen, and adds four. A starting node continues from its stored sequence
@@ -38,7 +38,7 @@ _SERVICES_BEFORE_VOTEQUORUM = 3
 """The number of services that synchronize before votequorum: cmap, cpg and quorum."""
 
 _SHUTDOWN_LEGS = 10
-"""The duration of a clean shutdown, as a multiple of `Latency.leg`.
+"""How long a clean shutdown takes, as a multiple of `Latency.leg`.
 
 This is long enough for the other nodes to receive the announcement that the node is leaving.
 """
@@ -64,7 +64,7 @@ class Cluster:
 
     Args:
         config: The configuration of all nodes.
-        latency: The delay of multicasts. By default they arrive immediately, unlike in corosync.
+        latency: How long multicasts take to arrive. By default they arrive immediately, unlike in corosync.
         detection_delay: If True, a crash, hang or partition is detected only after the token and consensus
             timeouts, and a connection opened during a membership change gets the previous quorum decision.
 
@@ -171,7 +171,7 @@ class Cluster:
     def leave(self, *nodeids: int) -> Outputs:
         """Shut nodes down cleanly. Nodes that are already down are ignored, and paused ones resume first.
 
-        With a latency, the nodes keep running briefly, so that the others can learn that they are leaving.
+        If the cluster has a `latency`, the nodes keep running briefly so that they can announce the shutdown.
         """
         self._check_ids(nodeids)
         leaving = sorted(set(nodeids) & self.nodes.keys())
@@ -294,7 +294,7 @@ class Cluster:
         return self._finish(nodeid)
 
     def cancel_wait_for_all(self, nodeid: int) -> Outputs:
-        """Cancel wait_for_all in a node's partition, like the cmap key `quorum.cancel_wait_for_all`."""
+        """Cancel wait_for_all in a node's partition, like setting the key `quorum.cancel_wait_for_all`."""
         self.node(nodeid).cancel_wait_for_all()
         return self._finish(nodeid)
 
@@ -320,7 +320,7 @@ class Cluster:
 
     @property
     def is_settled(self) -> bool:
-        """Whether no multicast, shutdown or failure detection is pending. Other timers may be running."""
+        """True if no multicast, shutdown or failure detection is pending. Timers may still be running."""
         if self._leaving or self._next_detection() != inf:
             return False
         return not any(membership.in_flight and not membership.stalled for membership in self._memberships())
@@ -452,7 +452,7 @@ class Cluster:
 
     def _complete_shutdown(self, nodeid: int) -> None:
         membership = self._membership[nodeid]
-        # A stalled ring cannot deliver the announcement, so the other members see a crash.
+        # A stalled ring can't deliver the shutdown announcement, so to the others this looks like a crash.
         if not membership.stalled:
             membership.departed.add(nodeid)
         self._stop(nodeid)
@@ -577,7 +577,7 @@ class Cluster:
         self._settle(membership)
 
     def _sync_init(self, membership: Membership) -> None:
-        """Run the steps of a membership change that precede votequorum's.
+        """Run the steps of a membership change that come before votequorum synchronizes.
 
         The quorum service sends no messages, and cpg's process lists are exchanged without latency.
         """

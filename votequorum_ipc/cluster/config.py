@@ -50,7 +50,7 @@ class Option(NamedTuple):
 
     name: str
     type: ValueType
-    """The key's type in cmap. Flags are UINT8."""
+    """The key's type in cmap. Boolean options are UINT8."""
     absent: Any
     """The value of the field if the file does not set the key."""
     least: int = 0
@@ -98,7 +98,7 @@ class DeviceConfig:
         model: The device model. Any non-empty name enables the device.
         votes: The device's votes. The default is one less than the number of nodes.
         timeout: The maximum time between two polls of the device, in milliseconds.
-        sync_timeout: The maximum time that a membership change waits for the device, in milliseconds.
+        sync_timeout: How long a membership change waits for the device to poll, in milliseconds.
     """
 
     model: str = _option("net", ValueType.STRING, absent="")

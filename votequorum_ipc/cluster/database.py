@@ -1,4 +1,4 @@
-"""votequorum's node database: one node's record of all nodes.
+"""votequorum's node database, which holds what one node knows about every node in the cluster.
 
 A node is added when its first message arrives. It is never removed, only marked dead. The quorum device has
 an entry with id 0, which is never a member. As in votequorum, notifications list the other nodes by id and
@@ -52,7 +52,7 @@ class NodeDatabase:
         self.members: dict[int, ClusterNode] = {}
         self.member_ids: list[int] = []
         self.member_votes = 0
-        # Maps a number of expected votes to the number of members that expect it.
+        # For each value of expected_votes, how many members have that value.
         self._expected_counts: dict[int, int] = {}
         self._by_id = {node.nodeid: node for node in (self.qdevice, us, *others)}
         for node in self._by_id.values():

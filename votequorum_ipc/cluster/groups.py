@@ -54,7 +54,7 @@ class _Client:
     change_count: int = 0
     """The number of group changes delivered to the client."""
     change_count_at_first_fragment: int = 0
-    """The value of `change_count` when the client started its latest fragmented message."""
+    """The value of `change_count` when the client last began sending a fragmented message."""
 
     @property
     def is_in_group(self) -> bool:

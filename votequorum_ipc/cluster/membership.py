@@ -43,7 +43,7 @@ _TRIM_THRESHOLD = 100
 
 @dataclass(frozen=True, slots=True)
 class Latency:
-    """The delay of multicasts in a simulated cluster.
+    """How long multicasts take to arrive in a simulated cluster.
 
     The delay has two parts, called legs. After the first leg, the multicast gets its position in the total
     order. After the second leg, it reaches a node. Each leg takes a pseudorandom time, rounded to a multiple
@@ -124,7 +124,7 @@ class Membership:
 
     @property
     def in_flight(self) -> bool:
-        """Whether any multicast has yet to reach a node."""
+        """Whether any multicast is still waiting to be delivered."""
         return bool(self._immediate) or self._first_due() != inf
 
     def send(self, packet: Packet) -> None:
@@ -163,7 +163,7 @@ class Membership:
         return Delivery(packets, (nodeid,))
 
     def next_due(self) -> float:
-        """Return the time of the next delayed delivery, or infinity if there is none or we are stalled."""
+        """Return when the next delayed packet is due, or infinity if none is or the ring is stalled."""
         if self.stalled:
             return inf
         return self._first_due()
@@ -191,7 +191,7 @@ class Membership:
                 self._positions[nodeid] -= delivered
 
     def recover(self, together: Collection[int]) -> Iterator[Delivery]:
-        """Remove nodes that are moving to the same new ring, and yield the packets they must still get."""
+        """Remove nodes that are moving to a new ring together, and yield the packets they still need."""
         positions = {nodeid: self._positions.pop(nodeid, len(self._order)) for nodeid in together}
         for index in range(min(positions.values()), len(self._order)):
             packet = self._order[index]

@@ -221,7 +221,7 @@ It returns None if it will respond later, or if the request has no response.
 
 @dataclass(frozen=True, slots=True)
 class ConnectionClosed:
-    """The last output of a connection whose node has stopped."""
+    """Signals that the connection's node has stopped. This is always the connection's last output."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,7 +259,7 @@ class NodeFlags:
 
 
 class Multicast(NamedTuple):
-    """A message to all nodes of a partition, represented by the handler that each node runs for it."""
+    """A message to all nodes of a partition. Instead of bytes, it carries a handler for each node to run."""
 
     service: ServiceKind
     """The service whose state is passed to `handle`."""

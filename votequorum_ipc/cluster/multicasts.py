@@ -83,7 +83,7 @@ def _device_votes(vq: VotequorumState, sender: int, votes: int) -> None:
 
 
 def reconfigure_expected_votes(vq: VotequorumState, _sender: int, expected_votes: int) -> None:
-    """Apply an operator's change of the cluster's expected votes."""
+    """Apply the new expected votes that an operator has set for the cluster."""
     vq.db.set_expected_votes(expected_votes)
     vq.notify_expected_votes()
     vq.publish(ev_barrier=expected_votes)
@@ -94,7 +94,7 @@ def reconfigure_expected_votes(vq: VotequorumState, _sender: int, expected_votes
 
 
 def reconfigure_node_votes(vq: VotequorumState, _sender: int, nodeid: int, votes: int) -> None:
-    """Apply an operator's change of a node's votes."""
+    """Apply the new number of votes that an operator has set for a node."""
     node = vq.db.find(nodeid)
     if node is not None:
         vq.db.change(node, votes=votes)

@@ -235,7 +235,7 @@ class NodeModel:
         vq.runtime["two_node"] = vq.rules.two_node
 
     def cancel_wait_for_all(self) -> None:
-        """Cancel wait_for_all, like the cmap key `quorum.cancel_wait_for_all`."""
+        """Cancel wait_for_all, like setting the cmap key `quorum.cancel_wait_for_all`."""
         if self._has_provider:
             self.votequorum.multicast(multicasts.cancel_wait_for_all)
 

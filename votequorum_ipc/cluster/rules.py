@@ -49,7 +49,7 @@ class Rules:
     has_device: bool
     device_votes: int | None
     device: DeviceConfig
-    """The device's timeouts. If a reload removes the device, they keep their previous values."""
+    """The device's timeouts. If a reload removes the device, we keep using the old timeouts."""
     expected_votes: int
     """The configured expected votes, or 0 if they are not set."""
     nodelist_votes: int
@@ -220,7 +220,7 @@ def _reject_two_node_with_device(rules: Rules) -> None:
 
 
 def _prefer_tie_breaker_to_two_node(rules: Rules) -> None:
-    # If two_node has implicitly enabled wait_for_all, that stays enabled, as it does in votequorum.
+    # If two_node implicitly enabled wait_for_all, we leave wait_for_all enabled, as votequorum does.
     if rules.two_node and rules.auto_tie_breaker:
         rules.two_node = False
         rules.warnings.append("two_node is not compatible with auto_tie_breaker and has been disabled")

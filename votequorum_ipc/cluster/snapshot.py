@@ -26,7 +26,7 @@ from .rules import Rules
 from .state import VotequorumState
 
 NO_TIMER: Final = -1
-"""The rank of a timer that is not running."""
+"""The value of `Placed.timer` if the node's timer is not running."""
 
 _RING_ID: Final = RingId(1, 4)
 """An arbitrary ring id for restored nodes."""
@@ -129,7 +129,7 @@ class Workbench(Cluster):
             _restore(node, placed)
 
     def fire_first(self) -> None:
-        """Fire only the timers with the lowest rank."""
+        """Fire the timers that are due to expire first, and no others."""
         self._clock.now = min(deadline for deadline, _, _ in self._timers())
         self.advance(0)
         self._clock.now = 0
@@ -192,7 +192,7 @@ def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
 
 
 def _reduce_previous_members(members: tuple[int, ...], rules: Rules) -> tuple[int, ...]:
-    """Return the relevant part of the previous members.
+    """Simplify the list of previous members, keeping only what can affect quorum.
 
     Only the tie breaker reads the previous members. It only needs to know how many there were, and which of
     them are in its own node list. Each new ring overwrites them, so they only matter if quorum is

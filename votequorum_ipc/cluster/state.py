@@ -96,7 +96,7 @@ class VotequorumState:
         self.runtime["ev_tracking_barrier"] = expected_votes
 
     def record_tie_breakers(self) -> None:
-        """Record the lowest and highest member of a quorate partition, for use in the next tie."""
+        """Remember the lowest and highest node ids in a quorate partition, so we can break the next tie."""
         lowest = highest = self.db.us.nodeid
         if self.db.member_ids:
             lowest = min(lowest, self.db.member_ids[0])

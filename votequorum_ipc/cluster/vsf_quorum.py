@@ -98,7 +98,7 @@ class VsfQuorum:
         return self.effects.track(self.trackers, conn, request, self._nodelist_event, self._quorum_event)
 
     def _trackstop(self, conn: Conn, _request: TrackStop) -> CsErrorCode:
-        # This always succeeds, because corosync 3.1.7 overwrites its own NOT_EXIST error.
+        # This always succeeds, because corosync 3.1.7 sets NOT_EXIST but then overwrites it with OK.
         self.trackers.pop(conn, None)
         return CsErrorCode.OK
 

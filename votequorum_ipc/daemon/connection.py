@@ -117,7 +117,7 @@ class ServerConnection:
         self.max_msg_size = transport.max_msg_size
         self.closed = False
         self.counts: collections.Counter[str] = collections.Counter()
-        """The numbers of "requests", "responses" and "dispatched" events."""
+        """Message counters, under the keys "requests", "responses" and "dispatched" (for events)."""
         self._setup = setup
         self._transport = transport
         self._process = process
@@ -225,7 +225,7 @@ class ServerConnection:
         await trio.lowlevel.checkpoint()
 
     def _serve_batch(self) -> bool:
-        """Flush the outboxes and handle up to `MAX_BATCH` requests. Return whether more may be ready."""
+        """Flush the outboxes and handle up to `MAX_BATCH` requests. Return True if there may be more."""
         self._transport.check()
         self._responses.flush()
         self._events.flush()

@@ -122,7 +122,7 @@ class Engine:
         return self.model.now
 
     def set_alarm(self, seconds: float, action: Callable[[], None]) -> int:
-        """Schedule `action` after a delay in cluster time, and return an id for `cancel_alarm`."""
+        """Schedule `action` to run after `seconds` of cluster time. Return an id for `cancel_alarm`."""
         alarm_id = next(self._alarm_ids)
         self._alarms[alarm_id] = _Alarm(self.now() + seconds, action)
         self._activity.set()
@@ -133,7 +133,7 @@ class Engine:
         self._alarms.pop(alarm_id, None)
 
     async def keep_time(self) -> None:
-        """Advance the cluster's time along with trio's clock, until cancelled."""
+        """Keep the cluster's clock in step with trio's clock. Runs until cancelled."""
         self._synced_at = trio.current_time()
         try:
             while True:

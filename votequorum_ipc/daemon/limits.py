@@ -15,13 +15,13 @@ MAX_CONNECTIONS: Final = 512
 """The maximum number of clients across all services of a server. Further clients get EMFILE."""
 
 MAX_HANDSHAKES: Final = 64
-"""The maximum number of incomplete handshakes per listener. Beyond that, the oldest one is dropped."""
+"""The maximum number of incomplete handshakes per listener. If there are more, we drop the oldest."""
 
 HANDSHAKE_SECONDS: Final = 10.0
-"""The timeout for a client's connection request, in seconds."""
+"""How many seconds to wait for a new client to send its connection request."""
 
 MAX_BATCH: Final = 50
-"""The maximum number of consecutive requests handled for one client (libqb's MAX_RECV_MSGS). It also limits
+"""How many requests in a row we handle for one client, at most (libqb's MAX_RECV_MSGS). This also limits
 how many datagrams from other users we discard before we yield to other clients."""
 
 MAX_OUTBOX_BYTES: Final = 1 << 20
@@ -31,10 +31,10 @@ MAX_GROUP_OUTBOX_BYTES: Final = 64 << 20
 """The equivalent of `MAX_OUTBOX_BYTES` for cpg, where a single event can be 1 MiB."""
 
 MAX_HANDLES: Final = 256
-"""The maximum combined number of iterators and trackers per cmap client. Further ones get NO_RESOURCES."""
+"""How many iterators and trackers a cmap client may have in total. Creating more fails with NO_RESOURCES."""
 
 BACKLOG: Final = 128
 """The `listen()` backlog."""
 
 MAX_ADDED_KEYS: Final = 10_000
-"""The maximum number of keys that clients may add to a node's cmap. Further keys get NO_MEMORY."""
+"""The maximum number of keys that clients may add to a node's cmap. Adding more fails with NO_MEMORY."""

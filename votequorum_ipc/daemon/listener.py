@@ -165,7 +165,7 @@ class Listener:
         self._handshakes[scope] = None
 
     async def _handshake(self, sock: socket.socket) -> ServerConnection | None:
-        """Perform the handshake, and return the new connection or None if the client was rejected."""
+        """Perform the handshake and return the new connection. Return None if the client was rejected."""
         client, max_msg_size = await receive_request(sock)
         await self._gate.wait()
         if self.closed:

@@ -57,7 +57,7 @@ Qualities = Mapping[tuple[int, int, int], LinkQuality]
 
 
 def shared_links(node: NodeConfig, peer: NodeConfig) -> list[int]:
-    """Return the numbers of the links that both nodes have. A node without addresses has link 0."""
+    """Return the link numbers that both nodes have in common. A node without addresses has only link 0."""
     node_links = set(node.links) or {0}
     peer_links = set(peer.links) or {0}
     return sorted(number for number in node_links & peer_links if number < MAX_LINKS)
@@ -69,7 +69,7 @@ class SimulatedNetwork:
     def __init__(self) -> None:
         self._partitions: tuple[frozenset[int], ...] = ()
         self.qualities: Qualities = {}
-        """The qualities of the links that have been changed.
+        """The quality of each link that has been changed. All other links have the default quality.
 
         We replace this mapping instead of mutating it, so it is safe to keep a reference as a snapshot.
         """
@@ -101,8 +101,8 @@ class SimulatedNetwork:
     def groups(self, config: ClusterConfig) -> list[set[int]]:
         """Return the groups of mutually reachable nodes. Nodes that are not listed form one more group.
 
-        If a partition has to split, the nodes with the lowest ids stay together. A real cluster also
-        converges on a split, but not necessarily on this one.
+        If a partition has to split, the nodes with the lowest ids stay together. A real cluster would split
+        too, but it might group the nodes differently.
         """
         unreachable = self._unreachable_pairs(config)
         if not unreachable:

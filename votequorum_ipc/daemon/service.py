@@ -69,7 +69,7 @@ class Service:
     """If True, every request that expects a response fails with CS_ERR_TRY_AGAIN."""
 
     def is_paused_for(self, client: ServerConnection) -> bool:
-        """Return whether a client's requests are left unread. The default is `paused`."""
+        """Return whether to leave this client's requests unread for now. By default, returns `paused`."""
         return self.paused
 
     def connected(self, client: ServerConnection) -> None:

@@ -148,7 +148,7 @@ class Simulation:
         self._engine.apply(self.model.resume, *nodeids)
 
     def set_busy(self, node: int, busy: bool = True) -> None:
-        """Make a node's daemon fail connection attempts and calls with `TryAgain`, or stop doing so.
+        """Make a node reject connections and calls with `TryAgain`. Pass `busy=False` to undo this.
 
         corosync rejects connections this way while it is starting up. When it is overloaded, it also rejects
         any call that needs a multicast. The simulator rejects every call that expects a response. Events and
@@ -157,7 +157,7 @@ class Simulation:
         self._set_fault(self._busy, node, busy)
 
     def deny_access(self, node: int, denied: bool = True) -> None:
-        """Make a node's daemon fail connection attempts with `Access`, or stop doing so.
+        """Make a node reject new connections with `Access`. Pass `denied=False` to undo this.
 
         corosync does this to users who are not listed under `uidgid`; the simulator also does it to root.
         Existing connections keep working. The setting persists if the node is restarted.
@@ -194,8 +194,8 @@ class Simulation:
     ) -> None:
         """Change the links between two nodes. Properties that are not given keep their values.
 
-        Clients see the change in cfg's node status and in the statistics. Two nodes without a connected link
-        cannot reach each other; `SimulatedNetwork.groups` describes how their partition splits.
+        Clients see the change in cfg's node status and in the statistics. If all links between two nodes
+        are disconnected, their partition splits. See `SimulatedNetwork.groups` for the details.
 
         Args:
             node: One end of the link.
@@ -236,7 +236,7 @@ class Simulation:
         self._changed()
 
     def schedule_miss(self, node: int, delay: float) -> None:
-        """Record under `stats.schedmiss.` that a running node was not scheduled for `delay` seconds."""
+        """Add a `stats.schedmiss.` entry, as if a running node hadn't been scheduled for `delay` seconds."""
         self._node(node).statistics.record_schedule_miss(delay * 1000)
         self._changed()
 
@@ -302,7 +302,7 @@ class Simulation:
                 self._publish(key, Key.of(ValueType.UINT8, 0))
 
     def cancel_wait_for_all(self, nodeid: int) -> None:
-        """Cancel wait_for_all in a node's partition, like the cmap key `quorum.cancel_wait_for_all`."""
+        """Cancel wait_for_all in a node's partition, like setting the key `quorum.cancel_wait_for_all`."""
         self._engine.apply(self.model.cancel_wait_for_all, nodeid)
 
     # Time
@@ -316,7 +316,7 @@ class Simulation:
         self._engine.apply(self.model.settle)
 
     async def keep_time(self) -> None:
-        """Advance the cluster's time along with trio's clock, until cancelled."""
+        """Keep the cluster's clock in step with trio's clock. Runs until cancelled."""
         await self._engine.keep_time()
 
     async def settled(self) -> None:
@@ -334,7 +334,7 @@ class Simulation:
             self._withdraw(listeners)
 
     def _changed(self) -> None:
-        """Bring the listeners and services in line with the model."""
+        """Update the listeners and services to match the model."""
         for nodeid in self._served.keys() - self.model.nodes.keys():
             del self._local[nodeid]
             self._withdraw(self._served.pop(nodeid))
@@ -382,7 +382,7 @@ class Simulation:
         return self._local[nodeid]
 
     def _link_numbers(self, node: int, peer: int, number: int | None) -> list[int]:
-        """Return the links that `number` selects between two nodes."""
+        """Return `[number]` if the two nodes have that link, or all of their links if `number` is None."""
         self.model.check_groups({node, peer})
         if node == peer:
             raise ValueError(f"a link must connect two nodes, got node {node} twice")
@@ -434,7 +434,7 @@ async def open_simulation(
         address: Returns the address of each node's services.
         transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
         access: Who may connect. The default is root and the current user.
-        latency: The delay of multicasts. By default they arrive immediately.
+        latency: How long multicasts take to arrive. By default they arrive immediately.
         detection_delay: If True, failures are detected only after the token and consensus timeouts.
 
     Raises:

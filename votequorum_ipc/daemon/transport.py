@@ -48,7 +48,7 @@ class ServerTransport(Protocol):
         """Send an event. Return False if the transport is full."""
 
     def settle(self, answered: int) -> bool:
-        """Read the notification bytes for the requests just handled, and send our own pending ones.
+        """Read the notification bytes for the requests we just handled, and send any that we still owe.
 
         Args:
             answered: The number of requests that were just handled.

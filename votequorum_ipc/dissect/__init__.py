@@ -49,7 +49,7 @@ _MUTATING_REQUESTS: Final = frozenset(
 )
 
 _MAX_SHOWN_BYTES: Final = 40
-"""For longer data, we show only the size and the first ASCII string. That string is enough to identify
+"""If data is longer than this, we show only its size and first ASCII string. That is enough to identify
 Pacemaker's messages."""
 
 _ASCII_STRING: Final = re.compile(rb"[ -~]{12,60}")

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from ..errors import MessageError
 
 MAX_BYTES: Final = 16 << 20
-"""Maximum size of the input, and of the data that its repeat counts expand to."""
+"""Maximum size of the input. The same limit applies to the data we get by expanding repeat counts."""
 
 GDB_TRUNCATED: Final = "gdb truncated the output; run 'set print elements 0' and print the value again"
 
@@ -20,7 +20,7 @@ class Pasted(NamedTuple):
     """A contiguous sequence of bytes found in the text."""
 
     line: int
-    """The number of the line on which it starts."""
+    """The line number where the bytes start."""
     data: bytes
     from_server: bool | None = None
     """Whether the server sent the bytes, or None if the text does not show the direction."""

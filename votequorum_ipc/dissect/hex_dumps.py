@@ -33,7 +33,7 @@ _COLLAPSED_ROW: Final = re.compile(r"(?:0x)?([0-9a-f]{4,16}):?\s(\S+(?:\s\S+)+)"
 _FINAL_OFFSET: Final = re.compile(r"([0-9a-f]{6,8})(?:\s|$)", re.IGNORECASE)
 # Layout.dump: "0018  … 247 unused bytes".
 _OMITTED_BYTES: Final = re.compile(r"([0-9a-f]{4,})\s+… (\d{1,8}) ")
-# "02:00:00:00:...". Eight bytes are required, so that times and MAC addresses do not match.
+# "02:00:00:00:...". We require eight bytes so that we don't match timestamps or MAC addresses.
 _DELIMITED_START: Final = re.compile(r"(?:\w{1,3}[:-]){7}\w")
 _DELIMITED_REST: Final = re.compile(r":?[0-9a-f]{2}(?:[:-][0-9a-f]{2}){0,6}:?", re.IGNORECASE)
 
@@ -63,11 +63,11 @@ def parse_dumps(text: str) -> list[Pasted]:
 class _DumpParser:
     def __init__(self) -> None:
         self.dumps: dict[int, bytearray] = {}
-        """The data of each dump, by the number of its first line."""
+        """Each dump's data, keyed by the line number where the dump starts."""
         self._data = bytearray()
         self._first_offset = 0
         self._base: int | None = None
-        """The number base of the offsets, or None outside of a dump with offsets."""
+        """The base that the offsets are written in, or None if we aren't in a dump that has offsets."""
         self._repeated_row = b""
         """The row to repeat, if the previous line was `*`."""
         self._is_delimited = False
@@ -215,7 +215,8 @@ def _strip_prefixes(line: str) -> str:
 def _parse_collapsed_row(line: str) -> _Row | None:
     """Parse a row in which only a single space separates the hex column from the text column.
 
-    The text may itself look like hex, so the boundary is found by comparing the text with the bytes.
+    The text column can look like hex too. To find where it starts, we look for the point where the rest of
+    the line matches the bytes that we've parsed so far.
     """
     if len(line) > _MAX_ROW_LENGTH:
         return None

@@ -26,7 +26,7 @@ _WRAPPED_LINE_END: Final = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 _JOINED: Final = "\0"
-"""Replaces a removed line break, so that line numbers can still be counted."""
+"""Marks where we joined two wrapped lines, so that we can still report the original line numbers."""
 
 _SYSCALL: Final = re.compile(r"\b(send|recv)\w*(?:\(| resumed>)")
 _SYSCALL_DATA_START: Final = re.compile(
@@ -52,7 +52,7 @@ def parse_literals(text: str) -> Iterator[Pasted]:
         line = joined_line.replace(_JOINED, "")
         if '"' in line or "'" in line:
             found = _parse_line(line, number, budget)
-            # Data read with MSG_PEEK is read again by a later call.
+            # Skip MSG_PEEK calls, because a later call reads the same data again.
             if len(found.data) >= _MIN_MESSAGE_SIZE and "MSG_PEEK" not in line:
                 yield found
         number += 1 + joined_line.count(_JOINED)

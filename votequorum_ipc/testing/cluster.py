@@ -62,7 +62,7 @@ class SimulatedCluster(Simulation):
 
     Methods such as `kill`, `partition` and `advance` take effect before they return: the resulting events
     have been sent, although the clients may not have read them yet. With a `latency` or `detection_delay`,
-    the events follow once virtual time has passed; see `settle`. The program under test connects to
+    the events are only sent once you advance virtual time; see `settle`. The program under test connects to
     `address(node)`.
     """
 
@@ -134,9 +134,9 @@ async def simulated_cluster(
         config: A complete configuration, to use instead of `nodes` and `options`.
         transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
         access: Who may connect. The default is root and the current user.
-        latency: The delay of multicasts. By default a change reaches all nodes immediately, whereas corosync
-            takes a few milliseconds. With a latency, nothing arrives until you let virtual time pass by
-            calling `advance`, `settle` or `keep_time`.
+        latency: How long multicasts take to arrive. By default a change reaches all nodes immediately,
+            whereas corosync takes a few milliseconds. With a latency, nothing arrives until you let virtual
+            time pass by calling `advance`, `settle` or `keep_time`.
         detection_delay: If True, nodes notice a crash, hang or partition only after the token and consensus
             timeouts, and keep reporting quorum until then. A connection opened during a membership change
             sees the quorum state from before the change. By default, failures are detected immediately.
@@ -170,8 +170,8 @@ async def simulated_cluster(
 def in_place_of_corosync(address: str) -> Iterator[None]:
     """Redirect this process's clients from corosync to `address` for the duration of a `with` block.
 
-    This only affects clients that are not given an address. Use it to test a program that has no way to
-    configure one::
+    This only affects clients that are not given an address. Use it to test a program that doesn't let you
+    configure the address::
 
         with simulated_cluster_in_thread() as cluster, in_place_of_corosync(cluster.address(1)):
             ...

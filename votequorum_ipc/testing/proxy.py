@@ -127,8 +127,9 @@ def simulated_cluster_in_thread(
 
     Args:
         nodes: The number of nodes, or their ids.
-        keep_time: If True, the cluster's time also passes in real time, not only in `advance`. This is
-            required for calls that wait for the cluster, such as `qdevice_register` with a `latency`.
+        keep_time: If True, the cluster's clock runs in real time, instead of moving only when you call
+            `advance`. You need this if a call has to wait for the cluster, as `qdevice_register` does when
+            there is a `latency`.
         **options: The keyword arguments of `simulated_cluster`.
 
     Raises:
@@ -166,7 +167,7 @@ def simulated_cluster_in_process(
 
 
 def _socketpair() -> tuple[socket.socket, socket.socket]:
-    # With SOCK_SEQPACKET, a signal cannot interrupt the transfer of a message halfway.
+    # We use SOCK_SEQPACKET so that a signal can never leave us with half a message.
     return socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
 
 

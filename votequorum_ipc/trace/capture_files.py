@@ -18,10 +18,11 @@ LINK_TYPE: Final = 147
 """LINKTYPE_USER0, which is reserved for private use. Our dissector registers itself for it."""
 
 MAX_PACKET_SIZE: Final = 262_144
-"""Wireshark rejects a file with a larger packet of this link type, regardless of the snapshot length."""
+"""Wireshark's packet size limit for our link type. Raising the file's snapshot length doesn't lift it."""
 
 MAX_READ_SIZE: Final = 1 << 25
-"""Maximum packet size when reading. It is larger because format version 1 did not split large messages."""
+"""The largest packet that we read. This exceeds `MAX_PACKET_SIZE` because version 1 of our format didn't
+split large messages."""
 
 # See pcap-savefile(5).
 _FILE_HEADER: Final = struct.Struct("=IHHiIII")
@@ -104,7 +105,7 @@ def _normalize_timestamp(timestamp: float | Decimal) -> float:
 
 
 class _StrictReader:
-    """Checks lengths and short reads on behalf of dpkt, which trusts the file and checks neither."""
+    """Wraps a file to catch invalid lengths and short reads, because dpkt doesn't check for either."""
 
     def __init__(self, file: io.BufferedIOBase) -> None:
         self._file = file

@@ -1,7 +1,7 @@
 """Traces one connection: matches responses with requests, and detects stalls.
 
-Responses carry no request id, but they arrive in request order. The response ring is read before the request
-ring, so the request for every new response has already been seen.
+Responses carry no request id, but they arrive in request order. We read the response ring before the request
+ring, so whenever we see a new response, we're sure to see its request too.
 
 To match by order, we have to start at an idle point, which is a moment when no request is in flight. We also
 need an idle point to resynchronize if messages were overwritten before we read them. Working backwards from
@@ -20,13 +20,13 @@ from .messages import Client, Seen, SeenCall, SeenEvent, Trouble, message_name
 from .ring import WatchedRing
 
 _IDLE_POINT_SAMPLES: Final = 200
-"""Number of samples in `_find_idle_point`. A fast client makes about ten calls in the time they take."""
+"""How many samples `_find_idle_point` takes. That's long enough for a fast client to make about ten calls."""
 
 _MAX_PENDING: Final = 10_000
 """Maximum number of requests without a response. Only a misbehaving client exceeds it."""
 
 _STALL_THRESHOLD: Final = 0.5
-"""Seconds after which a missing response or an unread event is reported."""
+"""How many seconds to wait before we report a missing response or an unread event."""
 
 _STALL_REPORT_FACTOR: Final = 10
 """An ongoing stall is reported again each time its duration has grown by this factor."""
@@ -34,7 +34,7 @@ _STALL_REPORT_FACTOR: Final = 10
 _NEARLY_FULL: Final = 0.9
 
 _DEFERRED_CALLS: Final = {"qdevice_register", "tryshutdown", "reload_config"}
-"""Calls that corosync responds to only after consulting the cluster. The rings look idle in the meantime."""
+"""Calls that corosync responds to only after consulting the cluster. Until then, the rings look idle."""
 
 
 class _PendingRequest(NamedTuple):
@@ -73,7 +73,7 @@ class WatchedConnection:
         self._event_progress_at = 0.0
         """When the client last read an event or had none to read."""
         self._reported_stalls: dict[str, float] = {}
-        """The duration of each ongoing stall when it was last reported."""
+        """For each ongoing stall, how long it had lasted when we last reported it."""
 
     def close(self) -> None:
         self._requests.close()

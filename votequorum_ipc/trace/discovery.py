@@ -6,8 +6,8 @@ therefore does nothing but wait for new directories in /dev/shm, at a real-time 
 opens the files and passes the file descriptors to the tracer. It exits when the tracer or corosync does.
 
 The files belong to the client and are untrusted, so we don't follow symlinks or read FIFOs and devices. Any
-user could keep the helper busy by creating files in /dev/shm. To limit its CPU use, the helper sleeps for as
-long as it works.
+user could keep the helper busy by creating files in /dev/shm. To limit its CPU use, the helper follows each
+burst of work with a sleep of the same length.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ _DIRECTORY_POLL_INTERVAL_MS: Final = 10
 """How often /dev/shm is listed if inotify is unavailable."""
 
 _SEND_BUFFER_SIZE: Final = 16384
-"""Allows about twenty connections to queue up for the tracer. Each one pins up to 3 MiB of memory."""
+"""Enough for about twenty connections to queue up for the tracer. Each connection pins up to 3 MiB."""
 
 _MAX_MESSAGE_SIZE: Final = 1 << 16
 
@@ -71,7 +71,7 @@ class ConnectionChange(NamedTuple):
     is_new: bool = True
     """Whether the connection was opened after the trace started."""
     problem: str = ""
-    """The reason why it cannot be traced, if any."""
+    """Why the connection can't be traced, or "" if it can."""
     fds: tuple[int, ...] = ()
     """The file descriptors of the ring files, in the order of `_RING_FILES`. Empty if there is a problem."""
 
@@ -82,7 +82,7 @@ class _Credentials(NamedTuple):
 
 
 class Discovery:
-    """Starts the helper process and receives the connections of the corosync with pid `server_pid`."""
+    """Starts a helper process that reports connections to the corosync process `server_pid`."""
 
     def __init__(self, server_pid: int) -> None:
         self.server_exited = False

@@ -67,7 +67,7 @@ class SeenCall:
     seconds: float = 0.0
     """The time between the request and the response."""
     answer_omitted: bool = False
-    """Whether there was a response, but it was filtered out of a recording."""
+    """True if the call got a response, but the response was filtered out of the recording."""
 
     @property
     def layout(self) -> Layout | None:
@@ -81,7 +81,7 @@ class SeenCall:
 
     @property
     def error(self) -> str:
-        """The reason why the call failed, such as "ACCESS", or "" if it did not."""
+        """Why the call failed, such as "ACCESS", or "" if it succeeded."""
         if not self.answer:
             layout = self.layout
             is_one_way = layout is not None and not layout.is_answered

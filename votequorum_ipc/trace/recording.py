@@ -4,7 +4,7 @@ Each packet consists of `HEADER` and a payload. A call is stored as a request pa
 by its response packet. A PROGRAM packet describes a process, and applies to later packets with the same pid.
 `dissect/wireshark.lua` decodes the same format.
 
-Version 2 of the format added the flags and the call number, in bytes that are zero in version 1.
+Version 2 of the format added the flags and the call number. In version 1, those bytes are always zero.
 
 A user may save any subset of the packets with Wireshark, so the reader must not rely on a packet being there.
 """
@@ -67,7 +67,7 @@ class Recorder:
     def __init__(self, path: Path) -> None:
         fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         if stat.S_ISREG(os.fstat(fd).st_mode):
-            os.fchmod(fd, 0o600)  # An existing file keeps its mode otherwise.
+            os.fchmod(fd, 0o600)  # If the file already existed, os.open() didn't set its mode.
         self._file = os.fdopen(fd, "wb")
         self._file.write(file_header())
         self._programs: dict[int, Program] = {}

@@ -44,8 +44,8 @@ _MAX_RING_SIZE: Final = 1 << 24
 """Larger rings are rejected. corosync's rings are slightly larger than 1 MiB."""
 
 _MAX_RESYNC_ATTEMPTS: Final = 1000
-"""Maximum number of starting points that `history` tries. It may need several, because payload data can look
-like a chunk header."""
+"""How many starting points `history` tries before giving up. The first one can be wrong, because payload data
+can look like a chunk header."""
 
 
 class WatchedRing:
@@ -65,7 +65,7 @@ class WatchedRing:
         self.position = position
         """The position of the next message to read, or None if it is unknown."""
         self._largest_message = 1024
-        """Used as an estimate of how much the writer may have written beyond the write pointer."""
+        """We use this to estimate how far past the write pointer the writer may have written."""
 
     def close(self) -> None:
         os.close(self._header)
@@ -156,7 +156,7 @@ def _align(size: int) -> int:
 
 
 def _find_chunk(raw: bytes, start: int) -> int:
-    """Return the first offset from `start` that looks like a complete chunk, or `len(raw)`."""
+    """Return the offset of the first likely complete chunk from `start` on, or `len(raw)` if there's none."""
     first = len(raw)
     for magic in _COMPLETE_MAGICS:
         index = raw.find(magic, start + _MAGIC_OFFSET)

@@ -1,7 +1,8 @@
-"""Traces all connections of one corosync.
+"""Traces all connections to one corosync process.
 
-Nothing notifies us of new messages, so we poll the rings, and poll faster while there is traffic. The tracer
-sleeps for at least as long as it works, so it uses at most half a CPU no matter how busy the clients are.
+Nothing notifies us of new messages, so we poll the rings, and poll faster while there is traffic. After each
+poll, we sleep for at least as long as the poll took. That way we use at most half a CPU, no matter how busy
+the clients are.
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ from .discovery import ConnectionChange, Discovery
 from .messages import Client, Program, Seen, Trouble
 
 MAX_CONNECTIONS: Final = 150
-"""Each connection takes 6 file descriptors, and the usual limit is 1024."""
+"""The maximum number of connections to trace. Each takes 6 file descriptors, and the usual limit is 1024."""
 
 _BUSY_POLL_INTERVAL: Final = 0.001
 _IDLE_POLL_INTERVAL: Final = 0.03
 _IDLE_AFTER: Final = 0.1
-"""Seconds without a message after which the idle interval applies."""
+"""If we see no messages for this many seconds, we slow down to `_IDLE_POLL_INTERVAL`."""
 
 _STALL_CHECK_INTERVAL: Final = 0.1
 
@@ -31,7 +32,7 @@ _FLOW_CONTROL_THRESHOLD: Final = 0.2
 
 
 class Tracer:
-    """A context manager that traces the connections of one corosync.
+    """A context manager that traces the connections to one corosync process.
 
     Args:
         server_pid: corosync's process id.

@@ -10,7 +10,7 @@ import unicodedata
 from typing import Final
 
 _MAX_UNUSUAL_CHARACTERS: Final = 8
-"""We list at most this many unusual characters. Text with more is probably in a non-Latin alphabet."""
+"""If text has more unusual characters than this, it's probably in a non-Latin script, so we give no hint."""
 
 # UTF-32 comes first, because the UTF-32-LE mark starts with the same bytes as the UTF-16-LE mark.
 _BYTE_ORDER_MARKS: Final = (
@@ -23,7 +23,7 @@ _BYTE_ORDER_MARKS: Final = (
 
 
 def encoding_hint(content: bytes) -> str:
-    """Return advice if the file has a wrong encoding or wrong line endings, and "" otherwise."""
+    """Return advice if the file has the wrong encoding or line endings, and "" otherwise."""
     for mark, encoding in _BYTE_ORDER_MARKS:
         if content.startswith(mark):
             return f"the file is {encoding} with a byte order mark; save it as UTF-8 without one"

@@ -74,7 +74,7 @@ def config_error(
 ) -> ConfigurationError:
     """Create an error with a line number.
 
-    The line is that of `entry` if it is given. Otherwise we use the first of `keys` that the file sets.
+    If `entry` is given, we use its line. Otherwise we use the line of the first of `keys` that the file sets.
     """
     error = ConfigurationError(reason, remedy=remedy)
     if keys:
@@ -256,7 +256,7 @@ def _convert(setting: Setting, name: str, release: Release) -> FileKey:
 def _type_of(setting: Setting) -> ValueType | Choice:
     section = setting.section
     if section.startswith(("nodelist.node.", "resources.")):
-        # In subsections of these, corosync determines the type from the key name alone.
+        # In subsections of a node or of `resources`, corosync determines the type from the key name alone.
         while section not in KNOWN_KEYS:
             section = section.rpartition(".")[0]
     return KNOWN_KEYS.get(section, {}).get(setting.key, ValueType.STRING)

@@ -117,7 +117,7 @@ def _parse_line(number: int, line: str, section: str) -> Opening | Closing | Set
 
 
 def _strip_name(name: str) -> str:
-    """Strip whitespace, and trailing colons and braces. Like corosync, always keep the first character."""
+    """Strip whitespace and any trailing colons or braces. Like corosync, never strip a leading colon."""
     name = name.lstrip(_WHITESPACE)
     return name[:1] + name[1:].rstrip(_WHITESPACE + ":{")
 

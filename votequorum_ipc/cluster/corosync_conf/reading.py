@@ -56,9 +56,9 @@ class CorosyncConf:
     warnings: tuple[str, ...] = ()
     """Messages about likely mistakes, such as keys that have no effect."""
     absent: tuple[int, ...] = ()
-    """The ids of nodes on which corosync does not start with this file. Their votes are still expected."""
+    """The ids of nodes that can't start with this file. They still count toward the expected votes."""
     not_looked_at: tuple[str, ...] = ()
-    """Host-specific conditions that were not checked and that can prevent corosync from starting."""
+    """Things that could prevent corosync from starting, but that we can't check without the host."""
 
     text: bytes = field(default=b"", repr=False, compare=False)
     """The content of the file. Empty if the configuration was read from a running cluster."""
@@ -67,7 +67,7 @@ class CorosyncConf:
 
     @property
     def before_upgrade(self) -> str:
-        """The change that is required before upgrading beyond corosync 3.1.10, or "" if there is none."""
+        """What must change in this file before upgrading past corosync 3.1.10, or "" if it's fine as is."""
         if not self.text:
             return ""
         try:

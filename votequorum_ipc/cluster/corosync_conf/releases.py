@@ -27,7 +27,7 @@ FLAT_SECTIONS: Final[Release] = (3, 1, 10)
 """The first release that supports `totem.ip_dscp` and rejects subsections of uidgid and member."""
 
 ENCRYPTED: Final[Release] = MAIN
-"""The first release that requires knet and encryption, unless this is disabled at build time."""
+"""The first release that requires knet and encryption. The requirement can be turned off at build time."""
 
 
 def release(text: str) -> Release:

@@ -162,7 +162,7 @@ def _unknown_key_hint(setting: Setting) -> str:
 
 
 def host_dependencies(parsed: ParsedFile, nodes: Sequence[ListedNode]) -> Iterator[str]:
-    """Yield the host-specific conditions that can prevent corosync from starting. These are not checked."""
+    """Yield the things that could prevent corosync from starting, but that only its host can check."""
     yield "whether each node's addresses are configured on an interface"
     yield "the files in the uidgid.d directory next to this file"
 

@@ -1,4 +1,4 @@
-"""Validation of the totem timeouts. Timeouts that the file omits are derived from the others.
+"""Validates the totem timeouts. If the file omits a timeout, we use or derive corosync's default.
 
 Follows `totem_volatile_config_read` and `totem_volatile_config_validate` in exec/totemconfig.c of corosync
 3.1.7.

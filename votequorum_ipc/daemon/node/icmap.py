@@ -186,7 +186,7 @@ class Icmap:
 
 
 def _validate(type_: int, raw: bytes) -> Key | None:
-    """Return a value in its stored form, or None if it is invalid for its type (`icmap_check_value_len`)."""
+    """Return a value as cmap stores it, or None if it is invalid for its type (`icmap_check_value_len`)."""
     if type_ not in list(ValueType) or len(raw) > VALUE_MAXLEN:
         return None
     value_type = ValueType(type_)

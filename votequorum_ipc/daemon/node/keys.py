@@ -106,7 +106,7 @@ class Members:
 def config_from_keys(
     config: cluster.ClusterConfig, get_key: Callable[[str], Key | None]
 ) -> cluster.ClusterConfig:
-    """Return `config` with the quorum settings that a running node reads from its cmap.
+    """Return a copy of `config`, updated with the quorum settings from a running node's cmap.
 
     Keys that are only read at startup are ignored. As in `votequorum_readconfig`, a key of the wrong type is
     treated as missing.

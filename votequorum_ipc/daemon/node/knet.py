@@ -30,7 +30,7 @@ _LOOPBACK: Final = LinkQuality(latency=0.0, mtu=65535)
 
 
 class _Snapshot(NamedTuple):
-    """The inputs that determine the state of all links from time `since` onward."""
+    """Everything we need to compute the state of the links, starting at time `since`."""
 
     since: float
     config: cluster.ClusterConfig
@@ -45,7 +45,7 @@ class LinkEnd:
     connected: bool = False
     up_count: int = 0
     down_count: int = 1
-    """Starts at 1, because knet counts the initial down state."""
+    """Starts at 1, because a link begins in the down state and knet counts that too."""
     latency: int = 0
     latency_min: int = MAX_UINT32
     latency_max: int = 0
@@ -57,7 +57,7 @@ class LinkEnd:
     """The number of snapshots that have been replayed."""
 
     def replay(self, now: float, connected: bool, quality: LinkQuality) -> None:
-        """Apply the state that the link has from time `now` onward."""
+        """Replay one snapshot: count the heartbeats up to `now`, and then switch to the new state."""
         self.pings, self.pongs = self._heartbeats(now)
         if connected and not self.connected:
             self.up_count += 1
@@ -99,7 +99,7 @@ class LinkEnd:
         return counters
 
     def _heartbeats(self, now: float) -> tuple[float, float]:
-        """Return the numbers of pings sent and pongs received by time `now`."""
+        """Return how many pings have been sent and how many pongs received, as of time `now`."""
         if not self.connected:
             return self.pings, self.pongs
         new_pings = (now - self.since) / _PING_INTERVAL
@@ -151,7 +151,7 @@ class Links:
         return self._by_prefix
 
     def numbers(self, peer: int) -> list[int]:
-        """Return the numbers of the links to a node. As in knet, a node has one loopback link to itself."""
+        """Return the link numbers that lead to `peer`. As in knet, a node has one loopback link to itself."""
         return self._numbers(self._history[-1].config, peer)
 
     def _numbers(self, config: cluster.ClusterConfig, peer: int) -> list[int]:

@@ -1,4 +1,4 @@
-"""The per-process state of a simulated node."""
+"""The state of a simulated node that would live in its corosync process, and is lost on restart."""
 
 from __future__ import annotations
 

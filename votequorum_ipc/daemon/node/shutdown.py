@@ -24,7 +24,7 @@ from ..connection import ServerConnection
 from ..engine import Engine
 
 DEFAULT_SHUTDOWN_TIMEOUT: Final = 5000
-"""The time that trackers have to vote, in milliseconds (exec/cfg.c)."""
+"""How long to wait for the trackers to vote, in milliseconds (exec/cfg.c)."""
 
 
 class Shutdown:
@@ -90,7 +90,7 @@ class Shutdown:
         return CsErrorCode.OK
 
     def untrack(self, client: ServerConnection) -> None:
-        """Remove a client and count its vote as a yes. If it requested the pending shutdown, cancel that."""
+        """Remove a client and count its vote as a yes. If it's the requester, cancel the shutdown."""
         if client is self._requester:
             self._finish(CsErrorCode.BUSY)
         if client not in self._trackers:

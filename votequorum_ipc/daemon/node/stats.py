@@ -74,8 +74,8 @@ class NodeStatistics:
         self._members = members
 
     def add_client(self, service: int, client: ServerConnection) -> None:
-        """Record a new client of the service with this number."""
-        # In corosync the last component is the address of the connection object.
+        """Record that a client has connected. `service` is the service's number."""
+        # In corosync, the last part of the name is a pointer to the connection object. We make one up.
         group = f"stats.ipcs.service{service}.{client.credentials.pid}.{next(self._fake_pointers):#x}"
         self._clients[group] = client
         self.on_client()
@@ -100,7 +100,7 @@ class NodeStatistics:
             raise ValueError(f"{name}: {error}") from error
 
     def record_schedule_miss(self, delay: float) -> None:
-        """Record that the node was not scheduled for `delay` milliseconds."""
+        """Record that the node's process went `delay` milliseconds without being scheduled."""
         self._schedule_misses.insert(0, {"timestamp": time.time_ns() // 1_000_000, "delay": delay})
         del self._schedule_misses[MAX_SCHEDMISS:]
 

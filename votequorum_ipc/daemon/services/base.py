@@ -153,7 +153,7 @@ def response_to(service: str, request: Layout) -> Layout:
 
 
 def encoder(layout: Layout, fields: Sequence[str]) -> Callable[[Any], bytes]:
-    """Return an encoder for an event type. `fields` names the wire field for each event attribute."""
+    """Return an encoder for an event type. `fields` lists the wire name of each attribute, in order."""
 
     def encode(event: Any) -> bytes:
         values = [getattr(event, name) for name in event.__match_args__]
@@ -165,6 +165,7 @@ def encoder(layout: Layout, fields: Sequence[str]) -> Callable[[Any], bytes]:
 def track_flags(number: int) -> TrackFlags:
     """Convert a request's track flags, dropping any unknown bits.
 
-    The enum class caches every value that it sees, so otherwise a client could make us use unbounded memory.
+    The enum class caches every value it sees. If we kept the unknown bits, a client could make that cache
+    grow without limit.
     """
     return TrackFlags(number & _KNOWN_TRACK_FLAGS)

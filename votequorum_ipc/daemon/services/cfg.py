@@ -1,7 +1,7 @@
 """The cfg service: node addresses and link status, configuration reloads, and killing or stopping nodes.
 
-We respond to a kill or shutdown request before we stop the node. Clients see the same order with corosync,
-because there the command first has to travel around the ring.
+We respond to a kill or shutdown request before we stop the node. Real corosync also responds first,
+because the command has to travel around the ring before it takes effect.
 
 Source: exec/cfg.c and exec/totemknet.c of corosync 3.1.7.
 """
@@ -179,7 +179,7 @@ class CfgService(NodeService):
 
 
 def _pack_address(text: str) -> tuple[int, bytes]:
-    """Return the family and the bytes of an address. A host name becomes all zeros, which clients skip."""
+    """Return an address's family and packed bytes. A host name is packed as zeros, so clients skip it."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:

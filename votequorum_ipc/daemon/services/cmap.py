@@ -36,7 +36,7 @@ _UNKNOWN_TRACK_BITS: Final = ~int(ALL_TRACK_TYPES)  # Inverting the enum itself 
 _ADD_AND_DELETE: Final = TrackType.ADD | TrackType.DELETE
 
 _NO_VALUE: Final = Key.of(ValueType.UINT64, 0)
-"""The value reported for a statistic that no longer exists."""
+"""The value that we report when a statistic no longer exists."""
 
 _Map = Icmap | NodeStatistics
 
@@ -129,7 +129,7 @@ class CmapService(NodeService):
         return {tracker.key: key}
 
     def _trackers(self, tracked_map: _Map) -> list[tuple[ServerConnection, _Tracker]]:
-        """Return the trackers of a map in notification order. Among equal trackers, the newest is first."""
+        """Return a map's trackers in the order that we notify them. In a tie, the newest comes first."""
         trackers = []
         for client, state in self._clients.items():
             if state.map is tracked_map:

@@ -1,4 +1,4 @@
-"""The wire interface of the model's process groups. Source: exec/cpg.c of corosync 3.1.7."""
+"""Serves the model's process groups to IPC clients. Source: exec/cpg.c of corosync 3.1.7."""
 
 from __future__ import annotations
 

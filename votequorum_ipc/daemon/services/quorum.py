@@ -1,4 +1,4 @@
-"""The wire interface of the model's quorum service. Source: exec/vsf_quorum.c of corosync 3.1.7."""
+"""Exposes the model's quorum service to IPC clients. Source: exec/vsf_quorum.c of corosync 3.1.7."""
 
 from __future__ import annotations
 

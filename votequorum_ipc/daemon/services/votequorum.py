@@ -1,4 +1,4 @@
-"""The wire interface of the model's votequorum service. Source: exec/votequorum.c of corosync 3.1.7."""
+"""Exposes the model's votequorum service to IPC clients. Source: exec/votequorum.c of corosync 3.1.7."""
 
 from __future__ import annotations
 
