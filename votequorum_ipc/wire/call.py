@@ -33,4 +33,4 @@ class Call(Generic[ResponseT]):
         self.request: Message[..., Any] = request
         self.response = response
         self.fields: dict[str, Any] = fields
-        self.data = self.request.encode(**fields)
+        self.data = request.encode(*args, **fields)
