@@ -217,7 +217,7 @@ def test_ranges_are_those_of_the_guidelines(text: str, good: list[float], bad: l
     [
         (["-w", "margin=x"], "invalid range 'x'"),
         (["-w", "margin=5:1"], "the start is greater than the end"),
-        (["-w", "height=1"], "unknown figure 'height'"),
+        (["-w", "height=1"], "unknown metric 'height'"),
         (["-w", "margin"], "invalid range ''"),
         (["-c", "margin="], "margin: invalid range ''"),
         (["-c", "margin=1:2:3"], "invalid range '1:2:3'"),

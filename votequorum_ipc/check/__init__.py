@@ -1,4 +1,4 @@
-"""A model checker for votequorum: which failures does a quorum configuration survive?
+"""A model checker that finds out which failures a votequorum configuration survives.
 
 Example::
 

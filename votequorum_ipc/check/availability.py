@@ -1,9 +1,10 @@
 """Estimate the availability of quorum from the failure probabilities of nodes, sites, links and the device.
 
 A *situation* records which nodes are running and connected after simultaneous failures in a healthy cluster.
-Situations that differ only in interchangeable nodes are merged. Their probability distribution is built up
-one *area* at a time, where an area is a site or, if there are no sites, a node. If the distribution grows too
-large, it is replaced by a random sample, and the result has a standard error.
+We merge situations that differ only in interchangeable nodes. We build up the probability distribution of the
+situations one *area* at a time. An area is a site, or a single node if there are no sites. If the
+distribution grows too large, we replace it with a random sample. The result is then only an estimate, and we
+report its standard error.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _Situation = tuple[_Counts, ...]
 """The nodes in the main partition, followed by those in each isolated partition."""
 
 _AreaOutcome = tuple[_Counts, bool, float]
-"""The running nodes of an area, whether the area is isolated, and the probability of this outcome."""
+"""One possible outcome for an area: its running nodes, whether it is isolated, and the probability."""
 
 
 def unavailability(mtbf: float, mttr: float) -> float:
@@ -93,7 +94,7 @@ class Availability:
 
     @property
     def minutes_a_year(self) -> float:
-        """The expected minutes per year without exactly one quorate partition."""
+        """The expected downtime in minutes per year. This includes time spent in a split brain."""
         return (1 - self.probability) * MINUTES_PER_YEAR
 
     def __str__(self) -> str:
@@ -112,7 +113,7 @@ class Estimate:
     Args:
         config: The cluster's configuration.
         probabilities: The probability that each component is down.
-        device: How the quorum device votes, as for `check`.
+        device: How the quorum device votes, same as in `check`.
         sites: The node ids at each site.
 
     Attributes:
@@ -146,7 +147,7 @@ class Estimate:
         self.availability = self._compute(probabilities)
 
     def at_node_probability(self, node: float) -> Availability:
-        """Return the availability for a different node failure probability, with all else unchanged."""
+        """Return what the availability would be if nodes were down with probability `node`."""
         return self._compute(replace(self.probabilities, node=node))
 
     def _compute(self, probabilities: FailureProbabilities) -> Availability:

@@ -2,8 +2,8 @@
 
 Cheap methods run first: vote counting (`proofs`), simultaneous failures (`failures`) and, for large clusters,
 known counterexamples (`known_scenarios`). A single search then covers all remaining properties. If the
-search runs out of time, the verdict states how many faults were fully covered. Every counterexample is
-replayed in the model before it is reported.
+search runs out of time, it has still covered every scenario with up to N faults, and the verdict states N. We
+replay every counterexample in the model before we report it.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def check(
         bounds: Limits for the search. By default there are none.
         properties: Custom properties to check in addition to the built-in ones.
         operator: Whether an operator may set expected votes and cancel wait_for_all at any time.
-        processes: Ignored; accepted for compatibility.
+        processes: Has no effect. It only exists for backward compatibility.
         progress: Called periodically during the search.
         absent: The ids of nodes on which corosync never starts.
 

@@ -1,4 +1,4 @@
-"""Compare the corosync.conf files of one cluster's nodes, and explain the consequences of each difference.
+"""Compare the corosync.conf files from a cluster's nodes, and explain the consequences of each difference.
 
 Only effective values are compared, and only for settings on which the nodes must agree. Node names, logging
 and access control may differ. The consequences are based on exec/totemconfig.c, exec/cmap.c and votequorum(5)
@@ -40,7 +40,8 @@ _CONSEQUENCES: Final = {
 _DERIVED_KEYS: Final = ("totem.consensus", "totem.hold", "totem.token_retransmit")
 """Keys whose defaults are computed from the token timeout and the node count.
 
-If no file sets such a key, we skip it, because we already report the difference that it derives from.
+If none of the files sets one of these keys, we skip that key. Its default can only differ if the token
+timeout or the node count differs, and we already report those differences.
 """
 
 _SECRET_KEYS: Final = ("totem.key",)

@@ -21,7 +21,7 @@ WARNING_PREFIX: Final = "WARNING: "
 _MAX_EXACT_COUNT: Final = 1_000_000
 
 _MAX_LISTED_RUN: Final = 8
-"""Longer runs of consecutive node ids are abbreviated as a range."""
+"""If there are more consecutive node ids than this, we abbreviate them as a range."""
 
 
 def describe_rules(config: ClusterConfig) -> list[str]:
@@ -147,7 +147,7 @@ def format_nodeids(nodeids: Sequence[int]) -> str:
 
 
 def equivalent_sets_suffix(count: int) -> str:
-    """Return the suffix for a node set that represents `count` sets, such as " (same for 2 others)"."""
+    """Return a suffix such as " (same for 2 others)" for a node set that stands for `count` sets in all."""
     if count < 2:
         return ""
     if count > _MAX_EXACT_COUNT:

@@ -8,8 +8,8 @@ partitions.
 none can reach it. See qnetd-algo-ffsplit.c, qnetd-algo-lms.c and qdevice-net-algo-lms.c in corosync-qdevice
 3.0.3.
 
-qnetd's lms algorithm only reconsiders a node's vote when that node's ring changes. A small partition
-therefore keeps the vote while a larger partition forms elsewhere and gets the vote as well.
+qnetd's lms algorithm only reconsiders a node's vote when that node's ring changes. This means that a small
+partition can keep the vote even after a larger partition has formed elsewhere and received the vote too.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class DeviceModel:
     Attributes:
         kind: The voting algorithm.
         nodeids: All nodes of the cluster.
-        tie_breaker: The node that breaks ties: the lowest, the highest, or a node id.
+        tie_breaker: Which node breaks ties. This can be the lowest id, the highest id, or a specific id.
         keeps_active: Whether ffsplit prefers the half that previously had the vote.
         keeps_vote: If True, a node that loses contact with an lms device keeps the device's vote until the
             node's ring changes.
@@ -81,7 +81,7 @@ class DeviceModel:
     def special_nodes(self) -> tuple[int, ...]:
         """The nodes that the device treats differently from the rest.
 
-        This is the tie breaker node if a tie is possible, and empty otherwise.
+        If a tie is possible, this contains the tie breaker node. Otherwise, it is empty.
         """
         can_split_evenly = len(self.nodeids) % 2 == 0
         if self.kind is DeviceKind.LMS or (self.kind is DeviceKind.FFSPLIT and can_split_evenly):
@@ -125,7 +125,7 @@ class DeviceModel:
     def spontaneous_changes(
         self, groups: Groups, works: bool, voted_for: frozenset[int]
     ) -> Iterator[frozenset[int]]:
-        """Yield each set of nodes that the device may vote for next, without a membership change."""
+        """Yield each set of nodes that the device may switch its vote to while the membership is stable."""
         if self.kind is DeviceKind.CARELESS:
             for nodeid in chain.from_iterable(groups):
                 yield voted_for ^ {nodeid}

@@ -1,6 +1,7 @@
 """Lay out the diagram for one step of a scenario. The page template renders it as SVG.
 
-Each node is a circle and each partition a frame. Frames flow from left to right and wrap like words.
+We draw each node as a circle, and each partition as a frame around its nodes. The frames are placed from left
+to right, and start a new row when they run out of space.
 """
 
 from __future__ import annotations

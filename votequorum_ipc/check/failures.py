@@ -1,8 +1,8 @@
 """The outcomes of simultaneous failures and cold starts, computed without a search.
 
 We assume that the cluster is healthy before each failure, and that all nodes are down before each cold start.
-That lets `HealthyCluster` compute the outcome directly. Sequential failures are the exception: we simulate
-them in the full model. If several node sets are equivalent, we only examine one of them.
+That lets `HealthyCluster` compute the outcome directly. For sequential failures that isn't possible, so we
+simulate them in the full model. If several node sets are equivalent, we only examine one of them.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ class FailureAnalysis:
         return self.count_quorate((survivors,), device_fails=device_fails) > 0
 
     def tolerated(self, *, device_fails: bool = False) -> int:
-        """Return how many arbitrary nodes can fail simultaneously without loss of quorum.
+        """Return how many nodes can fail simultaneously without loss of quorum, no matter which ones.
 
         The result is -1 if quorum is lost even without a node failure. If `is_limited` is true, we only try
         up to two failures, so the result is at most 2.
@@ -173,7 +173,7 @@ class FailureAnalysis:
         return count
 
     def _node_sets(self) -> list[tuple[int, ...]]:
-        """Return a representative of each class of node sets, smallest first."""
+        """Return the node sets to examine, smallest first. Equivalent sets only appear once."""
         max_size = _MAX_SMALL_SET if self.is_limited else None
         return sorted(distinct_subsets(self._classes, max_size), key=lambda nodeids: (len(nodeids), nodeids))
 

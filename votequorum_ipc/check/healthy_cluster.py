@@ -61,7 +61,7 @@ class HealthyCluster:
         self._healthy_state = self.state_after_start(self.nodeids, device_vote=self._device_votes)
 
     def node_classes(self) -> list[tuple[int, ...]]:
-        """Group the nodes so that any two nodes of a group have the same effect when they fail."""
+        """Group the nodes into classes. Within a class, it makes no difference which node fails."""
         special = set(self.rules.tie_breaker_nodes)
         if self.device is not None:
             special.update(self.device.special_nodes)
@@ -106,7 +106,7 @@ class HealthyCluster:
         return state
 
     def _state_after_split(self, nodeids: tuple[int, ...], *, device_vote: bool) -> VotequorumState:
-        """Return the state of a node whose membership has shrunk from the healthy cluster to `nodeids`."""
+        """Return a node's state after the healthy cluster's membership has shrunk to `nodeids`."""
         healthy = self._healthy_state
         state = self._new_state(nodeids, healthy.db.us.expected_votes, device_vote)
         state.quorum = healthy.quorum

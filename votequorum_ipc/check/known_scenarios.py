@@ -28,8 +28,8 @@ class _Scenario:
     Attributes:
         splits: The partitions after each split.
         wait_for_windows: Whether the last_man_standing windows expire after each split.
-        first_sender: Which member sends its state first after each split, as an index into the first
-            partition. None selects the default order.
+        first_sender: The index of the member of the first partition that sends its state first after each
+            split. If None, we use the default order.
     """
 
     splits: tuple[Groups, ...]

@@ -2,8 +2,8 @@
 
 corosync cannot change the addresses, port or protocol of an existing link, so such a link must be removed and
 added again. The nodes must stay connected through another link in the meantime. If neither the old nor the
-new file has a suitable link, we add a temporary one. It reuses addresses that are known to work, on a
-different port.
+new file has a suitable link, we add a temporary link. The temporary link reuses addresses that are known to
+work, but on a different port.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class LinkChanges:
     Args:
         old: The current file.
         new: The target file.
-        machines: The old and the new node entry of each machine that is in both files.
+        machines: An (old entry, new entry) pair for each machine that appears in both node lists.
     """
 
     def __init__(

@@ -1,6 +1,6 @@
 """Plan the change from one corosync.conf to another while the cluster keeps running.
 
-Each reload changes as little as possible. The order is:
+We change as little as possible with each reload. The order is:
 
 1. Stop the quorum device, if its settings change.
 2. Change the links (see `link_changes`).
@@ -10,9 +10,10 @@ Each reload changes as little as possible. The order is:
 5. Restart the nodes one at a time, if a setting is only read at startup.
 6. Start the quorum device.
 
-Nodes are normally added before others are removed. If the links change as well, departing nodes are removed
-first, because the new file has no addresses for them. After each step, the model determines how many further
-node failures the cluster tolerates. The `settings` module determines how each changed key can be applied.
+We normally add nodes before we remove others. But if the links change as well, we remove the departing nodes
+first, because the new file has no addresses for them. After each step, we use the model to work out how many
+more node failures the cluster can tolerate. The `settings` module determines how each changed key can be
+applied.
 """
 
 from __future__ import annotations
@@ -94,7 +95,7 @@ class _Planner:
         self._successors = _match_machines(self._old, self._new)
         machines = [(self._old.node(nodeid), node) for nodeid, node in self._successors.items()]
         self._moved_nodes = [before.nodeid for before, after in machines if moved_links(before, after)]
-        # Without knet there is no second link, so a node has to leave and rejoin to change its address.
+        # Only knet supports a second link. Otherwise, a node has to leave and rejoin to change its address.
         self._links = LinkChanges(old, new, machines if self._is_knet else [])
 
         # Work out what the running nodes will use after they reload the new file. Options that are only
@@ -193,7 +194,7 @@ class _Planner:
         return self._is_knet or nodeid not in self._moved_nodes
 
     def _add_nodes(self, nodes: Sequence[NodeConfig]) -> list[NodeConfig]:
-        """Add the nodes whose ids are currently free, and return the rest."""
+        """Add each node whose id isn't in use, and return the nodes that we couldn't add yet."""
         blocked = []
         for node in nodes:
             if node.nodeid in self._current.nodeids:
@@ -231,7 +232,7 @@ class _Planner:
         )
 
     def _add_reload(self, targets: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
-        """Add a step that reloads the current configuration, noting how it differs from the new file."""
+        """Add a step that reloads the current configuration, and say how it differs from the new file."""
         exceptions = self._differences_from_new_file()
         self._has_new_file = not exceptions
         file = "the new file"
@@ -315,7 +316,7 @@ def _match_machines(old: ClusterConfig, new: ClusterConfig) -> dict[int, NodeCon
     """Map the id of each old node to the new node on the same machine, if there is one."""
     matches: dict[int, NodeConfig] = {}
     matched_ids: set[int] = set()
-    # Try the most reliable evidence first.
+    # There are several ways to recognize a machine. Try the most reliable one first.
     for identify in (_by_id_and_address_or_name, _by_address, _by_name, _by_id):
         candidates: dict[Hashable, NodeConfig] = {}
         for node in new.nodes:

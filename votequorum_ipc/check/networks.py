@@ -4,8 +4,8 @@ Some nodes are interchangeable (see `Symmetry.interchangeable`). Two regroupings
 partitions take the same number of nodes from each class of interchangeable nodes. If several regroupings are
 equivalent, we only return one. The result depends only on the partitions and the classes, so it is cached.
 
-Small clusters are regrouped in every possible way. Large ones use *simple* changes only: one partition splits
-in two, two partitions merge, all partitions merge, or a single node moves.
+For a small cluster, we try every possible regrouping. For a large cluster, we only try *simple* changes: one
+partition splits in two, two partitions merge, all partitions merge, or a single node moves.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def regroupings(groups: Groups, classes: NodeClasses, simple_only: bool) -> tupl
 
 
 def distinct_subsets(classes: NodeClasses, max_size: int | None = None) -> Iterator[Group]:
-    """Yield a representative of each class of equivalent node sets, starting with the empty set."""
+    """Yield subsets of the nodes, starting with the empty set. Equivalent subsets only appear once."""
     sizes = [len(members) for members in classes]
     if max_size is None:
         max_size = sum(sizes)
@@ -70,7 +70,7 @@ def _only_merges(before: Groups, after: Groups) -> bool:
 
 
 def _count_vectors(sizes: list[int], max_total: int) -> Iterator[tuple[int, ...]]:
-    """Yield every tuple of counts that is bounded by `sizes` and sums to at most `max_total`."""
+    """Yield every tuple where `counts[i] <= sizes[i]` and the sum of the counts is at most `max_total`."""
     if not sizes:
         yield ()
         return

@@ -1,4 +1,4 @@
-"""Compute how a single partition changes by running the model, and cache the results.
+"""Run the model to compute how a single partition changes, and cache the results.
 
 The result of a membership change depends only on the states of the members. A search evaluates millions of
 membership changes, but only thousands of them are distinct, so caching them avoids most calls to the model.
@@ -107,8 +107,9 @@ class PartitionCache:
     def form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> tuple[Partition, ...]:
         """Return the possible results of forming a ring from `nodes`, which must be sorted by id.
 
-        There are several results if it matters which member sends its state first. A newly started timer
-        gets a temporary rank that is higher than any other; `renumber_timers` assigns its final rank.
+        If the outcome depends on which member sends its state first, there are several results. A newly
+        started timer gets a temporary rank that is higher than any other. `renumber_timers` assigns its final
+        rank later.
         """
         key = (nodes, voted_for)
         if key not in self._rings:

@@ -31,7 +31,7 @@ _DOWNTIME_LABELS: Final = {
     24 * 60: "1 day",
     30 * 24 * 60: "30 days",
 }
-"""The ticks of the y axis, by minutes per year."""
+"""The tick labels for the y axis. The keys are downtimes in minutes per year."""
 
 Point = tuple[float, float]
 

@@ -9,8 +9,9 @@ node that holds all of the partition's votes. The reasoning for each property is
   them can be quorate.
 - *Stuck.* A node's expected votes never exceed the votes of all nodes and the device, or `expected_votes` if
   that is higher. If the full cluster is quorate at that maximum, it is quorate at any lower value.
-- *Flapping.* Likewise, if a majority is quorate at that maximum, it is always quorate. wait_for_all can still
-  block a majority, so with that option the proof only holds if the only majority is the full cluster.
+- *Flapping.* Likewise, if a majority is quorate at that maximum, it is always quorate. However, wait_for_all
+  can still block a majority. If that option is enabled, the proof only holds when it takes every node to form
+  a majority.
 """
 
 from __future__ import annotations
@@ -100,7 +101,7 @@ def _rule_out_flapping(cluster: HealthyCluster, total: int) -> str | None:
 
 
 def _minimum_votes(cluster: HealthyCluster, total: int, *, device_vote: bool) -> int:
-    """Return the fewest node votes that make a partition quorate, or `total + 1` if none suffice."""
+    """Return how many node votes a partition needs to be quorate, or `total + 1` if it can never be."""
 
     def is_quorate(votes: int) -> bool:
         return cluster.is_quorate_with(votes, device_vote=device_vote)

@@ -74,7 +74,7 @@ class Property:
     is_bad: bool = True
     """False for an informational property, which does not affect the exit code."""
     concerns: Callable[[Situation, Side], bool] | None = None
-    """Ignored; accepted for compatibility."""
+    """Has no effect. It only exists for backward compatibility."""
 
 
 def _find_split_brain(situation: Situation) -> str | None:

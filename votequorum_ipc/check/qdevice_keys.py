@@ -1,4 +1,4 @@
-"""corosync-qdevice's view of a corosync.conf: which algorithm it uses, or why it fails to start.
+"""Work out from a corosync.conf which algorithm corosync-qdevice uses, or why it fails to start.
 
 If corosync-qdevice fails to start, corosync still runs, but it never receives the device's vote. If a
 `device` section has no `net` section, we assume that it belongs to a custom device program.

@@ -1,8 +1,8 @@
 """Find configuration changes that prevent the problems in a report.
 
 We apply each candidate change to the configuration and run the full check again. The change only counts as a
-remedy if that check rules the problem out. It is not enough for the check to time out without finding the
-problem. The checks are independent and can run in several processes.
+remedy if that check rules the problem out. If the check merely times out without finding the problem, that
+isn't enough. The checks are independent of each other, so they can run in several processes.
 """
 
 from __future__ import annotations

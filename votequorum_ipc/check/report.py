@@ -82,7 +82,7 @@ class Verdict:
     stories: tuple[Story, ...] = ()
     """The counterexample, if one was found, followed by any scenarios to compare it with."""
     not_looked_at: tuple[str, ...] = ()
-    """If no example was found, the cases that the search did not cover. Empty for `CANNOT_HAPPEN`."""
+    """The cases that the search did not cover. Empty if the outcome is `HAPPENS` or `CANNOT_HAPPEN`."""
     remedies: tuple[Remedy, ...] = ()
     """Verified configuration changes that prevent the problem. `check` itself leaves this empty."""
 

@@ -1,4 +1,4 @@
-"""Scenarios: sequences of events, with the state of the cluster after each. The API calls them stories.
+"""A scenario is a sequence of events, with the cluster's state after each event. The API calls it a story.
 
 We replay every counterexample from the search in the full model, without caching or symmetry reduction, and
 require the same result. That way, a bug in the search can't make us report a problem that doesn't exist.
@@ -23,7 +23,7 @@ from .states import State
 MESSAGE_ORDER_NOTE: Final = "this depends on which member of a new ring sends its state first"
 
 _EVENT_INTERVAL: Final = 0.001
-"""Seconds between replayed events; short enough that no last_man_standing window expires."""
+"""Seconds between replayed events. This is too short for a last_man_standing window to expire."""
 
 _MAX_REPLAY_ATTEMPTS: Final = 1000
 """The maximum number of steps that `replay` tries while backtracking."""
@@ -76,7 +76,7 @@ class SearchDisagreesError(AssertionError):
 
 
 def story_from_path(config: ClusterConfig, path: Iterable[tuple[Event | None, State]]) -> Story:
-    """Convert a path of the search into a scenario."""
+    """Convert a path that the search found into a scenario."""
     steps = []
     for event, state in path:
         sides = [
@@ -118,8 +118,8 @@ def replay(config: ClusterConfig, story: Story) -> Iterator[tuple[StoryStep, Clu
     Raises:
         SearchDisagreesError: If no order reproduces the scenario.
     """
-    # A depth-first search. `path` holds the cluster after each reproduced step, and `alternatives` holds
-    # the untried message orders for each of those steps and the next one.
+    # This is a depth-first search. `path` holds the cluster after each step that we've reproduced so far.
+    # `alternatives` holds the message orders that we haven't tried yet, for those steps and the next one.
     path: list[Cluster] = []
     alternatives = [_possible_results(Cluster(config), story[0])]
     furthest = 0
@@ -190,7 +190,7 @@ def _quorate_nodes(cluster: Cluster) -> frozenset[int]:
 
 
 def _possible_results(cluster: Cluster, step: StoryStep) -> Iterator[Cluster]:
-    """Apply a step to a copy of the cluster for each message order, starting with the usual order."""
+    """For each message order, yield a copy of the cluster after `step`. The usual order comes first."""
     rings = [side.members for side in step.sides]
     first_senders = []
     for members in rings:

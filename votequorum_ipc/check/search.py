@@ -28,7 +28,7 @@ _PROGRESS_INTERVAL: Final = 0.2
 """Seconds between progress reports."""
 
 _FAULT_COST: Final = 1 << 32
-"""The cost of a fault. An event costs 1, so a path's cost encodes both counts."""
+"""The cost of a fault. An event costs only 1, so we can recover both counts from a path's total cost."""
 
 # Once we have a counterexample for one property, we limit the effort that we spend on the others. We stop
 # after expanding _EXTRA_STATES + _EXTRA_FACTOR * N states, where N is the number of states that it took to
@@ -86,7 +86,7 @@ class Progress:
 
 @dataclass(slots=True, eq=False)
 class Visit:
-    """A state and the last step of the cheapest known path to it."""
+    """A state that the search has reached, and the last step of the cheapest known path to that state."""
 
     state: State
     number: int
@@ -157,7 +157,7 @@ class Search:
 
     @property
     def settled_faults(self) -> int | None:
-        """The number of faults that a partial search has covered completely. See `Effort.faults`."""
+        """A partial search has covered every scenario with up to this many faults. See `Effort.faults`."""
         if self.stopped in (Stopped.COMPLETE, Stopped.SETTLED):
             return None
         if self.stopped is Stopped.FAULTS:

@@ -1,4 +1,4 @@
-"""The effective settings of a corosync.conf, and how a running cluster can apply a change to each.
+"""Compute a corosync.conf's effective settings, and work out how a running cluster can change each setting.
 
 We compare files by their effective settings. That way, a line doesn't count as a difference if it only spells
 out a default, or if it has no effect in its file.
@@ -162,7 +162,7 @@ def effective_settings(conf: CorosyncConf) -> Settings:
 def differing_keys(confs: Sequence[CorosyncConf]) -> list[str]:
     """Return the sorted keys whose effective values differ between the files.
 
-    The settings of a link are compared only among the files that have this link.
+    When we compare a link's settings, we ignore any files that don't have that link.
     """
     files = [(effective_settings(conf), link_numbers(conf.cluster)) for conf in confs]
     all_keys = {key for settings, _ in files for key in settings}
@@ -194,7 +194,7 @@ def canonical_address(address: str) -> str:
 
 
 def _has_one_address_family(confs: Sequence[CorosyncConf]) -> bool:
-    """Return whether all addresses are numeric and of one family, in which case ip_version has no effect."""
+    """Return whether the addresses are all IPv4 or all IPv6 literals. If so, ip_version has no effect."""
     versions = set()
     for conf in confs:
         for node in conf.cluster.nodes:
@@ -217,7 +217,7 @@ def _resolve_transport(settings: Settings) -> None:
     settings.setdefault("totem.ip_version", "ipv4" if transport == "udp" else "ipv6-4")
     _set_default_if_zero(settings, "totem.netmtu", 65536 if transport == "knet" else 1500)
     if transport == "knet":
-        # This only affects generated node ids, which knet does not allow.
+        # This option only affects automatically generated node ids, and knet doesn't allow those.
         settings["totem.clear_node_high_bit"] = "no"
     # corosync 3 takes the node id from the node list.
     settings.pop("totem.nodeid", None)

@@ -18,16 +18,16 @@ from ..cluster import TieBreaker
 from .partitions import Partition, PartitionCache
 
 _MAX_UNREDUCED_NODES: Final = 4
-"""The largest cluster that is searched without symmetry reduction when message order matters."""
+"""If message order matters, we disable symmetry reduction for clusters with up to this many nodes."""
 
 _MAX_UNREDUCED_NODES_WITH_TIE_BREAKER: Final = 6
-"""The corresponding limit if ties are broken by the lowest or highest node id.
+"""If ties are broken by the lowest or highest node id, we disable symmetry reduction up to this many nodes.
 
 Any node can become the tie breaker in such a cluster, depending on which other nodes are present.
 """
 
 Identity = tuple[tuple[object, ...], bool]
-"""A hashable value that is equal for equivalent states."""
+"""A hashable key for a state. Equivalent states have the same key."""
 
 
 class State(NamedTuple):
@@ -68,13 +68,13 @@ class Symmetry:
         self._shape_cache: dict[Partition, int] = {}
 
     def identity(self, state: State) -> Identity:
-        """Return a value that is equal for all equivalent states."""
+        """Return a hashable key for `state`. Equivalent states get the same key."""
         if self.is_trivial:
             return state
         return tuple(sorted(map(self.shape, state.parts))), state.device_works
 
     def shape(self, partition: Partition) -> int:
-        """Return a number that is equal for all equivalent partitions."""
+        """Return the partition's shape as a number. Equivalent partitions have the same shape."""
         if partition not in self._shape_cache:
             signatures = tuple(sorted(self._signatures(partition)))
             number = self._shape_numbers.setdefault(signatures, len(self._shape_numbers))
@@ -114,7 +114,7 @@ class Symmetry:
 def _classify_nodes(
     partitions: PartitionCache, special_nodes: set[int], enabled: bool
 ) -> dict[int, tuple[int, int]]:
-    """Map each node id to a value that is equal for interchangeable nodes."""
+    """Map each node id to its class. Interchangeable nodes have the same class."""
     config = partitions.config
     rules = partitions.rules
     unique = special_nodes.union(rules.tie_breaker_nodes)

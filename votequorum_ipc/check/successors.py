@@ -4,9 +4,9 @@ Most events regroup the running nodes. `_Transitions` looks up the result of eac
 `PartitionCache`, applies the quorum device's vote and renumbers the timers. `Successors` has one generator
 per kind of event. If several nodes are interchangeable, we only try the one with the lowest id.
 
-Small clusters are regrouped in every possible way (`Reach.ANY_NETWORK`), which also covers the failure of a
-single link. If B can reach both A and C but A cannot reach C, the membership protocol forms one ring after
-another, and B moves between them without ever being alone.
+For a small cluster, we try every possible regrouping (`Reach.ANY_NETWORK`). That also covers the failure of a
+single link: if B can reach both A and C but A cannot reach C, the membership protocol keeps forming new
+rings. B moves back and forth between A and C without ever being alone.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from .partitions import Partition, PartitionCache, poll_devices, set_expected
 from .states import State, Symmetry
 
 MAX_SMALL_CLUSTER: Final = 6
-"""The largest cluster in which every network change and every combination of crashes is considered."""
+"""If a cluster has at most this many nodes, we try every network change and every combination of crashes."""
 
 _MAX_SIMULTANEOUS_CRASHES: Final = 2
-"""Above `MAX_SMALL_CLUSTER` nodes, we only let this many nodes of a partition crash simultaneously."""
+"""In clusters larger than `MAX_SMALL_CLUSTER`, at most this many nodes of a partition crash together."""
 
 _MAX_NODES_WITH_ORDERED_WINDOWS: Final = 4
 """If a cluster has more nodes than this, we assume that all last_man_standing windows expire together."""
@@ -156,7 +156,7 @@ class Successors:
                 joined = normalize([*groups[:index], (*group, nodeid), *groups[index + 1 :]])
                 for after in current.regroup(joined):
                     yield Move(after, 0, events.Start(nodeid, group))
-            # If all running nodes are connected, it takes a network fault for the new node to be alone.
+            # If all running nodes are connected, the new node can only be alone because of a network fault.
             faults = 1 if len(groups) == 1 else 0
             for after in current.regroup(normalize([*groups, (nodeid,)])):
                 yield Move(after, faults, events.Start(nodeid, ()))
@@ -271,7 +271,7 @@ class _Transitions:
     def regroup_with_vote(
         self, groups: Groups, voted_for: frozenset[int] | None, device_works: bool
     ) -> Iterator[State]:
-        """Like `regroup`, but for one particular choice of the device."""
+        """Like `regroup`, but assume that the device votes for the nodes in `voted_for`."""
         alternatives = [self._possible_partitions(group, voted_for) for group in groups]
         for partitions in product(*alternatives):
             yield self.new_state(partitions, device_works)

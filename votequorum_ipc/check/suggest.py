@@ -2,8 +2,8 @@
 
 The candidates are the usual choices: plain majority voting, two_node, a quorum device, or additional nodes. A
 candidate qualifies if it keeps quorum in each of the requested failures, both when the nodes crash and when
-they are isolated. It then goes through the full check. Suggestions are ranked by their remaining problems
-first and by cost second.
+they are isolated. We then run the full check on each candidate that qualifies. We rank the suggestions by
+how many problems they still have, and then by cost.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class Suggestion:
     def without_device(self) -> int | None:
         """The number of node failures tolerated while the device is down.
 
-        None if there is no device, and -1 if the device's failure alone causes loss of quorum.
+        None if there is no device. -1 if the cluster loses quorum as soon as the device fails.
         """
         if self.device is None:
             return None

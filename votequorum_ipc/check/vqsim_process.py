@@ -4,9 +4,8 @@ With `-n`, vqsim prints each node's quorum decisions as they happen. It does not
 finished, so we wait until its output has been quiet for a while before we send the next command.
 
 In corosync 3.1.7, vqsim's `-c` option rejects every path. We therefore bind-mount the configuration over
-/etc/corosync in a private mount namespace. We also mount an empty state directory for expected votes
-tracking.
-`stdbuf` makes vqsim's output line-buffered.
+/etc/corosync in a private mount namespace. We also mount an empty state directory, where
+expected_votes_tracking can store its file. We use `stdbuf` to make vqsim's output line-buffered.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from ..cluster.options import quorum_lines
 from .vqsim_script import delay_after
 
 _EXIT_TIMEOUT: Final = 10.0
-"""Seconds to wait for vqsim to exit. Killing it can leave a zombie process behind."""
+"""Seconds to wait for vqsim to exit. We prefer not to kill it, because that can leave a zombie behind."""
 
 _START_SCRIPT: Final = (
     'mount --bind "$1" /etc/corosync && mount -t tmpfs tmpfs /var/lib/corosync && '
@@ -49,7 +48,7 @@ def why_unavailable() -> str:
 
 def vqsim_command(config: ClusterConfig, directory: Path) -> list[str]:
     """Write a corosync.conf to `directory`, and return the command that starts vqsim with it."""
-    # The nodes have no addresses, which keeps vqsim from starting them automatically.
+    # We leave out the nodes' addresses, because otherwise vqsim would start the nodes automatically.
     lines = ["totem {", "version: 2", "}", "logging {", "to_syslog: no", "}", "nodelist {"]
     for node in config.nodes:
         lines += ["node {", f"nodeid: {node.nodeid}", f"quorum_votes: {node.votes}", "}"]
@@ -79,7 +78,7 @@ def run_vqsim(config: ClusterConfig, commands: Iterable[str], idle_time: float) 
                     _wait_until_idle(log, idle_time)
                 vqsim.communicate(b"exit\n", _EXIT_TIMEOUT)
             except (BrokenPipeError, subprocess.TimeoutExpired):
-                pass  # The caller reports the output, which contains the cause.
+                pass  # vqsim's output explains what went wrong, and the caller will print it.
             finally:
                 vqsim.kill()
         return log.read_text(errors="replace")

@@ -17,7 +17,8 @@ from .events import Window
 from .partitions import Side
 from .scenario import Story, StoryStep
 
-# vqsim's timers run in real time. These timeouts are longer than a step, but short enough to wait for.
+# vqsim's timers run in real time, so we use short timeouts. They must still be long enough that they don't
+# expire in the middle of a step.
 _WINDOW_MS: Final = 600
 _DEVICE_TIMEOUT_MS: Final = 300
 _DEVICE_SYNC_TIMEOUT_MS: Final = 400
@@ -123,5 +124,5 @@ class _Translator:
         return f"split {partition}:{','.join(map(str, nodeids))}"
 
     def _unused_partition(self) -> int:
-        """Return the number after the highest partition in use. vqsim supports 16 partitions."""
+        """Return the highest partition number in use, plus one. vqsim supports 16 partitions."""
         return max(self._partition_of.values(), default=-1) + 1

@@ -53,7 +53,7 @@ def _prepare_standard_streams() -> None:
 
 
 def _abort(reason: str) -> NoReturn:
-    """Print an error and exit. For `health`, follow the conventions of a monitoring plugin."""
+    """Print an error and exit. If the subcommand is `health`, report UNKNOWN like a monitoring plugin."""
     message = f"votequorum-ipc: {reason}"
     print(message, file=sys.stderr)
     if sys.argv[1:2] == ["health"]:

@@ -49,7 +49,7 @@ TYPE_NAMES: Final = {
     "str": ValueType.STRING,
     "bin": ValueType.BINARY,
 }
-"""The type names of corosync-cmapctl."""
+"""The type names that corosync-cmapctl uses."""
 
 _NAME_OF_TYPE: Final = {kind: name for name, kind in TYPE_NAMES.items()}
 
@@ -70,7 +70,7 @@ LIVE_PREFIXES: Final = (
 """Changing a key with one of these prefixes immediately affects corosync or its tools."""
 
 _EVENT_NAMES: Final = {TrackType.ADD: "create", TrackType.DELETE: "delete", TrackType.MODIFY: "modify"}
-"""The event names of corosync-cmapctl."""
+"""The event names that corosync-cmapctl prints."""
 
 map_option: Final = click.option(
     "-m",
@@ -184,7 +184,7 @@ def set_key(key: str, kind: str, text: str, yes: bool, target: _Target) -> None:
     """Set KEY to VALUE, creating the key if necessary.
 
     TYPE is i8, u8, i16, u16, i32, u32, i64, u64, flt, dbl, str or bin. For bin, VALUE is a file name, or -
-    for standard input. Prompts for confirmation if the key affects the running corosync.
+    for standard input. If the change would affect the running corosync, you are asked to confirm it.
     """
     type_ = TYPE_NAMES[kind]
     value = _parse_value(type_, text)
@@ -221,8 +221,8 @@ def _parse_value(kind: ValueType, text: str) -> Value:
 def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, target: _Target) -> None:
     """Delete keys.
 
-    Prompts for confirmation if a key affects the running corosync. Exits with status 1 if a key does not
-    exist.
+    If the change would affect the running corosync, you are asked to confirm it. Exits with status 1 if a key
+    does not exist.
     """
 
     async def expand_prefixes(cmap: Cmap) -> list[str]:

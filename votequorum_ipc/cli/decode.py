@@ -130,7 +130,7 @@ def _explain_all(services: Sequence[str], sequences: Sequence[Pasted]) -> Iterat
 
 
 def _interpretations(services: Sequence[str], message: bytes, from_server: bool | None) -> list[str]:
-    """Return an annotated dump for each service and direction in which `message` is valid.
+    """Try each service and direction, and return an annotated dump for every one that fits `message`.
 
     Raises:
         MessageError: If the message is not valid for any of the services.

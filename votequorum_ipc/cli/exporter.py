@@ -60,13 +60,13 @@ _EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False)
     type=_FILE,
     help="Write the metrics to FILE for node_exporter, instead of serving them.",
 )
-@seconds_option("--interval", 15.0, "Interval between writes of FILE.", minimum=1)
+@seconds_option("--interval", 15.0, "How often to write the --textfile.", minimum=1)
 @click.option(
     "--once",
     is_flag=True,
     help="Print the metrics (or write FILE) once. Exit with status 1 if quorum is unknown.",
 )
-@seconds_option("--timeout", ANSWER_SECONDS, "Maximum time that a scrape waits for corosync.")
+@seconds_option("--timeout", ANSWER_SECONDS, "How long each scrape waits for corosync to respond.")
 @click.option(
     "--ring-id",
     is_flag=True,

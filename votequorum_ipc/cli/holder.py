@@ -47,7 +47,7 @@ def command(context: click.Context, name: str, timeout: float, as_json: bool, ad
 
 
 async def _find_holder(group: LockGroup) -> int:
-    """Join the group as a passive member, and return the id of the node that reports holding the lock.
+    """Join the group without claiming the lock, and return the lock holder's node id.
 
     Raises:
         NotExist: This node has no quorum, or no node reports holding the lock.

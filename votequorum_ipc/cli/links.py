@@ -51,7 +51,7 @@ def command(context: click.Context, timeout: float, as_json: bool, address: str 
 
 
 async def _read_links(address: str | None, timeout: float) -> tuple[ClusterStatus, Sequence[Link]]:
-    """Return the cluster status and the links that were read together with it.
+    """Query corosync once, and return the cluster status and this node's links.
 
     Raises:
         CsError: If the state of the links is unknown.

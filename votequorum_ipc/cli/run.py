@@ -28,7 +28,7 @@ from .common import address_option, print_error, printable, seconds_option
 from .common.output import LossyOutput
 
 EXIT_RUN_FAILED: Final = 125
-"""The exit code for a failure of `run` itself, as in env(1)."""
+"""The exit status if `run` itself fails. env(1) uses the same value."""
 
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
@@ -59,8 +59,8 @@ def command(
     """Run a command only while this node is quorate.
 
     When quorum is lost, COMMAND and all its children are terminated. COMMAND is restarted when quorum
-    returns. If quorum is unknown, for example while corosync restarts, COMMAND keeps running, but for no
-    longer than a normal failover takes. With --lock, COMMAND runs on only one node at a time.
+    returns. If quorum is unknown, for example while corosync restarts, COMMAND keeps running, but only for as
+    long as a normal failover would take. With --lock, COMMAND runs on only one node at a time.
 
     COMMAND is also terminated if 'run' itself is killed or hangs. If COMMAND exits on its own, so does 'run'.
 
@@ -137,7 +137,10 @@ class _Runner:
                 await run_permitted(self._permit, self._command.run, self._command.set_deadline, self._report)
 
     async def _handle_signals(self, signals: AsyncIterator[int], main_scope: trio.CancelScope) -> None:
-        """Shut down on SIGTERM. Forward other signals to the command, or act on them if it is not running."""
+        """Shut down on SIGTERM, and forward other signals to the command.
+
+        If the command isn't running, we also shut down on other signals that normally mean "exit".
+        """
         async for signum in signals:
             if self._command.running and signum != signal.SIGTERM:
                 self._command.send_signal(signal.Signals(signum))
@@ -163,7 +166,7 @@ class _Runner:
     def _release_in_supervisor(self) -> None:
         """Notify the other nodes that the command has stopped.
 
-        The supervisor process calls this if `run` has died or hangs.
+        The supervisor process calls this if `run` has died or is hung.
         """
 
         async def release() -> None:

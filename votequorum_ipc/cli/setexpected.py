@@ -35,7 +35,7 @@ def command(expected_votes: int, timeout: float, as_json: bool, address: str | N
 def _explain_rejection(expected_votes: int, present: int) -> str:
     """Explain why votequorum rejected `expected_votes`, and which values it would accept.
 
-    The rules are those of `message_handler_req_lib_votequorum_setexpected` in exec/votequorum.c.
+    These rules come from `message_handler_req_lib_votequorum_setexpected` in exec/votequorum.c.
     """
     votes = pluralize(present, "vote")
     if expected_votes < present:

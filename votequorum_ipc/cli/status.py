@@ -35,13 +35,13 @@ from .common.tables import status_text
 
 QUORATE: Final = 0
 NOT_QUORATE: Final = 2
-"""Exit statuses, as in corosync-quorumtool."""
+"""corosync-quorumtool uses the same exit statuses."""
 
 _LINK_SHARE: Final = 0.2
-"""Fraction of the timeout to spend on link status, so that a slow query cannot hold up the quorum state."""
+"""The fraction of the timeout that the link query may use, so that it can't delay the rest of the output."""
 
 _DECISION_SHARE: Final = 0.5
-"""Fraction of the timeout to wait for a pending quorum decision."""
+"""If a quorum decision is pending, we wait for it for at most this fraction of the timeout."""
 
 _RESOLVE_TIMEOUT: Final = 1.0
 """Total timeout for reverse DNS lookups, in seconds."""
@@ -107,7 +107,7 @@ def exit_code(status: ClusterStatus) -> int:
 def _read_status(
     address: str | None, timeout: float | None, *, as_json: bool
 ) -> tuple[ClusterStatus, Overview]:
-    """Query corosync. If the vote of a quorum device is pending, wait for it and query again."""
+    """Query corosync. If a quorum device hasn't voted yet, wait for its vote and query again."""
 
     def query(seconds: float, decision_timeout: float) -> tuple[ClusterStatus, Overview]:
         decision_timeout = min(decision_timeout, _DECISION_SHARE * seconds)

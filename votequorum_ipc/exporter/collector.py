@@ -31,7 +31,7 @@ class CorosyncCollector(Collector):
         self._ring_id = ring_id
 
     def describe(self) -> Iterable[Family]:
-        """Return no families. Without this method, a registry may call `collect` on registration."""
+        """Return an empty list. Without this method, a registry might call `collect` when we register."""
         return []
 
     def collect(self) -> Iterable[Family]:
@@ -51,7 +51,7 @@ class CorosyncCollector(Collector):
         return [family for family in families.values() if family.samples]
 
     def _filter_labels(self, metric: str, labels: Labels) -> Labels:
-        """Remove the ring ID from a metric's label names or values, unless it was requested."""
+        """Remove the ring ID from a metric's label names or values, unless `ring_id` is enabled."""
         if metric == "corosync_rings" and not self._ring_id:
             return labels[1:]
         return labels

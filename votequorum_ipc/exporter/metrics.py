@@ -3,8 +3,8 @@
 If a value is unknown, we export no sample for it. For example, `quorate` is 0 if the node has no quorum. If
 quorum is unknown, `quorate` is absent and `ha_cluster_scrape_success` is 0.
 
-Labels hold only stable IDs and names. Anything that changes with the membership or on a reload is exported as
-a value instead. Five metric names come from the corosync collector of ha_cluster_exporter.
+We only put stable IDs and names in labels. If something can change with the membership or on a reload, we
+export it as a value instead. Five of the metric names come from ha_cluster_exporter's corosync collector.
 """
 
 from __future__ import annotations

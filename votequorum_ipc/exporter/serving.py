@@ -26,13 +26,13 @@ from .certificates import Certificates
 from .collector import CorosyncCollector
 
 IDLE_POLL_INTERVAL: Final = 120.0
-"""Maximum number of seconds between two queries."""
+"""Query corosync at least this often, in seconds, even if there are no scrapes."""
 
 CLIENT_TIMEOUT: Final = 5.0
-"""Seconds allowed for receiving a request, and again for sending the response."""
+"""How long a client has to send its request, in seconds. It gets the same time to read the response."""
 
 MAX_CLIENTS: Final = 32
-"""Maximum number of concurrent connections. When it is exceeded, the oldest connection is closed."""
+"""Maximum number of concurrent connections. If another client connects, we close the oldest connection."""
 
 _MAX_REQUEST_SIZE: Final = 65536
 
@@ -45,7 +45,7 @@ class Poller:
     Args:
         observer: The source of the data.
         ring_id: See `CorosyncCollector`.
-        warn: Called with a message when quorum becomes unknown, or is unknown for a new reason.
+        warn: Called with a message when quorum becomes unknown, and again if the reason changes.
     """
 
     def __init__(
@@ -174,7 +174,7 @@ async def _receive_request(client: trio.abc.Stream) -> bytes:
 
 
 class _MemorySocket:
-    """An in-memory socket from which `http.server` reads one request, and to which it writes the response."""
+    """A fake socket that passes one request to `http.server` and collects the response in memory."""
 
     def __init__(self, request: bytes) -> None:
         self._request = request

@@ -1,7 +1,7 @@
 """The textual application, which holds the latest responses, the timeline and the user's selections.
 
-The whole screen is redrawn every second and on every update, so a stale view disappears even if nothing else
-happens.
+We redraw the whole screen on every update, and also once per second. That way, we stop showing a stale view
+even if no updates arrive.
 """
 
 from __future__ import annotations
@@ -33,19 +33,19 @@ from .saving import save
 from .timeline import Timeline
 
 SPANS: Final = (900.0, 3600.0, 4 * 3600.0, 24 * 3600.0)
-"""The selectable time spans of the history bar, in seconds."""
+"""The time spans that the user can choose for the history bar, in seconds."""
 
 _KEYS: Final = "q Quit   Up/Down Node   PgUp/PgDn Timeline   t Time span   s Save timeline"
 
 _MIN_HEIGHT_FOR_LEGEND: Final = 30
 
 _MIN_WIDTH: Final = 20
-"""Panes are laid out for at least this many columns, and truncated on narrower terminals."""
+"""If the terminal is narrower than this, we lay the panes out at this width and then truncate them."""
 
 
 @dataclass
 class ScreenClock:
-    """The clocks that the screen uses: wall-clock time for display, and elapsed time for the age of views."""
+    """The screen's clocks. We display `time_of_day`, and use `elapsed` to measure how old a view is."""
 
     time_of_day: Callable[[], float] = time.time
     elapsed: Callable[[], float] = boottime
@@ -129,7 +129,7 @@ class LiveApp(App[None]):
         self._view: QuorumView | None = None
         self._links: Sequence[Link] | None = None
         self._last_status: ClusterStatus | None = None
-        """The last known status, which supplies node names while quorum is unknown."""
+        """The last known status. We take the node names from here while quorum is unknown."""
         self._selected: int | None = None
         self._offset = 0
         self._span = SPANS[1]
@@ -147,7 +147,7 @@ class LiveApp(App[None]):
                     async with asyncio.timeout(self.poll_interval):
                         view = await anext(observer.watcher)
                 except TimeoutError:
-                    # Poll as well, because some changes send no notification and the view would go stale.
+                    # Some changes don't trigger a notification, so we also poll to keep the view fresh.
                     view = await observer.watcher.current()
                 self.update_view(view)
 
@@ -272,7 +272,7 @@ class LiveApp(App[None]):
 def run_on_terminal(app: LiveApp) -> int:
     """Run the application until the user quits, and return the exit status.
 
-    textual restores the terminal only on a regular exit, so SIGTERM is handled like the quit key.
+    textual only restores the terminal if it exits normally, so we treat SIGTERM like the quit key.
     """
 
     async def run() -> None:

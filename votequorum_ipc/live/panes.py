@@ -56,7 +56,7 @@ _LATE_AFTER: Final = 2 * POLL_INTERVAL + 0.5
 """If the view is older than this many seconds, the heading shows its age."""
 
 _MIN_COUNTS_WIDTH: Final = 20
-"""Columns reserved for the vote counts, so that the bar keeps its length when they change."""
+"""We reserve this many columns for the vote counts, so that the bar isn't resized when the counts change."""
 
 _COLUMN_WIDTHS: Final = {"node": 24, "state": 10, "votes": 7, "device": 16}
 
@@ -83,7 +83,7 @@ def heading(view: QuorumView, age: float, since: float | None, now: float, width
 
 
 def votes_bar(status: ClusterStatus | None, width: int) -> Text:
-    """Render the votes present as a bar, with a mark at the quorum threshold."""
+    """Render the current votes as a bar, with a mark at the quorum threshold."""
     label = "Votes   "
     mark = "│"
     gap = "  "
@@ -104,7 +104,7 @@ def votes_bar(status: ClusterStatus | None, width: int) -> Text:
 
 
 def _bar_lengths(info: NodeInfo, length: int) -> tuple[int, int, int]:
-    """Return the position of the threshold, the filled length, and the device's share of that length.
+    """Return the threshold's position, the number of filled cells, and how many of those are the device's.
 
     Regardless of rounding, the bar reaches the threshold if and only if there are enough votes.
     """

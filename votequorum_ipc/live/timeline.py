@@ -1,7 +1,7 @@
 """A bounded history of changes and quorum states.
 
 If corosync stops responding, we record an UNKNOWN period. The period starts at the last successful query, so
-the timeline never shows the previous state as lasting through the gap.
+the timeline never claims that the previous state continued while we weren't getting responses.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from ..node.notices import Notice, NoticeTracker, Severity, notice
 from ..types import Link, Lost, QuorumChanged, QuorumState, QuorumView, SchedulingMiss
 
 MAX_LINES: Final = 1_000
-"""Maximum number of lines, and of periods, in a timeline."""
+"""A timeline keeps at most this many lines and this many periods."""
 
 _WORST_FIRST: Final = (QuorumState.NOT_QUORATE, QuorumState.UNKNOWN, QuorumState.QUORATE)
 
@@ -49,7 +49,7 @@ class Timeline:
         """Record the changes and the state of a view."""
         for line in self._tracker.of_view(view):
             self._add(line, at)
-        # Keep outages visible even if they began and ended between two views.
+        # An outage may have begun and ended since the previous view. Record it anyway, so that it shows up.
         for change in view.changes:
             if isinstance(change, Lost):
                 self._enter(QuorumState.UNKNOWN, at)

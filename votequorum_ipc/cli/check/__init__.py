@@ -50,7 +50,7 @@ from .usage import validate_options, validate_property_names
     type=parse_release,
     metavar="VERSION",
     default="3.1.7",
-    help="The corosync version whose parser to follow, such as 3.1.10 or main. Default: 3.1.7.",
+    help="Parse the files as this corosync version would, such as 3.1.10 or main. Default: 3.1.7.",
 )
 @click.option(
     "--operator", is_flag=True, help="Assume that an operator may set expected votes and cancel wait_for_all."
@@ -75,7 +75,7 @@ from .usage import validate_options, validate_property_names
     type=click.IntRange(1, 256),
     metavar="N",
     default=1,
-    help="Number of processes that search for remedies. Default: 1.",
+    help="How many processes to use when searching for remedies. Default: 1.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @click.option(

@@ -1,4 +1,4 @@
-"""`check --together`: compare the files of one cluster's nodes."""
+"""`check --together`: check that all nodes of a cluster have consistent configuration files."""
 
 from __future__ import annotations
 

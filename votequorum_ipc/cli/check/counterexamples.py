@@ -62,8 +62,8 @@ def confirm(config: ClusterConfig, name: str, story: Story) -> bool:
     """Run a counterexample in corosync-vqsim and print the result.
 
     Returns:
-        False if vqsim contradicts the model, and True otherwise. We only count it as a contradiction if every
-        attempt has the same unexpected result and the counterexample does not depend on message order.
+        False if vqsim contradicts the model, and True otherwise. An unexpected result only counts as a
+        contradiction if we get it on every attempt, and the counterexample doesn't depend on message order.
     """
     if reason := why_unavailable():
         click.echo(f"{name}: not confirmed: {reason}", err=True)

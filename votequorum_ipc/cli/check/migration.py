@@ -54,7 +54,7 @@ def report_migration(old_file: Path, options: Options) -> int:
 
 
 def _exit_status(plan: Plan, old: Report, new: Report, accepted: Collection[str]) -> tuple[int, str]:
-    """Return the exit status and the reason for it. Problems that the old file already had don't count."""
+    """Return the exit status and the reason for it. Ignore problems that the old file already had."""
     for number, step in enumerate(plan.steps, 1):
         if not step.is_quorate:
             return EXIT_PROBLEM, f"the cluster loses quorum in step {number}"

@@ -1,4 +1,4 @@
-"""The options of `check`: their values, their parsers, and the sections of `--help`."""
+"""Parse and store the options of `check`, and group them into sections for `--help`."""
 
 from __future__ import annotations
 
@@ -33,8 +33,10 @@ class Down(NamedTuple):
     """The value of one `--down` option.
 
     Attributes:
-        component: "node", "site", "link" or "device"; None for all nodes and the device.
-        number: The node id, site number or link number; None for all components of this kind.
+        component: "node", "site", "link" or "device". If None, the value applies to every node and to the
+            quorum device.
+        number: The node id, site number or link number. If None, the value applies to every component of
+            this kind.
         probability: The probability that the component is down.
     """
 

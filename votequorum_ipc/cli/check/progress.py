@@ -20,7 +20,7 @@ def show_status(text: str) -> None:
 
 
 class ProgressPrinter:
-    """A progress callback that updates the status line and prints each finding as soon as it is made."""
+    """A progress callback that updates the status line and prints each finding immediately."""
 
     def __init__(self) -> None:
         self._printed: set[str] = set()

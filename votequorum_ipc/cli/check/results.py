@@ -49,12 +49,12 @@ class Result:
 
     @property
     def not_checked(self) -> list[str]:
-        """Factors that affect this particular cluster but are outside the model."""
+        """Anything that affects this particular cluster, but that the model doesn't cover."""
         conf = self.source.conf
         return [*conf.not_looked_at, *unchecked_device_settings(conf.cluster)]
 
     def closing_sections(self) -> dict[str, list[str]]:
-        """Return the lists at the end of the text and HTML reports, by heading."""
+        """Return the sections that go at the end of a report, as a mapping from heading to lines."""
         sections = {}
         if before_upgrade := self.source.conf.before_upgrade:
             sections["Before upgrading beyond corosync 3.1.10"] = [before_upgrade]

@@ -46,7 +46,8 @@ def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[st
     if status.info is None:
         return
 
-    # Work out the range that expected votes stay within unless an operator changes them.
+    # Work out which values expected votes can have in normal operation. If the current value is outside
+    # that range, an operator must have changed it.
     rules = effective_rules(config)
     minimum = rules.initial_expected_votes(0)
     configured_total = sum(configured_votes.values()) + (rules.device_votes or 0)

@@ -20,7 +20,7 @@ from .text import print_exit_reason
 
 
 def report_suggestions(options: Options) -> int:
-    """Print the suggestions and return the exit status of the best one."""
+    """Print the suggestions, and return an exit status that reflects the best suggestion."""
     try:
         requirement = Requirement(Goal(str(options.suggest)), _nodeids(options), options.sites)
         found = suggestions(requirement, seconds=options.seconds, progress=_show_progress)

@@ -89,7 +89,7 @@ def _validate_inputs(options: Options) -> None:
 
 
 def _report_flags(options: Options) -> list[str]:
-    """Return the options on the command line that only apply to the regular report."""
+    """Return the options that the user passed and that only apply to the regular report."""
     flags = {
         "--down": options.down,
         "--html": options.html,

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from .long_running import run as run
     from .long_running import until_interrupted as until_interrupted
 else:
-    # These require trio, which one-shot commands do not load.
+    # Import these lazily. They require trio, and we don't want one-shot commands to have to load it.
     __getattr__, __dir__ = lazy_attributes(
         __name__, {"run": ".long_running", "until_interrupted": ".long_running"}
     )

@@ -1,4 +1,4 @@
-"""click groups that import subcommands lazily, suggest fixes for typos and exit with 64 on usage errors."""
+"""Our subclasses of `click.Group`, which add lazy imports, typo suggestions and exit status 64."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ def _usage_exit_status() -> Iterator[None]:
     try:
         yield
     except click.UsageError as error:
-        # Change only this instance, because other code in the process may rely on the class's default.
+        # Set this on the instance, because other code in the process may rely on the class's default.
         error.exit_code = os.EX_USAGE  # type: ignore[misc, unused-ignore]
         raise
 
 
 class CommandGroup(click.Group):
-    """A group that exits with status 64 on usage errors and suggests a command for a misspelled one."""
+    """A group that exits with status 64 on usage errors, and suggests corrections for mistyped commands."""
 
     def make_context(self, *args: Any, **kwargs: Any) -> click.Context:
         with _usage_exit_status():

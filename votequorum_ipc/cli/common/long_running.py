@@ -28,7 +28,7 @@ def run(main: Callable[[], Coroutine[Any, Any, T]], *, as_json: bool) -> T:
 
 
 async def until_interrupted(main: Callable[[], Awaitable[None]], *, hang_up: bool = False) -> None:
-    """Run `main` until it returns or a signal cancels it. Either case counts as success.
+    """Run `main` until it returns or a signal cancels it. In both cases, return normally.
 
     SIGINT and SIGTERM always cancel `main`. SIGHUP cancels it if the process has a controlling terminal.
     Otherwise SIGHUP is ignored, because for a daemon it conventionally means "reload".

@@ -18,7 +18,7 @@ DEFAULT_TIMEOUT: Final = 10.0
 """Default timeout of one-shot commands, in seconds."""
 
 MAX_VOTES: Final = 2**31 - 1
-"""Maximum number of votes, as in corosync-quorumtool. The daemon counts votes in an int."""
+"""The maximum number of votes. corosync-quorumtool has the same limit, because the daemon uses a C `int`."""
 
 
 class Seconds(click.FloatRange):

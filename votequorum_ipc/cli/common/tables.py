@@ -37,7 +37,7 @@ GroupMembers = Mapping[str, Iterable[Mapping[str, int]]]
 
 
 def status_text(overview: Overview, groups: GroupMembers | None = None) -> str:
-    """Return the output of `status`, which adds links and totem statistics to `corosync-quorumtool -s`.
+    """Return the output of `status`. It is like `corosync-quorumtool -s`, plus links and totem statistics.
 
     Args:
         overview: The state to show. `overview.reported` must not be None.
@@ -111,7 +111,7 @@ def _quorum_rows(status: ClusterStatus) -> Iterator[Row]:
     reason = why_not_quorate(status)
     if reason:
         yield "Reason:", printable(reason)
-    # Without quorum, the reason already names the missing nodes.
+    # If there is no quorum, the "Reason:" row already lists the missing nodes.
     if status.quorate and status.missing:
         missing_ids = [node.node_id for node in status.missing]
         yield "Missing:", printable(missing_label(missing_ids, status))

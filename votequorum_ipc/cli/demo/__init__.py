@@ -1,6 +1,7 @@
 """`votequorum-ipc demo`: a short tour of the library that needs neither corosync nor root.
 
-Each statement in `scenes` is printed and then executed as at the Python prompt, so the output is real.
+We print each statement in `scenes` and then execute it, just like the Python prompt does. All of the output
+is real.
 """
 
 from __future__ import annotations

@@ -15,9 +15,9 @@ class Scene:
     text: str
     statements: tuple[str, ...]
     heading: str = ""
-    """The title of the part that starts with this scene, if any."""
+    """If this scene starts a new section of the demo, the section's title."""
     show_votes_of: str = ""
-    """The name of the cluster whose votes are shown afterwards, if any."""
+    """If set, the name of a cluster. We show that cluster's votes after running the statements."""
 
 
 INTRODUCTION: Final = (

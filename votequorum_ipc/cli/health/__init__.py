@@ -22,10 +22,10 @@ from .verdict import judged as judged
 
 
 def _parse_threshold(argument: str) -> tuple[str, str]:
-    """Parse FIGURE=RANGE."""
+    """Parse METRIC=RANGE."""
     figure, _, text = argument.partition("=")
     if figure not in FIGURES:
-        raise click.BadParameter(f"unknown figure {figure!r}; choose from {', '.join(FIGURES)}")
+        raise click.BadParameter(f"unknown metric {figure!r}; choose from {', '.join(FIGURES)}")
     try:
         allows(text, 0)
     except ValueError as error:
@@ -34,7 +34,7 @@ def _parse_threshold(argument: str) -> tuple[str, str]:
 
 
 def _parse_warning_threshold(argument: str) -> tuple[str, str]:
-    """Parse FIGURE=RANGE, or FIGURE= to disable a default.
+    """Parse METRIC=RANGE. An empty RANGE disables the metric's default threshold.
 
     Only `--warning` accepts an empty range. `--critical` has no defaults to disable, so an empty range there
     must be a mistake, such as an unset shell variable.
@@ -72,19 +72,19 @@ def _exit_unknown(reason: str) -> NoReturn:
 @click.option(
     "-w",
     "--warning",
-    metavar="FIGURE=RANGE",
+    metavar="METRIC=RANGE",
     type=_parse_warning_threshold,
     multiple=True,
-    help="Report WARNING if FIGURE is outside RANGE, for example margin=2: or latency=20. An empty RANGE "
-    f"disables the default threshold. FIGURE is one of: {', '.join(FIGURES)}.",
+    help="Report WARNING if METRIC is outside RANGE, for example margin=2: or latency=20. An empty RANGE "
+    f"disables the default threshold. METRIC is one of: {', '.join(FIGURES)}.",
 )
 @click.option(
     "-c",
     "--critical",
-    metavar="FIGURE=RANGE",
+    metavar="METRIC=RANGE",
     type=_parse_threshold,
     multiple=True,
-    help="Report CRITICAL if FIGURE is outside RANGE.",
+    help="Report CRITICAL if METRIC is outside RANGE.",
 )
 @click.option(
     "--critical-if-down",
@@ -112,9 +112,9 @@ def command(
 ) -> None:
     """Report cluster health as a monitoring plugin.
 
-    The state is CRITICAL without quorum, and UNKNOWN if the quorum state cannot be determined. It is WARNING
-    if one more failure would lose quorum, a node is missing, a link is down, links and membership disagree,
-    the quorum device does not vote, or the configuration looks wrong.
+    The state is CRITICAL if there is no quorum, and UNKNOWN if the quorum state cannot be determined. It is
+    WARNING if one more failure would cause a loss of quorum, a node is missing, a link is down, the links
+    disagree with the membership, the quorum device is not voting, or the configuration looks wrong.
 
     Exit status: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.
     """

@@ -1,4 +1,4 @@
-"""The figures that `health` measures and compares with thresholds."""
+"""The metrics that `health` measures and compares with thresholds."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ FIGURES: Final[Mapping[str, str]] = {
     "token_losses": "",
     "configuration": "0",
 }
-"""The name of each figure and its default warning range. An empty range means no threshold."""
+"""The name of each metric and its default warning range. An empty range means no threshold."""
 
 UNITS: Final = {"latency": "ms", "token_losses": "c"}
 """Units in the performance data. "c" marks a counter."""
@@ -36,14 +36,14 @@ class Figure(NamedTuple):
 
 
 def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] = ()) -> Iterator[Figure]:
-    """Yield the figures that apply to this cluster.
+    """Yield the metrics that apply to this cluster.
 
     Args:
         overview: The links and statistics.
         status: The quorum state.
         off: Ids or names of nodes that are intentionally powered off.
     """
-    # An unset shell variable yields "", which must not match every unnamed node.
+    # If the user passes an unset shell variable, we get "". Drop it, or it would match every unnamed node.
     off = set(off) - {""}
     off_ids = {node.node_id for node in status.missing if node.name in off or str(node.node_id) in off}
     missing = [node.node_id for node in status.missing if node.node_id not in off_ids]
@@ -59,7 +59,7 @@ def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] =
 
 
 def _margin(status: ClusterStatus) -> Iterator[Figure]:
-    """Yield how many more failures the partition tolerates, if that is meaningful for this cluster."""
+    """Yield the number of further failures that the partition can survive, if that applies here."""
     margin = status.margin
     is_multi_node = len(status.configured) > 1
     if margin is None:

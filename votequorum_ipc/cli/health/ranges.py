@@ -1,7 +1,7 @@
 """Threshold ranges in the format of the Monitoring Plugins guidelines.
 
-A range describes the values that raise no alert: "10" means 0 to 10, "1:" at least 1, "~:5" at most 5, and
-"@2:4" everything except 2 to 4.
+A range describes the acceptable values, and any other value triggers an alert. "10" means 0 to 10, "1:" means
+at least 1, "~:5" means at most 5, and "@2:4" means everything except 2 to 4.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _RANGE: Final = re.compile(rf"(?P<inverted>@)?(?:(?P<start>~|{_NUMBER})?:)?(?P<e
 
 
 def allows(text: str, value: float) -> bool:
-    """Return whether `value` raises no alert under the range `text`.
+    """Return True if the range `text` accepts `value`, and False if `value` should trigger an alert.
 
     Raises:
         ValueError: If `text` is not a valid range.

@@ -1,4 +1,4 @@
-"""Turns figures and thresholds into a plugin state and its output."""
+"""Compares the metrics with their thresholds, and produces the plugin's state and output."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .figures import UNITS, Figure, figures_of
 from .ranges import allows
 
 Ranges = Mapping[str, str]
-"""Threshold ranges by figure name. An empty range means no threshold."""
+"""Threshold ranges by metric name. An empty range means no threshold."""
 
 
 class HealthState(enum.IntEnum):
@@ -31,10 +31,13 @@ class HealthState(enum.IntEnum):
 _BY_SEVERITY: Final = (HealthState.OK, HealthState.UNKNOWN, HealthState.WARNING, HealthState.CRITICAL)
 
 _ERRORS_WHILE_RUNNING: Final = (Access, Security, InvalidParam, TryAgain)
-"""These errors mean a wrong user or address, or a pending membership change, not that corosync is down."""
+"""Errors that don't mean that corosync is down.
+
+They occur if the user or the address is wrong, or if a membership change is pending.
+"""
 
 _COVERED_BY_QUORUM_LOSS: Final = frozenset({"margin", "missing", "device_votes"})
-"""If quorum is lost, we don't report these figures separately, because the headline already covers them."""
+"""If quorum is lost, we don't report these metrics separately, because the headline already covers them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +89,7 @@ def judged(
     """Evaluate the health of a cluster. The most severe problem determines the state.
 
     Args:
-        overview: The state of the cluster, or the error that prevented reading it.
+        overview: The state of the cluster, or the error that we got when we tried to read it.
         warning: The WARNING thresholds.
         critical: The CRITICAL thresholds.
         down: The state to report if corosync is not running or not responding.
@@ -127,7 +130,7 @@ def _without_status(overview: Overview, warning: Ranges, critical: Ranges, down:
 
 
 def _is_covered(figure: Figure, quorum_loss: str) -> bool:
-    """Return whether the message about the loss of quorum already explains this figure's problem."""
+    """Return whether the message about the loss of quorum already explains this metric's problem."""
     return figure.name in _COVERED_BY_QUORUM_LOSS or figure.problem in quorum_loss
 
 

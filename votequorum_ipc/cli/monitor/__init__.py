@@ -22,7 +22,7 @@ from .watching import Watching
 
 
 def _parse_kinds(text: str) -> frozenset[str]:
-    """Expand a comma-separated list of kinds into the names of their events."""
+    """Parse the comma-separated value of `--on`, and return the names of the events that it selects."""
     events: set[str] = set()
     for kind in text.split(","):
         if kind not in KINDS:
@@ -112,7 +112,7 @@ async def monitor(
     """Pass the state and every change to `show` and `hook`, until cancelled.
 
     Raises:
-        Access: If corosync refuses this user on the first connection.
+        Access: If corosync denies this user access the first time we connect.
         Security: If the first connection reaches a server that runs as an untrusted user.
     """
 
@@ -135,7 +135,7 @@ async def monitor(
 
 
 def notice_text(notice: Notice) -> str:
-    """Format a notice: one line with the local time for a change, or the `status` tables for a state."""
+    """Format a notice. A change becomes one timestamped line, and a full state becomes `status` tables."""
     if notice.overview is not None:
         return status_text(notice.overview) + "\n"
     now = time.strftime("%Y-%m-%d %H:%M:%S ")

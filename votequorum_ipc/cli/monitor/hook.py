@@ -95,7 +95,7 @@ class Hook:
                 await self._run_command(self._queue.popleft(), view)
 
     async def stop(self) -> None:
-        """Drop the backlog and run the command for the "stopped" event. Call this after cancelling `run`."""
+        """Drop any queued changes, and run the command for the "stopped" event. Cancel `run` first."""
         while self._queue:
             self._drop_oldest()
         change = notice("stopped", "monitor has stopped: quorum is no longer monitored")
@@ -110,7 +110,7 @@ class Hook:
         payload = _payload(change, view, self._dropped)
         self._dropped = 0
         try:
-            # Unlike a pipe, a file cannot block us if the command never reads it.
+            # We use a file, because writing to a pipe could block if the command never reads its stdin.
             with _open_anonymous_file() as stdin:
                 stdin.write(json_text(payload).encode() + b"\n")
                 stdin.seek(0)
@@ -128,7 +128,7 @@ class Hook:
 
 
 def _open_anonymous_file() -> IO[bytes]:
-    """Open a file without a name, preferably in memory so that it also works with a full disk."""
+    """Open an anonymous file. We prefer an in-memory file, because that works even if the disk is full."""
     try:
         return os.fdopen(os.memfd_create("votequorum-ipc-change"), "w+b")
     except (AttributeError, OSError):  # Python was built without memfd_create, or seccomp denies it.

@@ -1,7 +1,8 @@
 """Merges quorum changes and link changes into one sequence of notices for `monitor`.
 
 One task waits for quorum changes while another polls the links. The hook may query the current state from a
-third task. Only one task can use the watcher at a time, so such a query first interrupts the waiting task.
+third task. Only one task can use the watcher at a time, so the hook's query first interrupts the task that
+is waiting for quorum changes.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from ...node.watch import watch_quorum
 from ...types import QuorumState, QuorumType, QuorumView
 
 LINK_SECONDS: Final = 2.0
-"""Polling interval for links, in seconds. corosync sends no notifications about them."""
+"""How often to poll the links, in seconds. We have to poll because corosync doesn't report link changes."""
 
 _LINK_TIMEOUT: Final = 0.5
 """How long to wait for the link status before we send a status notice without it, in seconds."""
@@ -31,7 +32,7 @@ class Watching:
 
     Args:
         address: The daemon's address, or None for the local corosync.
-        timeout: Seconds without a response after which quorum is reported as unknown.
+        timeout: If corosync doesn't respond within this many seconds, we report quorum as unknown.
         on_notice: Called with every notice, in order.
     """
 
@@ -45,7 +46,7 @@ class Watching:
         self._view: QuorumView | None = None
 
     async def run(self) -> None:
-        """Watch until cancelled. Once a query has succeeded, `Access` and `Security` are no longer raised."""
+        """Watch until cancelled. `Access` and `Security` are only raised if no query has succeeded yet."""
         async with self._observer, trio.open_nursery() as nursery:
             await self.now()
             nursery.start_soon(self._poll_links)
@@ -91,7 +92,10 @@ class Watching:
 
 
 def state_now(view: QuorumView | None) -> QuorumState:
-    """Return the quorum state. Without a provider it is UNKNOWN, although corosync claims to be quorate."""
+    """Return the quorum state.
+
+    If there is no quorum provider, corosync always claims to be quorate, so we return UNKNOWN instead.
+    """
     if view is None:
         return QuorumState.UNKNOWN
     if view.status is not None and view.status.quorum_type is QuorumType.FREE:

@@ -60,7 +60,7 @@ def _parse_requirement(text: str) -> int | None:
 @seconds_option(
     "--timeout",
     3.0,
-    "Seconds after which a command is killed and counts as failed.",
+    "Kill a command if it runs for longer than SECONDS, and count it as failed.",
     minimum=_MIN_SECONDS,
     maximum=_MAX_SECONDS,
 )
@@ -71,7 +71,7 @@ def _parse_requirement(text: str) -> int | None:
 @click.option(
     "--leave-registered",
     is_flag=True,
-    help="Don't withdraw the vote on exit. It then counts until quorum.device.timeout expires.",
+    help="Don't withdraw the vote on exit. The vote keeps counting until quorum.device.timeout expires.",
 )
 @click.option(
     "--state-dir",
@@ -185,7 +185,7 @@ class _Reporter:
             self._print_ballot(ballot)
 
     def report_left_behind(self, problems: Sequence[str]) -> None:
-        """With `--json`, print what we failed to clean up in corosync. It is already logged on stderr."""
+        """With `--json`, print what we failed to clean up in corosync. We've already logged it to stderr."""
         if self._as_json:
             self._print_json("left_behind", left_behind=list(problems))
 

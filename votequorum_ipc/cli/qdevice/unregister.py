@@ -17,7 +17,8 @@ from ..common import on_votequorum, options, print_result, printable, run_withou
 def command(name: str | None, timeout: float, as_json: bool, address: str | None) -> None:
     """Unregister this node's quorum device and withdraw its vote.
 
-    Use this for a device that was left registered. A device that is still running fails at its next poll.
+    Use this if a device's program exited without unregistering. If the program is still running, its next
+    poll will fail.
     """
 
     async def unregister(votequorum: Votequorum) -> str:

@@ -1,7 +1,8 @@
 """`votequorum-ipc serve`: run a simulated cluster in the foreground.
 
-Each node listens on its own addresses. Unless `--prefix` is given, one node uses corosync's standard ones.
-Commands on stdin change the cluster (see `console`), and the state of the nodes is printed after each one.
+Each node listens on its own sockets. Unless `--prefix` is given, one of the nodes uses corosync's standard
+socket names. We read commands that change the cluster from stdin (see `console`), and print the state of the
+nodes after each command.
 """
 
 from __future__ import annotations
@@ -190,7 +191,7 @@ async def _run_console(cluster: Simulation, file: Path | None) -> None:
     read_config = None
     if file is not None:
         read_config = partial(_read_config, file)
-        cluster.read_config = read_config  # Used when a cfg client such as corosync-cfgtool -R reloads.
+        cluster.read_config = read_config  # Used when a cfg client requests a reload (corosync-cfgtool -R).
     console = Console(cluster, read_config)
     with open_line_input(console.completions) as line_input:
         display = Display(cluster, console, line_input)

@@ -1,4 +1,4 @@
-"""The commands that `serve` reads from standard input: a superset of those of corosync-vqsim(8).
+"""The commands that `serve` reads from standard input. They include all of corosync-vqsim(8)'s commands.
 
 An argument is a node (`1`), a list of nodes (`1,2`), or a partition followed by nodes (`1:3,4`). Partitions
 are numbered, and all nodes start in partition 0.
@@ -103,7 +103,7 @@ class Console:
         return {nodeid: self._assigned_partitions.get(nodeid, 0) for nodeid in nodeids}
 
     def completions(self, before: Sequence[str]) -> list[str]:
-        """Return the words that can follow the words in `before`."""
+        """Return the possible next words for tab completion, given the words that have been typed so far."""
         if not before:
             return [*self._commands, *_ALIASES]
         name = _canonical_name(before[0])

@@ -13,7 +13,7 @@ from .console import Console
 from .line_input import LineInput
 
 _MIN_REFRESH_INTERVAL: Final = 0.1
-"""The minimum time between two updates that were not caused by a command, in seconds."""
+"""If the cluster changes without a command, we print an update at most this often, in seconds."""
 
 
 class Display:

@@ -24,7 +24,7 @@ from ..common import DEFAULT_TIMEOUT, Seconds, fail, options, print_error, run_w
 from .report import Report, TraceLines, TraceObjects, TraceSummary
 
 _NICENESS: Final = -10
-"""A fast client overwrites its messages within 0.1 s, so the tracer cannot afford to wait for the CPU."""
+"""The tracer needs a high scheduling priority, because a fast client overwrites its messages within 0.1 s."""
 
 Batch = tuple[float, list[Seen]]
 """The time of one poll and the records that it found."""
@@ -43,7 +43,7 @@ class Filter:
 
     def wants(self, client: Client) -> bool:
         """Return whether to trace a client."""
-        # The service of a refused connection is unknown, so --service does not exclude it.
+        # If a connection was refused, we don't know which service it was for, so --service doesn't hide it.
         if self.services and client.service and client.service not in self.services:
             return False
         if not self.clients:

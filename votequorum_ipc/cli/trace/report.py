@@ -16,12 +16,12 @@ from ...wire import Layout
 from ..common import json_text, printable, utc_text
 
 _REPEAT_INTERVAL: Final = 10.0
-"""How often the counts of repeated messages are printed, in seconds."""
+"""How often to print the counts of repeated messages, in seconds."""
 
 _SLOW_CALL_SECONDS: Final = 0.1
 
 _BULK_EVENTS: Final = {"deliver_callback", "partial_deliver_callback"}
-"""cpg deliveries. These can arrive by the thousand, so they are counted like repeated calls."""
+"""The events that deliver cpg messages. There can be thousands, so we count them like repeated calls."""
 
 _MAX_PROGRAMS: Final = 1000
 """Maximum number of programs to remember. If a forgotten program reappears, we print its command again."""
