@@ -2,11 +2,11 @@
 
 Commands are started by a supervisor, a forked process that does nothing else. The supervisor is a subreaper,
 so everything that a command starts remains its descendant, including daemons in their own sessions. Once the
-supervisor has no children left, the command is known to have stopped completely.
+supervisor has no children left, we know that the command has stopped completely.
 
 The supervisor reports the exit status over a socket. The calling program therefore does not depend on
 SIGCHLD, and a lost exit status is never mistaken for success.
 
-`supervisor` is the child's side of that socket and `supervised` the parent's. `session` builds on them to run
-short commands with a timeout.
+The `supervisor` module implements the child's side of that socket, and `supervised` implements the parent's
+side. `session` uses both to run short commands with a timeout.
 """

@@ -54,10 +54,11 @@ class SessionCommand:
 
     @contextlib.contextmanager
     def reusing_supervisor(self) -> Iterator[None]:
-        """Keep one supervisor for all runs in the block, which saves two forks of this process per run.
+        """Reuse one supervisor for all runs in the block, to avoid forking this process twice per run.
 
-        The runs must use the same streams and variable names. They do not see later changes to the state of
-        this process, such as its environment, working directory or user.
+        Every run must use the same stdin and stdout, and set the same environment variables (the values may
+        differ). If this process changes its environment, working directory, user or similar state after the
+        first run, later runs don't see the change.
         """
         self._reuse_supervisor = True
         try:
@@ -84,8 +85,8 @@ class SessionCommand:
         Args:
             seconds: The timeout.
             environment: Variables to add to the environment of this process.
-            stdin: As for `subprocess.Popen`.
-            stdout: As for `subprocess.Popen`.
+            stdin: Same as in `subprocess.Popen`.
+            stdout: Same as in `subprocess.Popen`.
         """
         if self._process is not None and self._process.poll() is None:
             await checkpoint()

@@ -27,16 +27,18 @@ from .supervisor import (
 from .tree import ProcessTree, send_signal, signals_blocked
 
 _STOP_MARGIN: Final = 0.5
-"""Seconds by which the supervisor may exceed `Job.stop_within` before it is considered hung."""
+"""We consider the supervisor hung if it takes this many seconds longer than `Job.stop_within`."""
 
 _HANDOVER_TIMEOUT: Final = 5.0
-"""Extra seconds to wait for a supervisor with no children left, which may be running `Job.on_parent_lost`."""
+"""If the supervisor is late but has no children left, we wait this many more seconds, because it may be
+running `Job.on_parent_lost`."""
 
 _POLL_INTERVAL: Final = 0.1
-"""Seconds between polls of the channel when the event loop cannot watch it."""
+"""How often to poll the channel if the event loop cannot watch it, in seconds."""
 
 _lingering_pids: set[int] = set()
-"""Supervisors in state `NextState.REAPING`. Those that have exited are reaped before the next fork."""
+"""The pids of supervisors in the `NextState.REAPING` state. Before each fork, we reap any that have
+exited."""
 
 
 class SupervisedProcess:
@@ -101,9 +103,9 @@ class SupervisedProcess:
                 await sleep(_POLL_INTERVAL)
 
     async def stop(self) -> Result:
-        """Terminate the command, and wait until it has stopped or proves unkillable.
+        """Terminate the command, and wait until it has stopped or we give up on killing it.
 
-        The wait is bounded, and shielded from cancellation.
+        The wait has a timeout, and is shielded from cancellation.
         """
         if self._result is not None:
             return self._result
@@ -132,7 +134,7 @@ class SupervisedProcess:
     def close(self) -> None:
         """Shut down the supervisor if it is idle."""
         if self._check_idle():
-            # SIGKILL also works on a stopped process, so the wait cannot block.
+            # SIGKILL works even if the supervisor is stopped, so waitpid() won't hang.
             send_signal(self._supervisor_pid, signal.SIGKILL)
             self._reap_supervisor()
 

@@ -47,7 +47,7 @@ _PARENT_TIMEOUT: Final = 1.0
 """The parent is considered hung if it does not react to an expired deadline within this many seconds."""
 
 _DETACH_TIMEOUT: Final = 0.25
-"""Seconds that a daemon has to call setsid(2) after the command that forked it has exited."""
+"""After the command exits, we give any daemons that it forked this many seconds to call setsid(2)."""
 
 _TERMINAL_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
 """Signals that are forwarded to the whole process group, as a terminal would send them."""
@@ -68,7 +68,7 @@ class Job:
     command: Sequence[str]
     environment: Mapping[str, str]
     stop_within: float
-    """Seconds from SIGTERM until all processes must have exited, including the cleanup command."""
+    """All processes, including the cleanup command, must exit within this many seconds of the SIGTERM."""
     cleanup: str | None = None
     """A shell command to run after the command has stopped."""
     log: Callable[[str], None] = _do_nothing
@@ -76,9 +76,9 @@ class Job:
     on_parent_lost: Callable[[], None] = _do_nothing
     """Called in the supervisor after the command has stopped, if the parent is dead or hung."""
     stdin: int | None = None
-    """As for `subprocess.Popen`."""
+    """Same as in `subprocess.Popen`."""
     stdout: int | None = None
-    """As for `subprocess.Popen`."""
+    """Same as in `subprocess.Popen`."""
     keep_daemons: bool = False
     """If the command exits on its own, leave processes in other sessions running."""
     reusable: bool = False
@@ -107,13 +107,15 @@ class NextState(enum.StrEnum):
     IDLE = "idle"
     """Wait for a "start" message."""
     REAPING = "reaping"
-    """Wait for the command's daemons to exit. Used if our parent is pid 1, which would not reap them."""
+    """Wait for the command's daemons to exit. We do this if our parent is pid 1: if we exited, it would
+    inherit the daemons and never reap them."""
 
 
 def send_message(channel: socket.socket, *message: object) -> None:
     """Send a message without blocking, ignoring errors.
 
-    Losing a message is safe: the deadline still expires, and a dead peer is detected when reading.
+    It's safe to lose a message, because the command is still terminated at its deadline. If the peer has
+    died, we find out the next time we read from the channel.
     """
     with contextlib.suppress(OSError):
         channel.send(json.dumps(message).encode(), socket.MSG_NOSIGNAL)
@@ -161,7 +163,7 @@ def run_supervisor(job: Job, deadline: float, channel: socket.socket) -> NoRetur
 
 
 def survive_forwarded_signals() -> None:
-    """Install no-op handlers for `FORWARDED_SIGNALS`, and for the SIGABRT of systemd's watchdog."""
+    """Install no-op handlers for `FORWARDED_SIGNALS`, and for SIGABRT, which systemd's watchdog sends."""
     for signum in (signal.SIGABRT, *FORWARDED_SIGNALS):
         signal.signal(signum, _do_nothing)
 
@@ -174,7 +176,7 @@ def _close_parent_fds(keep: Sequence[int | None]) -> None:
         _close_fds_without_proc(keep)
         return
     for fd in open_fds:
-        with contextlib.suppress(OSError):  # The list includes the directory's own, now closed, descriptor.
+        with contextlib.suppress(OSError):  # The fd that we used to list the directory is already closed.
             if fd not in keep and not os.get_inheritable(fd):
                 os.close(fd)
 
@@ -230,7 +232,7 @@ class _Supervisor:
                 message = receive_message(self._channel)
             except EOFError:
                 return False
-            # Other messages refer to the previous run.
+            # Ignore any other message, because it was meant for the previous run.
             if message is not None and message[0] == "start":
                 _, self._deadline, variables = message
                 self._environment = {**self._job.environment, **variables}
@@ -333,7 +335,7 @@ def stop_and_clean_up(tree: ProcessTree, job: Job, deadline: float) -> str:
 
     cleanup_time = job.stop_within / 2
     tree.terminate_all(deadline - cleanup_time)
-    # The cleanup command gets its full share of the time, even if termination overran.
+    # Give the cleanup command its full share of the time, even if the processes were slow to exit.
     deadline = max(deadline, boottime() + cleanup_time)
     try:
         cleanup = tree.start(["/bin/sh", "-c", job.cleanup], job.environment)

@@ -21,10 +21,12 @@ from .procfs import own_descendants, own_proc_pid
 Process = subprocess.Popen[bytes]
 
 _MAX_WAIT: Final = 1.0
-"""The maximum timeout for poll(2), in seconds. We keep it short because poll(2) ignores time in suspend."""
+"""The maximum timeout for poll(2), in seconds. We keep it short because poll(2) doesn't count the time that
+the machine spends suspended."""
 
 _RESCAN_INTERVAL: Final = 0.05
-"""Seconds between scans for remaining processes. We rescan because a process may fork before we signal it."""
+"""How often to scan for remaining processes, in seconds. One scan isn't enough, because a process may fork
+before we signal it."""
 
 
 class ProcessTree:
@@ -59,10 +61,10 @@ class ProcessTree:
         Args:
             command: The program and its arguments.
             environment: The complete environment.
-            stdin: As for `subprocess.Popen`.
-            stdout: As for `subprocess.Popen`.
-            use_vfork: Run no Python code in the child, which is several times cheaper. The command then
-                inherits ignored signals, and is not killed if this process dies.
+            stdin: Same as in `subprocess.Popen`.
+            stdout: Same as in `subprocess.Popen`.
+            use_vfork: Don't run any Python code in the child. This is several times cheaper, but the command
+                inherits our ignored signals, and isn't killed if this process dies.
 
         Raises:
             OSError: The command could not be started. `filename` is set if exec failed, and None if fork did.
@@ -70,7 +72,7 @@ class ProcessTree:
         parent = os.getpid()
 
         def prepare_child() -> None:
-            # The parent death signal only matters if the supervisor is killed, so we can do without it.
+            # Ignore errors, because the parent death signal only matters if the supervisor is killed.
             with contextlib.suppress(OSError):
                 die_with_parent()
             reset_signal_handlers()
@@ -161,7 +163,8 @@ class ProcessTree:
             return
         for pid in self._session_members(session):
             send_signal(pid, signal.SIGKILL)
-        # The wait is bounded, because a zombie stays in its session until its parent reaps it.
+        # Only wait briefly. The session may never become empty, because a zombie stays in it until its parent
+        # reaps it.
         self.wait_for_empty_session(session, boottime() + _RESCAN_INTERVAL)
 
     def wait_for_empty_session(self, session: int, deadline: float) -> bool:
@@ -173,7 +176,7 @@ class ProcessTree:
         return True
 
     def _session_members(self, session: int) -> list[int]:
-        """Return kill(2) targets for a session: the leader's process group, and each member outside it."""
+        """Return a session's kill(2) targets: the leader's process group, and members of other groups."""
         members = []
         # timeout(1) and shells with job control put their children into separate process groups.
         for pid in self.descendants():

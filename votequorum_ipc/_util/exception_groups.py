@@ -1,4 +1,4 @@
-"""Hides the library's internal nurseries from the exceptions that callers see."""
+"""Unwraps the exception groups that the library's internal nurseries create, so callers don't see them."""
 
 from __future__ import annotations
 

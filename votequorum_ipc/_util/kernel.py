@@ -43,7 +43,7 @@ def boottime() -> float:
 
 
 def suspended() -> float:
-    """Return the total seconds that the machine has spent in suspend since boot.
+    """Return how many seconds the machine has spent suspended since boot.
 
     If this value has increased, the other nodes may have formed a new membership while this node was
     suspended, and the local corosync may not have noticed yet.

@@ -10,7 +10,8 @@ import re
 import time
 from typing import Any, Final
 
-# Escaped backslashes and valid pairs are matched first, so the last alternative cannot match inside them.
+# We match escaped backslashes and valid surrogate pairs first, so that we don't mistake part of one for a
+# lone surrogate.
 _JSON_ESCAPE: Final = re.compile(
     r"""
     \\\\                                # escaped backslash

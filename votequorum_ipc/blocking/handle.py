@@ -84,8 +84,9 @@ class Handle(Generic[EventT]):
     def events(self, *, timeout: float | None = None) -> Iterator[EventT]:
         """Return an endless iterator over the events, in order. `for event in handle` is equivalent.
 
-        Each event goes to only one thread. Events are received during calls on this handle. Between calls the
-        daemon holds them, first in a 12 KiB ring and then in its own memory.
+        Each event goes to only one thread. The handle only receives events while one of its methods is
+        running. The rest of the time, the daemon queues them, first in a 12 KiB ring and then in its own
+        memory.
 
         Args:
             timeout: The maximum time to wait for each event, in seconds.
@@ -96,7 +97,8 @@ class Handle(Generic[EventT]):
             BadHandle: The handle was finalized.
             MessageError: An event could not be decoded. That event is skipped.
             QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
-                connection. `Cpg` never raises this, because it leaves the excess events with the daemon.
+                connection. `Cpg` never raises this, because it stops reading at that limit and lets the
+                daemon queue the rest.
         """
         return _EventIterator(self, timeout)
 

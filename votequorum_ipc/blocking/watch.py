@@ -58,7 +58,7 @@ class QuorumWatcher(Iterator[QuorumView]):
         return self.next_view()
 
     def next_view(self, *, timeout: float | None = None) -> QuorumView:
-        """Wait for the next view. The first is returned immediately, and later ones after each change.
+        """Return the next view. The first call returns immediately, and later calls wait for a change.
 
         Raises:
             Timeout: If nothing changes within `timeout` seconds.
@@ -70,9 +70,9 @@ class QuorumWatcher(Iterator[QuorumView]):
     def current(self, *, timeout: float | None = None) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
 
-        Concurrent callers share a query, but a call never uses a query that started before it. Each query
-        takes at most `patience` seconds. If an earlier query is still running, the call has to wait for that
-        one first, so it can take twice as long.
+        Concurrent callers share a query, but a caller never gets the result of a query that started before
+        its call. Each query takes at most `patience` seconds. If an earlier query is still running, the call
+        has to wait for that one first, so it can take twice as long.
 
         Raises:
             Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads.

@@ -1,10 +1,10 @@
 """The asyncio backend. It also works with compatible loops such as uvloop.
 
 A suspended task waits for a future. A connection's epoll object stays registered with the loop between waits.
-If it becomes readable while no task is waiting, we unregister it until the next wait.
+If the epoll object becomes readable while no task is waiting, we unregister it until the next wait.
 
-asyncio can throw `CancelledError` into a task that has been woken but has not run yet. The code here
-therefore never assumes that a completed wait returns normally.
+asyncio can throw `CancelledError` into a task that has been woken but has not run yet. So even if a future
+has completed, the code here never assumes that awaiting it will return normally.
 """
 
 from __future__ import annotations

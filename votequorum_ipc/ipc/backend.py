@@ -1,4 +1,4 @@
-"""The interface to trio, asyncio and the blocking runner, and detection of which one is running.
+"""A common interface to trio, asyncio and the blocking runner, and functions to detect which is running.
 
 The rest of the library is written only once, as coroutines that do all their waiting through a `Backend`. The
 functions in this module detect the backend on each call. A connection detects it once, when it is opened.
@@ -53,7 +53,7 @@ class Event(Protocol):
 
 
 TaskGroup = tuple[Callable[..., object], Callable[[], object]]
-"""The functions `start(async_function, *args)` and `cancel()` of a group of tasks."""
+"""A task group's `start(async_function, *args)` and `cancel()` functions."""
 
 
 class Edges(Protocol):
@@ -66,7 +66,7 @@ class Edges(Protocol):
         """Make `wait` return. Only called while a task is waiting."""
 
     def close(self) -> None:
-        """Release resources before the epoll object is closed. Any waiting task has been interrupted."""
+        """Release resources. Call this after interrupting any waiter, before closing the epoll object."""
 
 
 class Backend(Protocol):
@@ -116,7 +116,8 @@ class Backend(Protocol):
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
         """Store a token in `suspended[waiter]`, and sleep until that token is passed to `resume`.
 
-        The caller of `resume` must remove the entry. Cancellation also removes it. May return spuriously.
+        Whoever calls `resume` must remove the entry from `suspended`. If the task is cancelled, this method
+        removes the entry itself. May return spuriously.
         """
 
     def resume(self, token: Any, /) -> None:
@@ -141,7 +142,7 @@ class BlockingRun:
         self.backend = backend
         self.lock = lock
         self.outer = outer
-        """The run in the same thread that this one interrupted, usually from a signal handler."""
+        """The run that this one is nested in. Runs usually nest because a signal handler made a call."""
         self.outer_loops = running_loops()
         """The event loops that were already running in this thread."""
         self.scope: Any = None

@@ -32,7 +32,7 @@ __all__ = ["BlockingBackend", "DeadlinePassed", "RunLock", "close_blocking", "ru
 T = TypeVar("T")
 
 _MAX_WAIT: Final = 86400.0
-"""Maximum duration of one wait, in seconds. poll(2) accepts at most 2**31 milliseconds."""
+"""The longest we wait in a single call, in seconds. poll(2) accepts at most 2**31 milliseconds."""
 
 _POLL_INTERVAL: Final = 0.005
 """How often to poll, in seconds, when no other thread is able to wake the caller."""
@@ -44,7 +44,7 @@ _REENTRANT_CALL: Final = (
 
 
 class DeadlinePassed(BaseException):
-    """Cancels a coroutine. Only the scope whose deadline has passed catches it."""
+    """Raised to cancel a coroutine. It is caught only by the scope whose deadline has passed."""
 
 
 def run_blocking(
@@ -57,7 +57,8 @@ def run_blocking(
         timeout: Timeout in seconds, or None for no limit. If this call is nested in another one, the outer
             timeout does not apply to it.
         lock: Held while the coroutine runs, and released while it waits. Connections that the coroutine opens
-            can be used by any thread that passes the same lock. Without a lock, they belong to this thread.
+            can be used by any thread that passes the same lock. Without a lock, only this thread can use
+            them.
 
     Raises:
         Timeout: The timeout expired.

@@ -1,7 +1,7 @@
 """A connection to a libqb service. Any number of tasks can share it, and it starts no tasks or threads.
 
-`Connection` is the public face of three objects: `Exchange` tracks requests, responses and events, `Waiting`
-schedules the tasks that wait for them, and `Lifetime` owns the resources.
+`Connection` provides the public API, and delegates to three objects: `Exchange` tracks requests, responses
+and events, `Waiting` schedules the tasks that wait for them, and `Lifetime` owns the resources.
 """
 
 from __future__ import annotations
@@ -78,15 +78,15 @@ class Connection:
 
         Args:
             message: The request.
-            response_size: Maximum size of the response in bytes. Defaults to `max_msg_size`. A smaller value
-                allows more requests to be in flight.
+            response_size: Maximum size of the response in bytes. Defaults to `max_msg_size`. The smaller it
+                is, the more requests can be in flight.
             deferred: Whether the daemon may respond to later requests first.
             undo: For requests that create something in the daemon, such as an iterator. If the call is
                 cancelled, `undo` is called with the dropped response, and returns a request that deletes the
                 object, or None. That request is sent the next time a task waits on this connection.
-            rollback: For deferred requests that the daemon responds to even if the client has disconnected.
-                `aclose` waits for the response to such a request. If the call was cancelled and the response
-                arrives while `aclose` is waiting, `rollback` is called in the same way as `undo`.
+            rollback: Use this for a deferred request that the daemon will respond to even if the client has
+                disconnected. It makes `aclose` wait for the response. If the call was cancelled and the
+                response arrives while `aclose` is waiting, `rollback` is called in the same way as `undo`.
 
         Raises:
             TooBig: The message is larger than `max_msg_size`.
@@ -128,7 +128,7 @@ class Connection:
 
         Raises:
             TooBig: A message is larger than `max_msg_size`.
-            BadHandle: As for `request`.
+            BadHandle: Same as in `request`.
             Library: The connection had already been lost.
         """
         await self._check_connected()
@@ -153,9 +153,9 @@ class Connection:
             message: The first request.
             follow_up: Given the first response, returns the second request, or None if there is none. It may
                 run in another task. If it raises `CsError`, no second request is sent.
-            response_size: The maximum size of either response, as for `request`.
-            undo: As for `request`. It undoes the first request, and is also used if the first request
-                succeeds but the second one fails.
+            response_size: The maximum size of either response; see `request`.
+            undo: Undoes the first request if the call is cancelled; see `request`. It is also used if the
+                first request succeeds but the second one fails.
 
         Returns:
             One response for each request that was sent.
@@ -263,7 +263,7 @@ class Connection:
             BadHandle: The connection is closed, or belongs to another thread or process.
         """
         while True:
-            # The checkpoint comes before the event is removed, so that a cancellation cannot lose it.
+            # Checkpoint before taking the event from the queue, so that we can't lose it if we're cancelled.
             await self.wait_for_news()
             event = self.next_event_nowait()
             if event is not None:
@@ -300,7 +300,7 @@ class Connection:
         self._exchange.leaves_events = True
 
     def has_news(self) -> bool:
-        """Return whether an event is pending or the connection is unusable. Consumes no event."""
+        """Return True if an event is pending or the connection is unusable. Doesn't consume the event."""
         exchange = self._exchange
         if exchange.events or not self._lifetime.is_open or not self._lifetime.allows_this_thread():
             return True
@@ -381,8 +381,8 @@ class Connection:
         """Close the connection and release its resources, even if cancelled. Closing twice does nothing.
 
         Tasks that are waiting on the connection get `BadHandle`. If the daemon has died, its files are
-        removed from /dev/shm, as libqb's client does. If a request with a `rollback` is pending, this first
-        waits up to 60 seconds for its response.
+        removed from /dev/shm, as libqb's client does. If a request with a `rollback` is pending, we wait up
+        to 60 seconds for its response before closing.
 
         Raises:
             BadHandle: The connection belongs to another thread.

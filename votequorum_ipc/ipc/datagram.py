@@ -1,8 +1,8 @@
 """The socket transport: one datagram per message, plus a small control block in shared memory.
 
 Requests and responses share one pair of connected datagram sockets, and events use another. The setup socket
-only signals a disconnect. Only the peer can send to a connected datagram socket (others get EPERM), and the
-client's sockets are connected before they are bound.
+only signals a disconnect. Only the peer can send to a connected datagram socket (others get EPERM). We
+connect the client's sockets before binding them, so no other process ever has a chance to send to them.
 
 The control block counts the messages that have been sent but not yet received. For each message that it
 receives, the client has the kernel decrement the counter atomically. The server only increments a counter
@@ -70,7 +70,8 @@ class SocketTransport(Transport):
         self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
         self._decrement_events = atomic_adder(self._control, _EVENT_SENT, -1)
         self._unanswered = 0
-        # The server drops a response that does not fit into its socket buffer, which is as large as ours.
+        # The server drops a response if it doesn't fit into the server's socket buffer. That buffer is the
+        # same size as ours, so we check ours.
         self.response_capacity = self.request_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2
 
     def cost(self, response_size: int) -> int:

@@ -19,7 +19,7 @@ from .transport import Transport
 _log: Final = logging.getLogger("votequorum_ipc")
 
 _SECRET_FIELDS: Final = ("value", "old_value", "new_value", "message", "extra_info")
-"""cmap values, cpg messages and the extra info of quorum devices."""
+"""The fields to redact. They hold cmap values, cpg messages and a quorum device's extra info."""
 
 _REQUEST_HEADER_SIZE: Final = 16
 """How many bytes of an unknown message to log. These bytes only contain the id and the size."""

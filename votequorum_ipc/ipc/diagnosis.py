@@ -88,7 +88,8 @@ def _not_running_hint() -> str:
             "start corosync in this namespace"
         )
     if _is_in_a_container():
-        # Here pid 1 belongs to the container, so the comparison above says nothing about the host's network.
+        # Here pid 1 belongs to the container, so the check above couldn't show whether we share the host's
+        # network.
         return f"This process is in a container. {_NETWORK_NAMESPACE_HINT}, and make sure corosync is started"
     if os.path.exists(_COROSYNC_CONF):  # noqa: PTH110 - Path.exists() can raise PermissionError
         return "Start it (systemctl start corosync)"

@@ -13,8 +13,8 @@ cases:
 Events are moved from the transport to a local queue whenever a task polls the connection. If we let the event
 ring fill up, corosync would queue further events in its own memory, without a limit, and try to send them 20
 times per second. When the local queue exceeds its limit, the program receives the queued events and then an
-error. If a connection's events carry application data, it can choose to leave the excess events with corosync
-instead.
+error. If the events carry application data, the client can choose to stop reading at the limit instead, and
+let corosync queue the rest.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _EVENT_OVERHEAD: Final = 48
 
 LENGTH_CHECK_INTERVAL: Final = 200e-6
 """Seconds between checks for truncated shared files. A check takes 2 to 3 us, so this costs a busy connection
-about 1% of its time. A connection that is used less often checks before each use."""
+about 1% of its time. If a connection is used less often than this, we check on every use."""
 
 Undo = Callable[[bytes], bytes | None]
 """Given the response to a cancelled request, returns a request that reverts its effect, or None."""
@@ -110,7 +110,8 @@ class Exchange:
         self.events: collections.deque[bytes] = collections.deque()
         self._event_bytes = 0
         self.leaves_events = False
-        """Whether events beyond the limit stay with the daemon, as all events do with the C library."""
+        """If true, we stop reading when `events` is full, and let the daemon queue further events. With the C
+        library, the daemon queues all unread events."""
         self._check_lengths_at = 0.0
         self.event_waiters: dict[Waiter, None] = {}
         """The tasks waiting for an event or a disconnect. We wake them all, and the first to run gets the
@@ -176,7 +177,7 @@ class Exchange:
     def _undo(self, call: PendingCall) -> None:
         message = None
         if call.undo is not None and call.error is None:
-            with contextlib.suppress(CsError):  # a malformed response does not identify anything to undo
+            with contextlib.suppress(CsError):  # if the response is malformed, we don't know what to undo
                 message = call.undo(call.response)
         if message is not None and self.error is None:
             undo_call = PendingCall(message, call.cost)
@@ -261,7 +262,7 @@ class Exchange:
         if not batch:
             return
         for _ in range(self._transport.send(batch)):
-            # Keep the call in at least one queue at all times, so that fail() finds it.
+            # Remove the call from `unsent` last, so that fail() can find it if we're interrupted.
             call = next(iter(self.unsent))
             if call.cost:
                 self.unanswered.append(call)

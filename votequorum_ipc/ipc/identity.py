@@ -6,9 +6,10 @@ With `address=None`, the server must run either as root (as corosync does) or as
 test double does). Any other server is rejected before its response is parsed. If the caller passes an
 explicit address, we trust that choice, and only check the server against `server_uids`.
 
-Checking the sender is not enough, because any user can accept a connection and start a setuid program such as
-sudo with that socket as its output. We therefore also check the user who called listen() (SO_PEERCRED). Root
-is always accepted as the listener, since a server may drop its privileges after it starts listening.
+Checking the sender is not enough. Any user can accept a connection and start a setuid program such as sudo
+with that socket as its output, and the data would then appear to come from root. We therefore also check the
+user who called listen() (SO_PEERCRED). Root is always accepted as the listener, since a server may drop its
+privileges after it starts listening.
 
 In a user namespace, the kernel reports every unmapped user as the overflow uid (65534), which could be the
 host's root or anyone else. It reports the same uid for a message without credentials. In both cases, we only

@@ -34,17 +34,18 @@ from .waiting import Waiting
 
 _EXIT_CHECKS: Final = 3
 _POLL_INTERVAL: Final = 0.01
-"""Number of checks for the server's exit, and the seconds between them. The values are libqb's."""
+"""How many times to check whether the server has exited, and how many seconds to wait between checks. libqb
+uses the same values."""
 
 MAX_LINGER: Final = 60.0
-"""Maximum time that closing waits for the response to a request with a `rollback`, in seconds. This is long
+"""When closing, how many seconds to wait for the response to a request that has a `rollback`. This is long
 enough for a membership change, even if a quorum device delays it by the default `sync_timeout` of 30
 seconds."""
 
 _MAX_LINGER_UNREAD: Final = 0.2
-"""The shorter limit that applies while the daemon has not read the request from shared memory. Disconnecting
-discards such a request. With the socket transport, the daemon may still read the request before it notices
-the disconnect, so this limit does not apply."""
+"""Used instead of `MAX_LINGER` if the daemon hasn't read the request from shared memory yet. We don't need to
+wait long in that case, because disconnecting discards the request. With the socket transport, the daemon may
+still read the request before it notices the disconnect, so this limit does not apply."""
 
 
 class Lifetime:
@@ -54,7 +55,8 @@ class Lifetime:
         self, setup: Setup, transport: Transport, epoll: select.epoll, waiting: Waiting, backend: Backend
     ) -> None:
         self.run_lock = current_run_lock() if backend.name == "blocking" else None
-        """The lock that threads must hold to use the connection. If None, it belongs to one thread."""
+        """The lock that threads must hold to use the connection. If None, only the thread that opened the
+        connection may use it."""
         self.is_open = True
         """Whether the resources are still held. This stays true after the daemon disconnects."""
         self._thread = threading.get_ident()
@@ -170,7 +172,7 @@ class Lifetime:
             await sleep(delay)
 
     def _linger_steps(self) -> Iterator[float]:
-        """Poll until a request with a `rollback` is answered and rolled back. Yields the seconds to sleep."""
+        """Poll until the request with a `rollback` completes and is rolled back. Yields how long to sleep."""
         exchange = self._exchange
         if not self._has_pending_rollback():
             return
@@ -227,7 +229,7 @@ def _has_exited(pid: int) -> bool:
 
 
 async def wait_for_server_exit(lifetimes: Sequence[Lifetime]) -> None:
-    """Wait up to 30 ms for the daemons of lost connections to exit. Shielded from cancellation."""
+    """If a connection was lost, wait up to 30 ms for its daemon to exit. Shielded from cancellation."""
     lifetimes = [lifetime for lifetime in lifetimes if lifetime.is_open]
     for lifetime in lifetimes:
         lifetime.check_thread()

@@ -19,8 +19,8 @@ async def wait_for_any(
     Args:
         connections: The connections to wait for.
         seconds: The timeout.
-        interrupt: An event of the running backend, such as a `trio.Event`. Set it to make this function
-            return early.
+        interrupt: An event object for the running backend, such as a `trio.Event`. Set it to make this
+            function return early.
 
     Returns:
         Whether `Connection.has_news` is true for any of the connections.
@@ -40,7 +40,7 @@ async def wait_for_any(
 
 
 async def let_servers_end(connections: Sequence[Connection]) -> None:
-    """Wait up to 30 ms for the daemons of lost connections to exit. Shielded from cancellation.
+    """If a connection was lost, wait up to 30 ms for its daemon to exit. Shielded from cancellation.
 
     `Connection.aclose` does the same for a single connection. Call this before closing several connections to
     one daemon, so that the delay only occurs once.

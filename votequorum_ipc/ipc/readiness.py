@@ -1,7 +1,7 @@
 """The file descriptor behind `Connection.fileno`, which is readable while an event is pending.
 
-A pending event is either still in the kernel, which makes the transport's event socket readable, or already
-queued in this process, which sets a flag. An epoll object combines the two.
+If we haven't received a pending event yet, the transport's event socket is readable. If we have already
+queued it in this process, we set a `PollableFlag`. An epoll object watches both the socket and the flag.
 """
 
 from __future__ import annotations

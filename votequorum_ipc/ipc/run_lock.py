@@ -1,7 +1,7 @@
 """The lock that lets threads share a blocking handle.
 
-The clients are coroutines, written for tasks that only switch when one of them waits. A `RunLock` gives
-threads the same guarantee: a thread holds it while it runs a coroutine, and releases it whenever the
+The clients are written as coroutines, and assume that no other task can run until they wait. A `RunLock`
+gives threads the same guarantee: a thread holds it while it runs a coroutine, and releases it whenever the
 coroutine waits. No code above the backend needs a lock of its own.
 
 A signal handler can raise `KeyboardInterrupt` after any function call, including the one that acquires a

@@ -41,7 +41,7 @@ size of its whole buffer (several hundred bytes) to the count."""
 
 
 class Transport(Protocol):
-    """Carries the messages of one connection. The defaults assume that every message wakes the peer."""
+    """Carries the messages of one connection. The default methods assume that messages wake the peer."""
 
     name: TransportName
     """The value of `system.qb_ipc_type` in corosync.conf that selects this transport."""
@@ -79,11 +79,11 @@ class Transport(Protocol):
         """Return the next event, or None if none has arrived."""
 
     def is_idle(self) -> bool:
-        """Return True if it is certain that there is nothing to receive and no notification byte is due."""
+        """Return True only if we're sure that there are no messages or notification bytes left to handle."""
         return False
 
     def exchange_notifications(self) -> None:
-        """Send and receive any notification bytes that are due on the setup socket."""
+        """Send and receive any outstanding notification bytes on the setup socket."""
         return
 
     def server_has_read_requests(self) -> bool:

@@ -32,13 +32,14 @@ from .transport import DAEMON_GONE_HINT, EDGES, Transport
 
 _MIN_DELAY: Final = 0.0005
 _MAX_DELAY: Final = 0.02
-"""Bounds of the backoff, in seconds, when polling for a response that won't trigger an epoll event."""
+"""The minimum and maximum delay, in seconds, when polling for a response that won't trigger an epoll
+event."""
 
 _SPIN_ITERATIONS: Final = 30
 _MAX_FAILED_SPINS: Final = 3
 _SPIN_RETRY_PERIOD: Final = 100
-"""If spinning fails `_MAX_FAILED_SPINS` times in a row, we stop, and retry every `_SPIN_RETRY_PERIOD`
-calls."""
+"""If spinning fails `_MAX_FAILED_SPINS` times in a row, we stop spinning, and only try it again every
+`_SPIN_RETRY_PERIOD` calls."""
 
 
 class Waiting:
@@ -67,7 +68,7 @@ class Waiting:
                 self.exchange.send()
 
     def send(self) -> None:
-        """Send the queued requests, unless the I/O task is about to."""
+        """Send the queued requests, unless the I/O task is about to send them."""
         if self.io_task is None or self._io_task_is_asleep:
             self.exchange.send()
 
@@ -131,7 +132,7 @@ class Waiting:
         del self.exchange  # break the reference cycle
 
     def close_copy(self) -> None:
-        """Close the file descriptors of the blocking backend that a forked child has inherited."""
+        """In a forked child, close the inherited copies of the blocking backend's file descriptors."""
         self._edges.close()
 
     async def _do_io(self, waiter: Waiter) -> None:
@@ -158,7 +159,8 @@ class Waiting:
     def _spin(self, waiter: Waiter) -> None:
         """Busy-wait about 30 us for a response, unless that has failed recently.
 
-        A daemon on another CPU responds within that time, which is less than it takes to sleep and wake up.
+        If the daemon is running on another CPU, it responds within that time. Going to sleep and waking up
+        again would take longer.
         """
         failures = self._calls_since_successful_spin % _SPIN_RETRY_PERIOD
         self._calls_since_successful_spin += 1

@@ -1,7 +1,7 @@
 """Accumulates one daemon's notifications, and derives a status and a sequence of changes from them.
 
 - votequorum reports memberships, quorum and expected votes. We record changes in the order it sends them.
-- The quorum service also reports which nodes joined and left, and on which ring quorum was decided.
+- The quorum service also reports which nodes joined and left, and which ring each quorum decision is for.
 - cmap reports changes to the timeouts and to the node list, which is where node names come from.
 
 corosync sends no notification when a node's votes or its device's state change. Those changes are detected by
@@ -52,7 +52,7 @@ _TIE_BREAKER_NODE: Final = "quorum.auto_tie_breaker_node"
 _RELOADED: Final = "config.totemconfig_reload_in_progress"
 """This key is created by the first reload of corosync.conf."""
 STATUS_KEYS: Final = (_PROVIDER, _TIE_BREAKER, _TIE_BREAKER_NODE, _RELOADED)
-"""The cmap keys that a status requires in addition to the node list."""
+"""The cmap keys that we need to build a status, in addition to the node list."""
 
 _RING_STEP: Final = 4
 """The increment between the sequence numbers of consecutive rings (exec/totemsrp.c)."""
@@ -109,7 +109,7 @@ class Announced:
         self._cached_infos: object = None
         """The `getinfo` results from which `_cached_status` was built."""
         self._pending_memberships: collections.deque[QuorumNodelistNotification] = collections.deque()
-        """Memberships that the quorum service has reported but votequorum has not yet."""
+        """Memberships that the quorum service has reported, but that votequorum hasn't reported yet."""
         self._expected_votes = 0
         self._vote_counts: tuple[int, int, int, InfoFlags] | None = None
         """The total votes, highest expected votes, quorum threshold and cluster flags."""
@@ -201,7 +201,7 @@ class Announced:
         node_id = listed_id if own is None else own.node_id
         next_node_id = 0
         if listed_id != node_id and listed_id in nodes:
-            # A reload changed this node's ID, which takes effect only when corosync restarts.
+            # A reload changed this node's ID, but corosync keeps using the old ID until it restarts.
             nodes[node_id] = nodes.pop(listed_id)
             next_node_id = listed_id
 

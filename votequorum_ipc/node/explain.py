@@ -122,7 +122,7 @@ def names_label(node_ids: Iterable[int], names: Mapping[int, str]) -> str:
 
 
 def missing_label(node_ids: Iterable[int], status: ClusterStatus) -> str:
-    """Like `names_label`, but append a warning if two_node allows the missing node to be quorate too."""
+    """Like `names_label`, but add a warning if the missing node may also be quorate because of two_node."""
     label = names_label(node_ids, status.names)
     if status.quorate and status.info is not None and InfoFlags.TWONODE in status.info.flags:
         label += " (with two_node it may be quorate too)"
@@ -225,8 +225,9 @@ def _why_not_member(status: ClusterStatus) -> str:
 def configuration_warnings(status: ClusterStatus) -> dict[str, str]:
     """Check a running cluster for likely configuration problems.
 
-    A node knows only its own options, so differences between nodes can only be found by querying each node,
-    as Prometheus does. A warning can be temporary, for example during a rolling configuration change.
+    A node only knows its own options, so we can't detect differences between nodes here. To find those, you
+    have to query every node, as Prometheus does. A warning can be temporary, for example during a rolling
+    configuration change.
 
     Returns:
         A dict that maps the name of each check to a message. The message is empty if the check passed.

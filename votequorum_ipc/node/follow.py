@@ -7,7 +7,7 @@ and quorum state, tagged with a context value of our choice. If the responses an
 inconsistent, we retry the whole query.
 
 From the loss of the totem token until quorum is decided on a new ring, votequorum keeps reporting its last
-decision. A decision is therefore trusted only if it was made on the current ring and cmap's statistics show
+decision. We therefore only trust a decision if it was made on the current ring and cmap's statistics show
 that the token arrived in time. While nodes synchronize, only votequorum responds on existing connections.
 
 Sources: corosync's exec/votequorum.c, exec/vsf_quorum.c, exec/main.c and exec/ipc_glue.c.
@@ -48,17 +48,17 @@ from .services import ATTEMPT_TIMEOUTS, Services
 HandleT = TypeVar("HandleT", Quorum, Votequorum)
 
 _TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
-"""In milliseconds. corosync updates it every 1.5 seconds."""
+"""The time since the token last arrived, in milliseconds. corosync updates it every 1.5 seconds."""
 _TOKEN_AGE_LAG: Final = 1.8
-"""How long the token age can remain outdated after a new ring forms, in seconds. Measured from our last poll
-before the ring formed."""
+"""After a new ring forms, the token age can stay outdated for this many seconds. We count from the last time
+we polled before the ring formed."""
 _TOKEN_AGE_MODULUS: Final = 1 << 32
 """After 49.7 days of uptime, corosync 3.1.8 and earlier add a multiple of this to the token age."""
 _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
 """The number of rings formed so far. Unlike the token age, this counter is updated immediately."""
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
-"""Seconds between checks for the token after it was lost."""
+"""If the token was lost, how often to check whether it is back, in seconds."""
 
 _UNSTABLE_DECISION_TIMEOUT: Final = 0.2
 """How long to wait for a quorum decision, in seconds, if several rings have formed since the last one."""
@@ -67,7 +67,7 @@ _MAX_BACKLOG: Final = 4000
 """Maximum number of notifications that one query reads. This is enough for 1000 membership changes,
 and reading that many takes 0.2 s."""
 
-# How many times to attempt a query whose responses are inconsistent, and the delay in seconds in between.
+# If a query's responses are inconsistent, how many times to try it, and how many seconds to wait in between.
 _MAX_ATTEMPTS: Final = 50
 _RETRY_DELAY: Final = 0.02
 
@@ -219,7 +219,7 @@ class Follower:
                 while (event := handle.next_event_nowait()) is not None:
                     if not isinstance(event, NodelistNotification | QuorumNotification) or not event.context:
                         received.append(event)
-                    elif event.context == self._context:  # Other contexts belong to cancelled queries.
+                    elif event.context == self._context:  # Ignore events for cancelled queries.
                         self._resent[type(event)] = event
             except CsError as error:
                 if first_error is None:
@@ -327,7 +327,7 @@ class Follower:
         return value if isinstance(value, int) else None
 
     async def _read_undecided(self) -> ClusterStatus:
-        """Return a status with the current members and the result of the last quorum decision.
+        """Return a status that contains the current members and the result of the last quorum decision.
 
         This queries only votequorum, which responds even while nodes are synchronizing.
         """
@@ -413,7 +413,7 @@ class Follower:
 async def _getinfo_all(
     votequorum: Votequorum, node_ids: Sequence[int], context: int | None = None
 ) -> list[NodeInfo | None]:
-    """Return each node's `getinfo` result, or None for nodes that votequorum does not know."""
+    """Return each node's `getinfo` result, or None for nodes that votequorum doesn't know about."""
     infos: list[NodeInfo | None] = []
     for result in await votequorum.getinfo_all(node_ids, context=context):
         if isinstance(result, NotExist):
@@ -450,7 +450,7 @@ async def cluster_status(
     Args:
         address: None for the local corosync. An address that contains "{service}" or ends with a service name
             is used to locate all of the daemon's services. Any other address is used for votequorum only.
-        server_uids: The user IDs whose servers are trusted; see `votequorum_ipc.ipc.connect`.
+        server_uids: The user IDs that the server may run as; see `votequorum_ipc.ipc.connect`.
 
     Raises:
         Library: If the daemon is not running, or exits during the call.

@@ -1,8 +1,9 @@
 """Reads this node's links and their statistics, and detects link changes.
 
 Links come from cfg and their statistics from cmap. corosync sends no notifications for links, so we compare
-successive results. If a link went down and recovered between two polls, its down count reveals that. We treat
-a link as connected only if it can carry data, whereas knet's own flag only shows that heartbeats get through.
+successive results. If a link went down and recovered between two polls, we notice because its down count has
+increased. We treat a link as connected only if it can carry data. This is stricter than knet's own flag,
+which only shows that heartbeats get through.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _HASH_SIZES: Final = {"md5": 16, "sha1": 20, "sha256": 32, "sha384": 48, "sha512
 """The number of bytes that each `totem.crypto_hash` adds to each packet."""
 
 _SAFE_MTU: Final = 482
-"""The smallest MTU at which a link carries data regardless of the crypto settings."""
+"""A link with at least this MTU can carry data, whatever the crypto settings are."""
 
 
 async def minimum_mtu(configuration: Cmap) -> int:

@@ -6,10 +6,11 @@ worst to lose. If a device votes for only some members, losing all of those memb
 vote, so we try that case as well.
 
 Failures are assumed to be simultaneous, and a device is assumed to keep voting for the same members. With
-last_man_standing, a partition survives more failures once its window has passed.
+last_man_standing, the partition can survive further failures once last_man_standing_window has elapsed.
 
-The rules duplicate those in `cluster.votes`, so that watching quorum does not require importing the model.
-Tests check that the two agree. Source: `are_we_quorate` in exec/votequorum.c of corosync 3.1.7.
+We duplicate the rules from `cluster.votes`, so that programs that only watch quorum don't have to import the
+cluster model. Tests check that the two agree. Source: `are_we_quorate` in exec/votequorum.c of corosync
+3.1.7.
 """
 
 from __future__ import annotations
@@ -82,7 +83,7 @@ class _Partition:
         raise AssertionError("no partition survives the loss of all its nodes")
 
     def every_set_is_fatal(self, size: int) -> bool:
-        """Return whether every set of `size` nodes is fatal. Always False if there is a tie-breaker node."""
+        """Return whether quorum is lost no matter which `size` nodes fail. False with a tie-breaker node."""
         if self._breaker is not None:
             return False
         # The best case is to lose the nodes with the fewest votes. However, it may be better still to keep a
@@ -107,7 +108,7 @@ class _Partition:
         return self._has_quorum(lost, device_votes=bool(self._voted_for.difference(lost)))
 
     def survives_without_device(self) -> bool | None:
-        """Return whether quorum survives the loss of the device, or None if it votes for no member."""
+        """Return whether quorum survives losing the device, or None if the device isn't voting for anyone."""
         if not self._voted_for:
             return None
         return self._has_quorum((), device_votes=False)

@@ -1,8 +1,8 @@
 """Describes changes for `votequorum-ipc monitor`, its `--exec` hook and its live screen.
 
 Each change becomes one `Notice`, which holds both the human-readable text and the JSON values. corosync
-reports what changed but not why, so a gain or loss of quorum is attributed to the nearest membership, vote or
-device change in the same view. If there is none, no cause is given.
+reports what changed but not why. When quorum is gained or lost, we assume that the cause is the nearest
+membership, vote or device change in the same view. If there is no such change, we don't report a cause.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class NoticeTracker:
         self._links: Sequence[Link] = ()
 
     def of_view(self, view: QuorumView) -> Iterator[Notice]:
-        """Yield a notice for each change in the view, then one for the state unless the changes imply it."""
+        """Yield a notice for each change. If the changes don't show the new state, yield that too."""
         previous_state = self.state
         self.state = view.state
         if view.reported is not None:

@@ -38,7 +38,7 @@ _QUORUM_SHARE: Final = 0.5
 _LINK_SHARE: Final = 0.45
 
 _MAX_ATTEMPTS: Final = 5
-"""Maximum number of attempts by `read_once`, which starts over if the status changes while it reads links."""
+"""`read_once` starts over if the status changes while it is reading the links. It tries this many times."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Overview:
 
     @property
     def unanswered(self) -> list[str]:
-        """The sources that did not respond. A pending quorum decision counts as a response."""
+        """The sources that did not respond. A `BeingDecided` error counts as a response."""
         return [source for source, error in self.errors.items() if not isinstance(error, BeingDecided)]
 
     @property
@@ -79,7 +79,7 @@ class Observer(AbstractAsyncContextManager["Observer"]):
     Args:
         address: The address of the node's services; see `cluster_status`.
         seconds: The timeout for one `read`, covering all services.
-        server_uids: The user IDs whose servers are trusted.
+        server_uids: The user IDs that the server may run as.
         watcher: An existing watcher to use instead of creating one. It keeps its own address and timeout, and
             is closed when the observer is closed.
 
@@ -178,13 +178,14 @@ async def read_once(
 
     Args:
         address: See `cluster_status`. If it identifies only votequorum, the links are None.
-        link_seconds: The timeout for reading links and statistics. Whichever is not read in time is None.
+        link_seconds: The timeout for reading links and statistics. If either can't be read in time, it is
+            None in the result.
         decided_within: How long to wait for a pending quorum decision before returning a status with
             `being_decided` set.
         server_uids: See `cluster_status`.
 
     Raises:
-        CsError: As for `cluster_status`.
+        CsError: Same as in `cluster_status`.
     """
     errors: dict[str, CsError] = {}
     async with open_follower(address, server_uids) as follower:

@@ -41,10 +41,10 @@ T = TypeVar("T")
 ResultT = TypeVar("ResultT")
 
 ATTEMPT_TIMEOUTS: Final = (1.0, 2.0, 4.0, math.inf)
-"""The timeout of each successive attempt, in seconds. If an attempt times out, we replace the connection."""
+"""The timeout for each attempt, in seconds. If an attempt times out, we replace the connection."""
 
 REFUSALS: Final = (Access, NoMemory, NoResources, NoSpace)
-"""The errors with which corosync refuses a connection. corosync logs every refusal."""
+"""Errors that mean that corosync refused the connection. corosync logs every refusal."""
 
 _INITIAL_DELAY: Final = 0.02
 _MAX_DELAY: Final = 1.0
@@ -96,7 +96,7 @@ class Services:
     Args:
         address: The address of the node's services. If it identifies only votequorum, calls raise
             `InvalidParam`.
-        server_uids: The user IDs whose servers are trusted.
+        server_uids: The user IDs that the server may run as.
     """
 
     def __init__(self, address: Address, server_uids: Collection[int] | None = None) -> None:
@@ -132,8 +132,8 @@ class Reconnecting(Generic[T]):
         backoff: The backoff for connections to this node.
         connect: Opens a connection.
         close: Closes a connection.
-        limits: The timeout of each successive attempt at a call, in seconds. A call that times out is
-            repeated on a new connection. Attempts beyond the last entry have no timeout.
+        limits: The timeout for each attempt, in seconds. If a call times out, we retry it on a new
+            connection. Once these timeouts are used up, further attempts have no timeout.
         lost: Called with the error when an established connection fails.
     """
 

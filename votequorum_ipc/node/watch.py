@@ -2,7 +2,8 @@
 
 Nothing runs between calls. Each call processes the notifications that have arrived and queries the current
 state (see `follow`). When the connection is lost, the state becomes UNKNOWN immediately and the next call
-reconnects. Iteration also polls every second, because a hung daemon sends no notifications.
+reconnects. While a task is iterating, we also poll every second, because a hung daemon sends no
+notifications.
 
 Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
 previous query. The changes are also accumulated in an `_Iteration`, so that the iterating task sees every
@@ -164,13 +165,13 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._iterating = False
         """Whether a task is waiting for the next view."""
         self._wakeup: Event | None = None
-        """Set to wake that task while it is waiting for a notification."""
+        """Set this to wake the iterating task while it is waiting for a notification."""
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
 
     def __anext__(self) -> Coroutine[Any, Any, QuorumView]:
-        """Wait for the next view. The first is returned immediately, and later ones after each change.
+        """Return the next view. The first call returns immediately, and later calls wait for a change.
 
         Raises:
             Busy: If another task is already waiting for the next view.
@@ -186,9 +187,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     async def current(self) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
 
-        Concurrent callers share a query, but a call never uses a query that started before it. Each query
-        takes at most `patience` seconds. If an earlier query is still running, the call has to wait for that
-        one first, so it can take twice as long.
+        Concurrent callers share a query, but a caller never gets the result of a query that started before
+        its call. Each query takes at most `patience` seconds. If an earlier query is still running, the call
+        has to wait for that one first, so it can take twice as long.
 
         Raises:
             BadHandle: If the watcher is closed.
@@ -360,7 +361,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         return status
 
     async def _detect_stale_ring(self, follower: Follower) -> None:
-        """Mark the ring as stale if this node was absent for longer than the token timeout.
+        """Mark the ring as stale if this node was unresponsive for longer than the token timeout.
 
         This happens if corosync hangs or the machine is suspended. The other nodes may have formed a new ring
         in the meantime, but when corosync resumes, it still reports its old quorum decision.
@@ -452,9 +453,9 @@ def watch_quorum(
                 await stop_services()
     ```
 
-    Every view comes from a query that started after it was requested, and `view.changes` lists everything
-    that happened since the previous view. Nothing runs between calls, so before acting on an old view, get a
-    new one with `await watcher.current()`.
+    Every view comes from a query that started after you requested the view, and `view.changes` lists
+    everything that happened since the previous view. Nothing runs between calls, so before acting on an old
+    view, get a new one with `await watcher.current()`.
 
     Args:
         address: None for the local corosync, or an address that contains "{service}"; see
@@ -465,7 +466,7 @@ def watch_quorum(
             over the watcher sees either condition within 3 seconds, or sooner if totem's timeouts are short.
         require_provider: Report UNKNOWN if the daemon has no quorum provider. Such a daemon always claims to
             be quorate.
-        server_uids: The user IDs whose servers are trusted. With any other server, the state is UNKNOWN.
+        server_uids: The user IDs that the server may run as. If it runs as anyone else, the state is UNKNOWN.
 
     Raises:
         InvalidParam: If `address` or `patience` is invalid.

@@ -14,7 +14,8 @@ from .device import View
 from .schedule import MAX_VOTE_AGE
 
 _TIME_FRACTION: Final = 0.5
-"""The fraction of `View.time_left` that a command may use. The rest is reserved for killing it."""
+"""The fraction of `View.time_left` that a command may use. The remaining time is for killing the command if
+it times out."""
 
 
 class Command:
@@ -104,8 +105,8 @@ class Commands:
 def reusing_supervisors(commands: Sequence[Command]) -> Iterator[None]:
     """Apply `SessionCommand.reusing_supervisor` to each command.
 
-    This is not the default, because a library cannot assume that its process keeps the same user, working
-    directory and environment.
+    This is not the default, because the application might change its user, working directory or environment,
+    and a reused supervisor wouldn't see the change.
     """
     with contextlib.ExitStack() as stack:
         for command in commands:

@@ -2,7 +2,7 @@
 
 There is no background task: events are read whenever the program calls a method. Each vote is tied to the
 ring and deadline of its `View`. `cast` does not send a vote that is late or belongs to another ring, and
-corosync rejects a vote whose ring id became outdated in transit. See votequorum_qdevice_poll(3).
+if the ring changes while a vote is in transit, corosync rejects it. See votequorum_qdevice_poll(3).
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ class View:
     quorate: bool
     expected_votes: int
     total_votes: int
-    """The votes present, including those of the device if it is voting."""
+    """The total votes in this partition. Includes the device's votes if it is voting."""
     deadline: float
     """When the vote must be cast, on the event loop's clock. Use it with `trio.move_on_at` or
     `asyncio.timeout_at`."""
     vote_life: float = Timeouts().vote_life
-    """Seconds for which a vote can still count after the condition behind it has become false. See
-    `Timeouts.vote_life` for the limits of this bound."""
+    """How many seconds corosync may keep counting a vote after your reason for casting it no longer holds.
+    See `Timeouts.vote_life` for caveats."""
 
     @property
     def time_left(self) -> float:
@@ -65,9 +65,9 @@ class QuorumDevice:
 
     Args:
         name: The device's name, 1 to 254 bytes. It must be the same on all nodes, because corosync supports
-            one name per cluster. corosync does not detect two processes that use the name on one node: their
-            votes overwrite each other.
-        address: As for `votequorum_ipc.ipc.connect`.
+            one name per cluster. If two processes on one node use the same name, corosync doesn't notice, and
+            they overwrite each other's votes.
+        address: Same as in `votequorum_ipc.ipc.connect`.
         master_wins: Make a node quorate whenever its device votes, regardless of the number of votes. Use the
             same setting on all nodes.
         leave_registered: Keep the registration and the vote on exit, so that a new process with the same
@@ -145,8 +145,8 @@ class QuorumDevice:
         A decision is due immediately after registration and after each membership change.
 
         Args:
-            interval: Seconds between the start of two decisions while the membership is stable. It is limited
-                to a third of quorum.device.timeout.
+            interval: How often to start a decision while the membership is stable, in seconds. This is
+                limited to a third of quorum.device.timeout.
         """
         with move_on_after(self._schedule.due(interval) - current_time()):
             await self.changed()
@@ -180,7 +180,8 @@ class QuorumDevice:
         Unless this is called again, the vote expires after quorum.device.timeout.
 
         Args:
-            vote: True to vote, or False to withdraw the vote immediately. False is sent even if it is late.
+            vote: True to vote, or False to withdraw the vote immediately. We send False even if the deadline
+                has passed.
             view: The view that the decision was based on. By default, the vote applies to the membership that
                 was current when `next_view`, `cast` or `__aenter__` last finished. This keeps a simple loop
                 from voting for a membership that formed while it was deciding.
@@ -192,8 +193,8 @@ class QuorumDevice:
             TryAgain: The daemon remained busy until the deadline.
             NotExist: The device was unregistered.
             InvalidParam: The device was replaced, or renamed on any node.
-            Access: The configuration does not allow a device. Either it has been reloaded, or it could not be
-                read during registration.
+            Access: The configuration does not allow a device. This can happen if the configuration was
+                reloaded, or if we couldn't read it when registering.
         """
         if not isinstance(vote, bool):
             raise TypeError(f"vote must be a bool, got {vote!r}")
@@ -207,7 +208,8 @@ class QuorumDevice:
             # Even if the poll failed, the caller's next decision applies to the current membership.
             self._round = self._schedule.current_round(current_time())
         self._schedule.timeouts = await self._settings.refresh()
-        # If cmap did not respond during registration, this is our first chance to notice a missing model.
+        # If cmap did not respond during registration, this is our first chance to notice that
+        # quorum.device.model isn't set.
         await self._check_has_votes(voting_round.deadline)
 
     async def rename(self, name: str) -> None:
@@ -302,7 +304,7 @@ class QuorumDevice:
         self._registering = False
 
     async def _check_has_votes(self, deadline: float) -> None:
-        """Raise `Access` if the device has no votes. votequorum would accept such a useless device."""
+        """Raise `Access` if the device has no votes. votequorum itself doesn't check for this."""
         if self._settings.model_missing:
             info = await retry(self._votequorum.getinfo, deadline=deadline)
             if not info.qdevice_votes:
@@ -314,7 +316,7 @@ class QuorumDevice:
         master_wins = self._master_wins
         info = self._info_at_rejection
         if info is not None:
-            # An earlier registration survives a reload that disallows devices, and can still be removed.
+            # If a reload disallowed devices, our earlier registration may still exist, and we can remove it.
             if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name != self._name:
                 self._left_behind = ()
                 return

@@ -2,7 +2,7 @@
 
 A store outside the cluster holds a numbered record that names the lease holder. At each decision, the holder
 writes a record with the next number, as a heartbeat. If another node sees no new record for a while, it takes
-over the lease. It does not vote until all votes for the previous holder have expired.
+over the lease. The new holder doesn't vote until all votes for the previous holder have expired.
 
 The protocol compares only durations measured on one node, so clocks need not be synchronized. A lease is
 never released, no matter how its holder exits.
@@ -72,7 +72,7 @@ class _Record:
     since: int
     """The number of the record with which the holder acquired the lease. It is 1 for the first holder."""
     age: float
-    """A lower bound on the seconds since the holder acquired the lease."""
+    """The holder has had the lease for at least this many seconds."""
 
     @classmethod
     def decode(cls, number: int, data: bytes) -> _Record:
@@ -100,7 +100,7 @@ class Lease:
 
     Args:
         store: A directory that all nodes share, or a `LeaseStore`.
-        silence: Seconds without a renewal after which another node takes over the lease.
+        silence: If the lease isn't renewed for this many seconds, another node takes it over.
     """
 
     def __init__(self, store: LeaseStore | str | os.PathLike[str], *, silence: float = 10.0) -> None:
@@ -228,7 +228,7 @@ class LeaseDirectory:
                 return None
             try:
                 return newest, self._path(newest).read_bytes()
-            except FileNotFoundError:  # Two newer records have been written since the listing.
+            except FileNotFoundError:  # A writer removed this record after we listed the directory.
                 continue
 
     def _write(self, number: int, record: bytes) -> bool:

@@ -82,13 +82,13 @@ async def run_qdevice(
     corosync.conf disallows devices, this function waits and registers the device again.
 
     Args:
-        name: As for `QuorumDevice`.
+        name: Same as in `QuorumDevice`.
         vote: The vote callback.
-        interval: Seconds between the start of two calls, limited to a third of quorum.device.timeout.
-        address: As for `QuorumDevice`.
-        master_wins: As for `QuorumDevice`.
+        interval: How often to call `vote`, in seconds. This is limited to a third of quorum.device.timeout.
+        address: Same as in `QuorumDevice`.
+        master_wins: Same as in `QuorumDevice`.
         leave_registered: Keep the registration and the vote on cancellation.
-        server_uids: As for `QuorumDevice`.
+        server_uids: Same as in `QuorumDevice`.
         report: Called with each `Ballot`. `votequorum-ipc qdevice status` also shows the most recent one.
         task_status: Under trio, `await nursery.start(run_qdevice, name, vote)` returns the `QuorumDevice`
             once it is registered.
@@ -201,7 +201,7 @@ class _VotingLoop:
         return Ballot(vote, getattr(self._vote, "reason", "") or default_reason, view.ring_id)
 
     async def _cast(self, ballot: Ballot, view: View) -> Ballot:
-        """Cast a ballot. Return it, or a ballot without a vote if it was not accepted."""
+        """Cast a ballot and return it. If the vote wasn't accepted, return a copy with `vote=None`."""
         assert ballot.vote is not None
         try:
             await self._device.cast(ballot.vote, view)

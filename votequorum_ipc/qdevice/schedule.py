@@ -36,7 +36,7 @@ class Timeouts:
 
     @property
     def vote_life(self) -> float:
-        """Seconds for which a vote can still count after the condition behind it has become false.
+        """How many seconds corosync may keep counting a vote after the condition for voting becomes false.
 
         This allows one second each for checking the condition and for casting the vote. corosync then keeps
         the vote for `timeout`, plus `sync_timeout` if the membership changes at the last moment.
@@ -77,7 +77,7 @@ class Schedule:
             self._expires_at = now + self.timeouts.sync_timeout
 
     def on_poll(self, sent: float) -> None:
-        """Record that corosync accepted a poll. We assume that its timer restarted at the send time."""
+        """Record that corosync accepted a poll. We assume that its timer restarted when we sent the poll."""
         self._expires_at = sent + self.timeouts.timeout
 
     def is_alive(self, now: float) -> bool:
@@ -99,7 +99,7 @@ class Schedule:
         shorter_timeout = min(self.timeouts.timeout, self.timeouts.sync_timeout)
         deadline = self._expires_at - POLL_RESERVE * shorter_timeout
         if deadline <= now:
-            # The vote has expired or is about to, so nothing is lost by allowing a full timeout.
+            # The vote has expired or is about to expire anyway, so we may as well allow a full timeout.
             deadline = now + (1 - POLL_RESERVE) * self.timeouts.timeout
         return Round(self.ring_id, deadline)
 

@@ -4,7 +4,7 @@ cmap does not respond while the nodes synchronize, and the nodes may be waiting 
 Reads therefore have a short timeout. If a read fails, we keep the previous values (initially the defaults)
 and read again after the next poll.
 
-See votequorum(5), and `votequorum_readconfig` in corosync 3.1.7 for the configurations that exclude a device.
+See votequorum(5), and `votequorum_readconfig` in corosync 3.1.7 for the settings that disallow a device.
 """
 
 from __future__ import annotations

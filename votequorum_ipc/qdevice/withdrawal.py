@@ -53,7 +53,7 @@ async def withdraw(
     problems = []
     if registering:
         await _wait_for_registration(votequorum)
-    # This must come first: votequorum rejects the call once the device is unregistered.
+    # Disable master_wins first, because votequorum rejects that call once the device is unregistered.
     if master_wins:
         error = await _run_step(lambda handle: handle.qdevice_master_wins(name, False), votequorum, connect)
         if error:

@@ -275,7 +275,7 @@ class Ring:
 
     @property
     def ref_count(self) -> int:
-        """The number of ends that have the ring open."""
+        """How many ends of the connection have the ring open."""
         return self._header[_REF_COUNT]
 
     @ref_count.setter
@@ -286,7 +286,7 @@ class Ring:
 
     @property
     def flow_control(self) -> int:
-        """The flow control level of a request ring (qb/qbipcs.h): 0 is off, 1 rejects and 2 delays."""
+        """A request ring's flow control level (qb/qbipcs.h): 0 is off, 1 rejects requests, 2 delays them."""
         return self._header[_FLOW_CONTROL]
 
     @flow_control.setter

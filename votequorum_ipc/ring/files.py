@@ -127,7 +127,7 @@ def create_shared_file(path: str, size: int) -> int:
     """Create a zero-filled file with mode 0600, allocate its pages, and return its file descriptor."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
-        # Without this, a full /dev/shm would cause a SIGBUS at the first store.
+        # Allocate the pages now. Otherwise, if /dev/shm is full, the first write would raise SIGBUS.
         os.posix_fallocate(fd, 0, size)
     except BaseException:
         os.close(fd)

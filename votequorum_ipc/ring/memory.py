@@ -1,7 +1,8 @@
 """Access to a shared file, either through a mapping or through system calls.
 
 A mapping is fast, but accessing it after the file was truncated raises SIGBUS, which Python cannot catch.
-`MappedMemory` is therefore only used if the server runs as root, which could kill this process anyway.
+`MappedMemory` is therefore only used if the server runs as root, because such a server could kill this
+process anyway.
 
 `GuardedMemory` is used for all other peers. It calls pread() and pwrite(), which don't raise SIGBUS if the
 file was truncated; a read just returns fewer bytes. It only maps the file to get an address for futex(),
@@ -175,7 +176,8 @@ def _address(mapping: mmap.mmap) -> int:
 
 
 def _min_length(size: int) -> int:
-    # libqb's client truncates the header of a ring that has no user data to 8248 bytes.
+    # Only require the first byte of the last page, because libqb's client truncates the header file to 8248
+    # bytes if the ring has no user data.
     return (size - 1) // mmap.PAGESIZE * mmap.PAGESIZE + 1
 
 

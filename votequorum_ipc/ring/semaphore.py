@@ -30,10 +30,10 @@ from .platform import futex_number
 
 _FUTEX_WAKE_OP: Final = 5
 _FUTEX_OP_ADD: Final = 1 << 28
-"""From linux/futex.h. The other bits encode a 12-bit operand, a comparison and its argument. With the last
-two left at 0, the kernel tests whether the old value equals 0."""
+"""From linux/futex.h. The other bits encode a 12-bit operand, a comparison and its argument. We leave the
+comparison and its argument at 0, so the kernel tests whether the old value equals 0."""
 
-# PyDLL does not release the GIL, which would take longer than these calls do.
+# We use PyDLL so that we keep the GIL. Releasing it would take longer than the calls themselves.
 _libc = ctypes.PyDLL(None)
 _libc.sem_init.argtypes = [ctypes.c_void_p, ctypes.c_int, ctypes.c_uint]
 _libc.sem_post.argtypes = [ctypes.c_void_p]
@@ -64,7 +64,7 @@ class Semaphore(NamedTuple):
 
 
 def trusted_semaphore(memory: Memory, word: int) -> Semaphore:
-    """Return the C library's operations, which require a peer that never corrupts the memory."""
+    """Return the C library's semaphore operations. They are only safe if the peer never corrupts memory."""
     address = memory.address(word)
     return Semaphore(
         functools.partial(_libc.sem_post, address),

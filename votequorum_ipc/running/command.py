@@ -15,7 +15,7 @@ from .._util.kernel import become_subreaper
 from ..retry import Backoff
 from .runner import Interrupted, StopFailed
 
-# The backoff, in seconds, while the system cannot create a process.
+# How long to wait before retrying if the system cannot create a process, in seconds.
 _INITIAL_RETRY_DELAY: Final = 1.0
 _MAX_RETRY_DELAY: Final = 60.0
 
@@ -83,7 +83,7 @@ class SupervisedCommand:
             self._process.send_signal(signum)
 
     async def run(self) -> NoReturn:
-        """Run the command once. Cancellation completes only after the command has stopped.
+        """Run the command once. If cancelled, wait for the command to stop first.
 
         Raises:
             CommandExited: The command exited on its own.

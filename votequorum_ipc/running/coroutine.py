@@ -27,7 +27,7 @@ from .runner import Action, run_permitted
 T = TypeVar("T")
 
 STOP_WITHIN: Final = 10.0
-"""The default time, in seconds, that work may take to stop."""
+"""How long to wait for the work to stop by default, in seconds."""
 
 _TRACEBACK_SIGNAL: Final = signal.SIGRTMAX
 _TRACEBACK_LEAD_TIME: Final = 0.1
@@ -47,7 +47,7 @@ async def run_while_quorate(
     watchdog: bool = True,
     address: str | os.PathLike[str] | None = None,
 ) -> T:
-    """Run `await work(*args)` while this node is quorate, or with `lock` on one node at a time.
+    """Run `await work(*args)` while this node is quorate. If `lock` is given, run it on one node at a time.
 
     ```python
     await run_while_quorate(serve_requests, lock="requests")
@@ -60,8 +60,8 @@ async def run_while_quorate(
     Each action and its reason is logged to the "votequorum_ipc.running" logger. Waiting and stopping are
     logged as warnings.
 
-    Unless `watchdog` is false, the kernel kills this process with SIGKILL, after printing a traceback to
-    stderr, in two cases:
+    Unless `watchdog` is false, there are two cases in which this process prints a traceback to stderr and is
+    then killed with SIGKILL:
 
     - `work` takes more than `stop_within` seconds to finish after it is cancelled. The other nodes may have
       taken over by then.
@@ -74,11 +74,11 @@ async def run_while_quorate(
         work: An async function.
         *args: Positional arguments for `work`.
         lock: The name of a cluster-wide lock. Among all callers that use this name, one runs at a time.
-        stop_within: Seconds that `work` may take to finish after it is cancelled.
-        fenced: With `lock`, accept a cluster in which two partitions can both be quorate, because lost nodes
-            are fenced by other means.
+        stop_within: How long to wait for `work` to finish after cancelling it, in seconds.
+        fenced: Set this if something else fences lost nodes. `lock` can then be used even if two partitions
+            can both be quorate.
         watchdog: Whether to kill the process if `work` does not stop in time.
-        address: The address of corosync's services, as for `watch_quorum`.
+        address: The address of corosync's services; see `watch_quorum`.
 
     Returns:
         The result of `work`, once it finishes without having been cancelled. Its exceptions propagate.
@@ -117,7 +117,7 @@ def make_permit(
 
 @contextlib.contextmanager
 def _open_watchdog(stop_within: float) -> Iterator[Callable[[float], None]]:
-    """Yield a function that sets a deadline. The process is killed `stop_within` seconds after it."""
+    """Yield a function that sets a deadline. We're killed `stop_within` seconds after that deadline."""
     # The handler is never unregistered, because a concurrent call may still need it.
     faulthandler.register(_TRACEBACK_SIGNAL, file=_STDERR_FD)
     with (

@@ -136,7 +136,7 @@ class LockGroup:
     def _dispatch_cpg_events(self, contender: Contender) -> None:
         while (event := self._cpg.next_event_nowait()) is not None:
             if isinstance(event, CpgConfchg):
-                # Only members receive this event, so the first one reports our own join.
+                # Only members receive this event, so the first one tells us that we have joined.
                 self._joined = True
             elif isinstance(event, CpgTotemConfchg):
                 # We don't receive messages that were sent before we joined, so the quiet period must not

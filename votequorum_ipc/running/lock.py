@@ -24,7 +24,7 @@ from .rules import HEARTBEAT, Contender, MessageKind, Terms
 from .settings import read_terms
 
 _RESPONSE_TIMEOUT: Final = 10.0
-"""Seconds that corosync may take to accept a connection and respond."""
+"""How long to wait for corosync to accept a connection and respond, in seconds."""
 
 
 class LockPermit:
@@ -32,9 +32,9 @@ class LockPermit:
 
     Args:
         name: The name of the lock.
-        stop_within: Seconds that the work may take to stop. It must be the same on all nodes.
-        fenced: Accept a configuration in which two partitions can both be quorate, because lost nodes are
-            fenced by other means.
+        stop_within: How long to wait for the work to stop, in seconds. This must be the same on all nodes.
+        fenced: Set this if something else fences lost nodes. The lock can then be used even if two partitions
+            can both be quorate.
         address: The address of corosync's services.
 
     Raises:
@@ -151,7 +151,7 @@ class LockPermit:
         outgoing = self._contender.outgoing
         while outgoing:
             message = outgoing.pop(0)
-            # Do not claim the lock or renew the lease under terms that may be outdated.
+            # If our terms may be outdated, don't claim the lock or renew the lease.
             if message.kind is MessageKind.STOPPED or not group.config_changed:
                 await group.send(message)
         await group.wait(max(self._next_tick - boottime(), 0))

@@ -22,7 +22,7 @@ _RENEWAL_INTERVAL: Final = 1.0
 """Seconds between renewals of a permission."""
 
 _RESPONSE_TIMEOUT: Final = 3.0
-"""Seconds without a response from corosync after which quorum is reported as unknown."""
+"""If corosync doesn't respond within this many seconds, we report quorum as unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ period is long enough for that holder's lease to expire and its work to stop.
 * A member may claim the lock after `Terms.quiet_period` seconds in one quorate ring without a message from a
   holder or a claimant.
 * The first claim in delivery order wins, once it is confirmed. A new ring cancels all claims.
-* A STOPPED message from the last holder seen in the current ring releases the lock immediately.
+* When the last remaining holder seen in the current ring sends STOPPED, the lock is released immediately.
 
 Two nodes never hold the lock at the same time, because any two quorate rings share a node. The token of the
 holder's ring visited the shared node after the holder sent its last confirmed message, so the other ring must
@@ -66,7 +66,7 @@ class Terms:
     """The timing parameters of a lock, in seconds."""
 
     lease: float
-    """How long the work may run after a confirmed message. This outlasts a normal membership change."""
+    """How long the work may run after a confirmed message. This is longer than a normal membership change."""
     stop_within: float
     """How long the work may take to stop."""
     device: float = 0.0
@@ -184,7 +184,8 @@ class Contender:
         self._quorum_decision: tuple[RingId, bool] | None = None
         self._ring_state: _RingState | None = None
         self._was_quorate = False
-        """Whether we have had quorum since connecting. A restarted corosync must find its peers first."""
+        """Whether we have had quorum since connecting. If corosync has just restarted, it isn't quorate until
+        it finds its peers, and that doesn't count as losing quorum."""
         self._last_event_at = now
         self._distrust_until = -math.inf
 
@@ -337,7 +338,7 @@ class Contender:
         self.outgoing.append(Message(kind, self.id, self._ring, now, self.terms))
 
     def _apply_terms(self, now: float) -> None:
-        """Adapt to reduced timeouts: shorten the lease, and forget the terms of silent peers.
+        """Shorten the lease if the timeouts were reduced, and forget the terms of silent peers.
 
         If a peer has been silent for its own quiet period within one quorate ring, its work has stopped, so
         its terms no longer matter.
@@ -424,7 +425,7 @@ class Contender:
         if state is None or sender not in state.holders:
             return
         del state.holders[sender]
-        # The first messages after joining may have been queued in a frozen corosync.
+        # If we have only just joined, this message may be old: a frozen corosync could have held it back.
         may_be_stale = self.terms.device > 0 and now - state.joined_at <= FREEZE_THRESHOLD
         state.released = not state.holders and not may_be_stale
         self._send_state(now)
@@ -441,7 +442,7 @@ class Contender:
         self._last_event_at = now
 
     def _distrust_quorum(self, now: float) -> None:
-        """After a freeze, corosync may count a device vote that has moved to another partition."""
+        """Stop trusting quorum for a while, because corosync may be counting an outdated device vote."""
         self._distrust_until = now + self.terms.device
         if self._ring_state is not None and self.deadline is None:
             self._ring_state.record_unknown_holder(now)

@@ -22,7 +22,7 @@ from .permit import Permission, Permit
 T = TypeVar("T")
 
 RELEASE_TIMEOUT: Final = 3.0
-"""The maximum time, in seconds, spent notifying the other nodes before exiting."""
+"""Before exiting, we spend at most this many seconds notifying the other nodes."""
 
 _DETAIL_LOG_INTERVAL: Final = 600.0
 """The minimum time, in seconds, between two log lines that differ only in `Permission.detail`."""
@@ -126,13 +126,13 @@ class _PermitTracker:
         self._report_if_new(Action.START, permission)
 
     async def track(self, cancel_work: Callable[[], object]) -> None:
-        """Pass on each new deadline, and cancel the work when its permission ends. Runs until cancelled."""
+        """Pass on each new deadline, and cancel the work once it may no longer run. Runs until cancelled."""
         permission = await self._renew_until_revoked()
         self.interrupted = True
         self._set_deadline(boottime())
         self._report_if_new(Action.STOP, permission)
         cancel_work()
-        # Keep the permit's I/O running while the work stops. New permissions are ignored until then.
+        # Keep the permit's I/O running while the work stops. We ignore any new permissions in the meantime.
         while True:
             await self._permit.next_permission()
 

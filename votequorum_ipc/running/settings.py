@@ -17,7 +17,7 @@ from ..votequorum import Votequorum
 from .rules import Terms
 
 _MAX_VOTES: Final = 510
-"""votequorum stores the quorum in 8 bits, and a majority of more votes than this would overflow."""
+"""votequorum stores the quorum in 8 bits. If a cluster has more votes than this, the quorum overflows."""
 
 _DEVICE_TIMEOUT_FACTOR: Final = 1.6
 """After a device loses contact with its server, its vote may still count for this multiple of
@@ -57,8 +57,8 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
     total_votes = node_votes + info.qdevice_votes
     if total_votes > _MAX_VOTES:
         return f"votequorum cannot compute a quorum for {total_votes} votes: use at most {_MAX_VOTES}"
-    # A node doesn't add the device's votes to its expected votes until its device has registered. It doesn't
-    # count them until then either.
+    # A node doesn't add the device's votes to its expected votes until its device has registered. Until then,
+    # those votes don't count toward quorum either.
     if 2 * info.quorum <= node_votes or 2 * info.quorum < total_votes:
         return (
             f"two partitions can both be quorate, because the quorum is {info.quorum} of {total_votes} "

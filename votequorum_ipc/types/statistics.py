@@ -19,8 +19,7 @@ class LinkStatistics(NamedTuple):
     latency_max: int
     """The highest value that `latency_ave` has reached. knet does not record individual round trips."""
     down_count: int
-    """The number of times the link was down. The initial state counts, so this is 1 for a link that has never
-    failed."""
+    """How many times the link has been down. A link starts out down, so this is 1 if it has never failed."""
     up_count: int
     tx_ping_packets: int
     """Heartbeats sent."""

@@ -83,9 +83,9 @@ class ConfiguredNode:
 
     node_id: int
     name: str
-    """Empty if the node list has none."""
+    """The node's name; empty if the node list doesn't give one."""
     address: str
-    """The first address; empty if the node list has none."""
+    """The node's first address; empty if the node list doesn't give one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -136,7 +136,7 @@ class QuorumView:
     """The changes since the previous view, in the order in which votequorum reported them. Name changes come
     last, because cmap's notifications are not ordered relative to votequorum's."""
     dropped: int
-    """The number of changes before `changes` that were discarded because too many had accumulated."""
+    """How many older changes were dropped from `changes` because too many had accumulated."""
     error: CsError | None
     """Why the state is UNKNOWN, or None in any other state. During every failover, this is `BeingDecided` for
     a few seconds."""
@@ -144,8 +144,8 @@ class QuorumView:
     """The status as corosync reported it. Unlike `status`, it is also available while a quorum decision is
     pending, or if corosync has no quorum provider. None if corosync did not respond."""
     asked_at: float = field(default=0.0, compare=False)
-    """When the query started, in seconds of CLOCK_BOOTTIME, which keeps running while the machine is
-    suspended. Later events may be missing from this view."""
+    """When the query started, in seconds on the CLOCK_BOOTTIME clock, which keeps running while the machine
+    is suspended. Anything that happened after this time may be missing from the view."""
 
     def __bool__(self) -> bool:
         # The result must stay True, because existing programs write `if view and not view.state`.
