@@ -28,11 +28,12 @@ CAMPAIGNS: Final = {"corosync-shm": "shm", "corosync-socket": "socket"}
 """The transport of each target."""
 
 RUNS: Final = 4
-"""Runs mostly wait for corosync, and a single run can exclude one bug so broadly that it hides another."""
+"""The number of concurrent runs. We use several because a run that avoids one known bug can also avoid the
+inputs that trigger another. Extra runs are cheap, since they mostly wait for corosync."""
 
 
 def find_again(name: str, minutes: float, seed: int) -> set[str]:
-    """Run a campaign, print each finding with its time, and return the names of those not found."""
+    """Run a campaign, and print how long each bug took to find. Return the names of the bugs it missed."""
     known = findings(CAMPAIGNS[name])
     missing = {finding for finding, module in known.items() if "sanitizers" not in module.OUTCOME}
     click.echo(f"{name}, seeds {seed} to {seed + RUNS - 1}")

@@ -1,8 +1,8 @@
 """Time limits for a whole run and for a single case.
 
-A run checks its deadline between cases, but a hung daemon, shrinking or a state machine step can overrun it.
-SIGALRM therefore interrupts the run `GRACE` seconds after the deadline. The same timer enforces
-`CASE_TIMEOUT`.
+A run checks its deadline between cases. It can still overrun the deadline if a daemon hangs, or if shrinking
+or a state machine step takes too long. We therefore interrupt the run with SIGALRM `GRACE` seconds after the
+deadline. The same timer enforces `CASE_TIMEOUT`.
 """
 
 from __future__ import annotations

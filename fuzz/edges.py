@@ -66,7 +66,7 @@ def edges_of_daemons() -> Iterator[Edges]:
 
 
 class Guide:
-    """Maintains a corpus of inputs that reached new edges, and mutates them. `directory` persists it."""
+    """Saves the inputs that reach new edges in `directory`, and mutates them to create new inputs."""
 
     def __init__(self, edges: Edges, directory: Path, seed: int) -> None:
         self._edges = edges

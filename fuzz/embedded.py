@@ -48,7 +48,7 @@ class Embedded:
         return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
 
     def wait_until_idle(self) -> None:
-        """Wait until the process sleeps, which it does only when it is waiting for input."""
+        """Wait until the process is sleeping. It sleeps only when it is waiting for input."""
         until = time.monotonic() + IDLE_TIMEOUT
         while self.alive and process_state(self.process.pid) != "S":
             assert time.monotonic() < until, f"the embedded daemon is still busy after {IDLE_TIMEOUT} s"

@@ -3,8 +3,8 @@
 A file contains the error, the case, and how often the case failed when it was saved. A replay runs exactly
 that case several times, each in a new session, because a timing-dependent failure does not always recur.
 
-A case that kills the whole process raises no exception. The current case is therefore kept in a file, where
-the next run of the target finds it.
+If a case kills the whole process, there is no exception to catch. We therefore write each case to a file
+while we check it. If the process dies, the next run of the target finds that file.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ REPETITIONS: Final = 5
 """The number of times that a case is repeated when it is saved or replayed."""
 
 REPEAT_TIMEOUT: Final = 10.0
-"""Time limit in seconds for the repetitions before saving, which are slow if the case hangs."""
+"""How many seconds to spend repeating a case before saving it. Repetitions are slow if the case hangs."""
 
 _IMPORT: Final = "from votequorum_ipc.strategies.cases import *"
 _LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
@@ -40,7 +40,7 @@ _LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases
 
 @dataclass(frozen=True)
 class Repetition:
-    """The number of failures in a number of attempts."""
+    """How many times a case was run, and how many of those runs failed."""
 
     failed: int
     times: int
@@ -169,7 +169,7 @@ def recording_case(file: Path, case: Any) -> Iterator[None]:
 
 
 def recover_crashed_cases(target: Target, directory: Path) -> list[str]:
-    """Store the cases during which earlier runs of this target died, and return their names."""
+    """If earlier runs died while checking a case, store those cases as failures and return their names."""
     names = []
     for file in sorted((directory / target.name).glob("under_way.*")):
         if not _is_alive(int(file.suffix[1:])):
@@ -189,7 +189,7 @@ def _is_alive(pid: int) -> bool:
 
 
 class _Repr:
-    """A case of which only the `repr` is known."""
+    """Stands in for a case when we only have its `repr`."""
 
     def __init__(self, text: str) -> None:
         self._text = text

@@ -1,4 +1,4 @@
-"""Coverage-guided fuzzing of this library with atheris, for `python -m fuzz codec --guided` and `ring`.
+"""Coverage-guided fuzzing of this library with atheris, for the `codec` and `ring` targets.
 
 libFuzzer's bytes drive the target's usual strategy through hypothesis's `fuzz_one_input`. This runs in a new
 process, because atheris instruments modules as they are imported. atheris must be installed separately, and

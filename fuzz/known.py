@@ -1,8 +1,9 @@
 """Remember which combinations of features crash a daemon, so that later runs can avoid them.
 
-A failure is identified by the features of its shrunk sequence. A run drops any step that would complete a
-known combination, which lets it find other bugs. A replay drops nothing. The feature strings are stored in
-known.json and matched by the findings' `SIGNS`, so they must not change.
+A feature is a string that describes a step, such as "a false chunk size". We identify a failure by the
+features of its shrunk sequence. To find other bugs, a run drops any step that would complete a known
+combination. Replays never drop steps. The feature strings are stored in known.json and matched by the
+findings' `SIGNS`, so they must not change.
 """
 
 from __future__ import annotations
@@ -109,7 +110,7 @@ def features(steps: Sequence[Step]) -> list[set[str]]:
 
 
 def _request(step: Send, service: str) -> str:
-    """Name a request as the receiver sees it. One that was meant for another service is named by its id."""
+    """Describe a request as the receiver sees it. If it was meant for another service, use its numeric id."""
     if step.about.startswith(f"{service} "):
         return step.about
     return f"{service} request {int.from_bytes(step.data[:4], sys.byteorder, signed=True)}"
@@ -133,7 +134,8 @@ def _damage(step: Step) -> Iterator[str]:
         case PokeData():
             yield f"{step.way} ring's data"
         case Truncate():
-            # Truncation triggers two known bugs. Specific features keep one from hiding the other.
+            # Truncation triggers two known bugs. Name the exact file, so that avoiding one bug doesn't also
+            # hide the other.
             yield f"{step.way} {step.part} truncated"
 
 

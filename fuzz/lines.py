@@ -1,6 +1,6 @@
 """`python -m fuzz.lines PREFIX`: report the line coverage of corosync and libqb after a run.
 
-A daemon compiled with `--coverage` updates its .gcda files under PREFIX/build on every clean exit. This runs
+A daemon compiled with `--coverage` updates its .gcda files under PREFIX/build on every clean exit. We run
 gcov on them, and totals the lines for each component that a client can reach.
 """
 

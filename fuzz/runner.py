@@ -1,6 +1,6 @@
 """Run a target for a given time or number of cases, maintain its corpus, and store its failures.
 
-A run is a series of rounds, each of which is one hypothesis test with its own seed. hypothesis's example
+A run is a series of rounds. Each round is one hypothesis test with its own seed. hypothesis's example
 database is kept in the corpus directory, so the next run starts from it. A failure is shrunk, repeated a few
 times, and stored. The run then stops, unless the session has a `learn` method. In a guided run, edge coverage
 selects the cases; see `edges`.
@@ -193,7 +193,8 @@ class _Run:
     def _check(self, session: Session, case: Any) -> None:
         key = repr(case)
         if self._failed:
-            # While shrinking, reuse earlier failures, so that a race cannot make a case look flaky.
+            # We are shrinking. If this case has already failed, raise the same error without running it
+            # again. Otherwise, a race could make it pass, and hypothesis would report it as flaky.
             if key in self._failed:
                 self.failing = case, self._failed[key]
                 raise self._failed[key]
@@ -234,7 +235,7 @@ class _Run:
         self.failing = None
 
     def end(self) -> Report:
-        """Store a failure that the deadline interrupted, and return the report."""
+        """Return the report. If the run was cut short while handling a failure, store that failure first."""
         if self.failing:
             case, error = self.failing
             self._store(case, f"{_CUT_SHORT}\n{short_traceback(error)}", Repetition(1, 1))
@@ -304,7 +305,7 @@ def run_examples(target: Target, session: Session, examples: int, seed_: int) ->
     @settings(options)
     @given(target.cases)
     def property_holds(case: Any) -> None:
-        # hypothesis repeats a failing case. Report the original error, even if it was a race condition.
+        # hypothesis runs a failing case again. Reraise the original error, because a race might not recur.
         key = repr(case)
         if key in failed:
             raise failed[key]

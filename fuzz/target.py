@@ -1,4 +1,4 @@
-"""The definition of a fuzz target, and functions to load targets from `fuzz/targets` or from a file.
+"""Define the `Target` class, and load targets from `fuzz/targets` or from a user's file.
 
 A target consists of a property, a strategy for cases, and a session that checks the cases. Each module in
 `fuzz/targets` lists its targets in `TARGETS`. A user's file can do the same, or define just `CASES`, a
@@ -101,7 +101,7 @@ class Target:
     """The number of cases per seed in the test suite."""
     needs_corosync: bool = False
     shrinks: bool = True
-    """Whether hypothesis shrinks failures. Set this to False if the session's `learn` does it faster."""
+    """Whether hypothesis shrinks failures. Use False if the session's `learn` method shrinks them faster."""
     machine: Callable[[Any, Callable[[Any], None]], type[RuleBasedStateMachine]] | None = None
     """A factory for a state machine that generates cases step by step. It takes a session, and a callback to
     call with each completed case."""
@@ -110,7 +110,7 @@ class Target:
 
 
 class NoTarget(Exception):
-    """The target does not exist, or a file does not define one."""
+    """There is no target with the given name, or the given file does not define a target."""
 
 
 def find_targets() -> dict[str, Target]:

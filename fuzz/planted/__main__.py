@@ -41,7 +41,7 @@ class Run:
     cases: int = 0
     """The number of times that the program was started, including shrinking."""
     steps: int = 0
-    """The number of steps or actions in the last case, which after a failure is the counterexample."""
+    """The number of steps or actions in the last case. If the test failed, this is the counterexample."""
     seconds: float = 0.0
     cpu_seconds: float = 0.0
 
@@ -79,7 +79,7 @@ def _cpu_seconds() -> float:
 
 
 def meets_target(bug: str, runs: list[Run]) -> bool:
-    """Return whether a bug was found often and fast enough, or a correct program always passed."""
+    """Return whether the bug was found often and fast enough. For `NO_BUG`, every run must have passed."""
     if bug == NO_BUG:
         return all(run.outcome == "passed" for run in runs)
     found = sum(run.outcome == "failed" for run in runs)
@@ -107,7 +107,7 @@ def table_row(program: str, transport: str, bug: str, runs: list[Run]) -> str:
 
 
 def leftover_files() -> list[Path]:
-    """Return the directories in /dev/shm of connections in which this process was either end."""
+    """Return the connection directories in /dev/shm that have this process as their server or client."""
     directories = Path(SHM_DIRECTORY).glob("qb-*")
     return [path for path in directories if str(os.getpid()) in path.name.split("-")[1:3]]
 

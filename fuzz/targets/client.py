@@ -1,11 +1,11 @@
 """Whatever a server writes into messages and rings, the client returns a value or raises a `CsError`.
 
-The client's memory use must be proportional to the input, and must be freed afterwards.
+The client's memory use must be proportional to the input, and the memory must be freed afterwards.
 
-A case is a burst of 1,000 variants of one message or ring, and each variant counts as a state, so
-`python -m fuzz client --cases 10000` checks ten million states. Messages are decoded as a handle decodes
-responses and events. Rings are read and written as a connection does. Files are not truncated here;
-`hostile-server` does that with complete connections, about 100 times more slowly.
+A case is a burst of 1,000 variants of one message or ring. We call each variant a state, so
+`python -m fuzz client --cases 10000` checks ten million states. We decode messages the same way as a handle,
+and read and write rings the same way as a connection. This target does not truncate files. `hostile-server`
+does, but it uses real connections and is about 100 times slower.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class ClientFailed(AssertionError):
 
 
 class ClientEnd:
-    """The session of this target."""
+    """A fuzzing session that feeds corrupted messages and rings to the client's code."""
 
     def __init__(self, directory: Path) -> None:
         self._stem = str(directory / "ring")
@@ -152,7 +152,7 @@ class ClientEnd:
 
 
 def receiver(service: str, layout: Layout) -> Callable[[bytes], Any]:
-    """Return a function that processes bytes as a handle does when it expects this message."""
+    """Return a function that decodes bytes in the same way as a handle that is expecting this message."""
     if service == "setup":
         return layout.decode
     if layout.kind is not Kind.EVENT:

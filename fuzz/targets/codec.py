@@ -1,4 +1,4 @@
-"""Encoding round-trips, and any bytes decode to a value or raise a `MessageError` that names a field.
+"""Valid messages round-trip, and decoding any bytes returns a value or raises a `MessageError` for a field.
 
 In addition, `Layout.decode` and `Layout.encode` must agree with the layout's `construct`. A mutated message
 must be rejected if the layout can detect the mutation. Padding must not affect the result. Memory use must
@@ -32,7 +32,7 @@ MAX_BASE_MEMORY: Final = 32 * 1024
 
 
 class Codec:
-    """The session of this target."""
+    """A fuzzing session that encodes and decodes messages."""
 
     def check(self, case: Frame | AlmostValid | bytes) -> None:
         """Check the properties that apply to this kind of case."""
@@ -89,7 +89,7 @@ def decode_in_bounded_memory(layout: Layout, data: bytes) -> Any:
 
 
 def check_decoding(layout: Layout, data: bytes) -> None:
-    """Check that `decode` either agrees with construct's `parse`, or raises an error that names a field."""
+    """Check that `decode` either agrees with `Construct.parse`, or raises an error that names a field."""
     decoded = outcome(layout.decode, data)
     if isinstance(decoded, MessageError):
         assert decoded.field
@@ -100,7 +100,7 @@ def check_decoding(layout: Layout, data: bytes) -> None:
 
 
 def plain(value: Any) -> Any:
-    """Convert construct's `ListContainer` to the tuple that `decode` returns."""
+    """Convert a `construct.ListContainer` to the tuple that `decode` returns."""
     if isinstance(value, list):
         return tuple(value)
     return value

@@ -6,9 +6,9 @@ disconnects. After each sequence another client sends a query, first while the a
 open and again after they are closed. The case fails if the daemon has died, hangs or refuses that client.
 
 The daemon runs in its own namespaces (`tests/real`) with a memory limit, and is restarted when it dies. If a
-daemon fails after it has seen other sequences, the last one is retried on fresh daemons. If those survive,
-the failure may depend on earlier sequences, so the daemon's whole history is replayed. If that passes too,
-the history is written to `unrepeated.txt`.
+daemon fails after it has handled several sequences, we retry the last sequence on fresh daemons. If they
+survive, the failure may depend on earlier sequences, so we replay everything that the failed daemon received.
+If that doesn't reproduce the failure either, we write those steps to `unrepeated.txt`.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ MAX_EXTRA_MEMORY: Final = 1 << 30
 """Bytes of address space that the daemon may allocate after start-up."""
 
 TRIALS: Final = 3
-"""The number of attempts for a failure that may be a race condition."""
+"""How many times to try to reproduce a failure, since it may depend on a race."""
 
 SHRINK_TIMEOUT: Final = 120.0
 """Seconds to spend on removing steps from a failing sequence."""
@@ -94,7 +94,7 @@ class Corosync:
         """The sequences performed since the daemon was started."""
         self._directory: Path | None = None
         self._histories: dict[tuple[Step, ...], tuple[Step, ...]] = {}
-        """Maps a sequence that fails only after others to the combined sequence that reproduces it."""
+        """If a sequence fails only after earlier ones, this maps it to the history that reproduces it."""
 
     def keep_in(self, directory: Path) -> None:
         """Store known.json and unrepeated.txt in `directory`."""
@@ -105,8 +105,8 @@ class Corosync:
         """Perform exactly these steps.
 
         Raises:
-            CorosyncFailed: If the daemon fails, and a fresh daemon also fails on these steps or on the first
-                daemon's whole history.
+            CorosyncFailed: If these steps make a fresh daemon fail, either on their own or after the earlier
+                sequences that the current daemon has handled.
         """
         if len(self.journal) >= CASES_PER_DAEMON or not self.daemon.alive:
             self.restart()
@@ -215,7 +215,7 @@ class Corosync:
         return steps, f"looks like: {', '.join(known) or 'none of the findings'}\n{report}"
 
     def shrink(self, steps: tuple[Step, ...], until: float) -> tuple[Step, ...]:
-        """Remove the steps that are not needed to make a fresh daemon fail, until the deadline.
+        """Remove steps that are not needed to make a fresh daemon fail. Stop at the deadline `until`.
 
         This removes long runs of steps first, then shorter ones. Single steps are retried until nothing
         changes, because a race can make a step look necessary. Finally, it removes unnecessary transport
@@ -290,7 +290,7 @@ def failure_of(daemon: Daemon) -> CorosyncFailed | None:
 
 
 def _verdict(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) -> CorosyncFailed:
-    # After a timeout, a crashing daemon has already had time to exit.
+    # If we timed out, the daemon has already had time to exit if it was crashing, so wait only briefly.
     until = time.monotonic() + (0.2 if otherwise is Hung else EXIT_TIMEOUT)
     while daemon.alive and time.monotonic() < until:
         time.sleep(0.01)

@@ -4,7 +4,8 @@ A state machine makes each call, valid or not, on both daemons and compares the 
 have settled, it also compares `getinfo` and the ordered events of every connection. Ring ids differ between
 the two, so each daemon's current ring is replaced by a placeholder.
 
-Large vote counts are skipped, because the model deliberately differs from corosync 3.1.7 beyond 8 bits.
+We skip large vote counts, because our model deliberately differs from corosync 3.1.7 when the quorum doesn't
+fit in 8 bits.
 """
 
 from __future__ import annotations
@@ -31,10 +32,10 @@ from votequorum_ipc.strategies.calls import Call, calls
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
 SETTLE_TIMEOUT: Final = 3.0
-"""Seconds for both daemons to reach the same state. corosync responds before it applies a change."""
+"""How many seconds to wait for the daemons to agree. corosync responds before it applies a change."""
 
 MAX_VOTES: Final = 100
-"""This keeps the quorum within 8 bits, beyond which corosync calculates it differently."""
+"""Keeps the quorum within 8 bits. corosync calculates larger quorums differently from our model."""
 
 CURRENT_RING: Final = RingId(0, 0)
 """The placeholder for either daemon's current ring id."""

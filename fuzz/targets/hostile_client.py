@@ -4,8 +4,9 @@ The cases are the same as for the real corosync (`fuzz/targets/corosync.py`). Af
 client sends a query, once while the attacker's connections are open and once after they are closed, and its
 latency is recorded. The daemon must then have no more file descriptors than before.
 
-Files are truncated only while the daemon is idle. Truncation between its length check and its next access
-causes a SIGBUS, which Python cannot handle, so such cases would only repeat a known limitation.
+We truncate files only while the daemon is idle. If a file is truncated after the daemon has checked its
+length but before the daemon accesses it, the daemon gets a SIGBUS, which Python cannot handle. That is a
+known limitation, so we avoid triggering it.
 """
 
 from __future__ import annotations

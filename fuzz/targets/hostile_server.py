@@ -78,7 +78,7 @@ USES: Final = {"votequorum": Client.use_votequorum, "quorum": Client.use_quorum}
 
 
 class HostileServer:
-    """The session of this target."""
+    """A fuzzing session that runs our client against a hostile server."""
 
     def check(self, case: ServerScript) -> None:
         """Run each kind of client against the script, and check for leaks."""
@@ -117,8 +117,9 @@ def _open_resources() -> tuple[int, int]:
 
 @contextlib.contextmanager
 def _session() -> Iterator[HostileServer]:
-    # The client normally trusts a file's length for a few microseconds, and truncation in that window causes
-    # SIGBUS. Make it check before every access. The server runs in the same thread, so it cannot interleave.
+    # After checking a file's length, the client normally skips the check for a few microseconds. If the file
+    # is truncated in that window, we get SIGBUS, so make the client check before every access. The server
+    # runs in the same thread, so it can't truncate the file between a check and the access.
     before = exchange.LENGTH_CHECK_INTERVAL
     exchange.LENGTH_CHECK_INTERVAL = 0.0  # type: ignore[misc]
     try:

@@ -1,6 +1,6 @@
 """With two concurrent clients and membership changes, corosync survives and serves others within 5 s.
 
-In each case, two clients send requests to one node of three while a fault occurs: another node dies or
+In each case, two clients send requests to one of three nodes while a fault occurs: another node dies or
 rejoins, the network is partitioned or healed, or the node itself is killed or shut down and then restarted.
 The clients repeat their steps until the fault is over, and may disconnect at any step. All requests are valid
 and correctly sent, so only ordering and timing can cause a failure. The inputs that trigger the known
@@ -111,7 +111,8 @@ def _shut_down_and_start(nodes: Cluster) -> None:
 def _start(nodes: Cluster) -> None:
     nodes[ATTACKED].start()
     nodes[ATTACKED].wait_ready()
-    limit_memory(nodes[ATTACKED].pid)  # Any earlier, this would limit the launcher instead.
+    # Set the limit only once the daemon is ready. Otherwise, it would apply to the daemon's launcher.
+    limit_memory(nodes[ATTACKED].pid)
 
 
 FAULTS: Final[dict[str, Callable[[Cluster], None]]] = {
@@ -198,7 +199,7 @@ class TwoClients:
         return self._known.label(case.joined())
 
     def learn(self, case: Together, until: float) -> tuple[Together, str]:
-        """Record the case's features as known if it fails again. Otherwise, earlier cases were the cause."""
+        """Record the case's features as known if it fails again. If it passes, we blame earlier cases."""
         combination = signature(case.joined())
         if any(self._fails(case) for _ in range(TRIALS)):
             self._known.add(combination)
@@ -217,7 +218,8 @@ class TwoClients:
             try:
                 attacker.perform(steps)
                 while not over.wait(REPEAT_DELAY):
-                    # Close first: on a leftover connection, a request could reach cfg as a shutdown.
+                    # Close the old connections first. Otherwise, a request for another service could be sent
+                    # on a leftover cfg connection, where its id might mean "shut down".
                     attacker.close()
                     attacker.perform(steps)
             finally:
@@ -242,7 +244,7 @@ class TwoClients:
 
 
 def _harmless(frame: Frame) -> bool:
-    """Return whether a request avoids the known findings."""
+    """Return whether a request is safe to send without triggering a known bug."""
     if frame.fields.get("value_len", 0) > _MAX_VALUE_LENGTH:
         return False
     names = [value for value in frame.fields.values() if isinstance(value, str | bytes)]

@@ -1,6 +1,6 @@
 """Run the cases that `votequorum_ipc.strategies` generates against a libqb server or client in any language.
 
-`check_server` and `check_client` are complete tests for one case. They are built from the other functions:
+`check_server` and `check_client` test one case from start to finish. To write your own check, use these:
 
 - `serving` starts and stops a server process, and `attack` sends it a sequence of steps.
 - `hostile_server` runs a server that follows a script.

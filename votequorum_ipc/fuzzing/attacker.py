@@ -36,14 +36,14 @@ DEFAULT_PROBES: Final = {
 _POLL_INTERVAL: Final = 0.001
 
 _EXIT_TIMEOUT: Final = 1.0
-"""Seconds that a crashing server may take between closing its connections and closing its listener."""
+"""How many seconds to wait for a crashing server to close its listener after it has dropped a connection."""
 
 
 class Attacker:
     """Performs steps against one server, and keeps their connections open until `close` is called.
 
     Args:
-        address: The server's address, as for `ipc.connect`. None means this network namespace's corosync.
+        address: The server's address, as in `ipc.connect`. None means the corosync in this network namespace.
         before_truncate: Called before a file that the server has mapped is truncated.
         step_timeout: Seconds to wait for the server to process each step. With None, steps are performed
             without waiting, so they race with the server.
@@ -83,10 +83,10 @@ class Attacker:
             sock.close()
 
     def synchronize(self, service: str, connection: RawConnection | None = None) -> None:
-        """Wait until the server has processed the previous step, if there is a step timeout.
+        """Wait until the server has processed the previous step. Does nothing if `step_timeout` is None.
 
-        Waiting for a response would not work, because invalid requests and disconnects get none. Instead,
-        wait until the server has read the request, and then until its event loop has run again.
+        We can't wait for a response, because the server doesn't respond to invalid requests or disconnects.
+        Instead, we wait until it has read the request, and then until its event loop has run again.
         """
         if self._step_timeout is None:
             return
@@ -198,9 +198,10 @@ def attack(
     Args:
         address: The server's address. "{service}" stands for the name of a service.
         steps: A case from `strategies.attacks`.
-        patience: The timeout in seconds for each step and for the other client.
+        patience: How many seconds to wait for the server to process each step, and to serve the other client.
         probe: A request for the other client to send. Any response counts as success. By default, the client
-            sends a read-only query to corosync's services, and only completes the handshake with others.
+            sends a read-only query if the service is one of corosync's. For any other service, it only
+            completes the handshake.
         synchronize: Wait for the server to process each step before the next one, so that the same steps
             give the same verdict. This opens and closes an empty connection after each step. Pass False to
             look for race conditions.

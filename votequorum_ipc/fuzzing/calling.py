@@ -1,7 +1,7 @@
 """Make the calls that `strategies.call_sequences` generates, so that two servers can be compared.
 
-Each call names a connection by number, and the first call on a connection opens it. Errors are results too.
-They are compared by class only, not by message.
+Each call refers to a connection by number, and a connection is opened on first use. If a call fails, its
+error is recorded as the result. Errors are compared only by class, not by message.
 """
 
 from __future__ import annotations
@@ -83,7 +83,8 @@ class Caller:
     def _resolve_ring_id(self, generated: RingId | None) -> RingId:
         if generated is None:
             return self.ring_id()
-        # Set the top bit, so that the id cannot match the current ring of only one of the servers.
+        # The two servers have different ring ids, so a generated id could be current on only one of them.
+        # Set the top bit to make sure that it matches neither.
         return generated._replace(seq=generated.seq | 1 << 63)
 
     def ring_id(self) -> RingId:

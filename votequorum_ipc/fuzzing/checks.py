@@ -1,4 +1,4 @@
-"""Complete checks of one generated case against a server or client program."""
+"""End-to-end checks that run one generated case against a server or client program."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ _SANITIZER_OPTIONS: Final = {
     "ASAN_OPTIONS": "abort_on_error=1:detect_leaks=0",
     "UBSAN_OPTIONS": f'abort_on_error=1:halt_on_error=1:suppressions="{_UBSAN_SUPPRESSIONS}"',
 }
-"""By default, AddressSanitizer exits with status 1, which looks like a handled error, and
-UndefinedBehaviorSanitizer lets the program continue."""
+"""Make the sanitizers abort. Otherwise, AddressSanitizer would exit with status 1, which looks like a handled
+error, and UndefinedBehaviorSanitizer would let the program continue."""
 
 _EXIT_TIMEOUT: Final = 1.0
 """Seconds to wait for the exit status of a server that has stopped responding."""
 
 _failed_cases: dict[str, set[int]] = {}
-"""For each command, the hashes of the cases that it has failed on; see `_is_shrinking`."""
+"""Maps each command to the hashes of its failing cases; see `_is_shrinking`."""
 
 
 class ProgramFailed(AssertionError):
@@ -149,9 +149,10 @@ def _environment(command: Command, case: object) -> dict[str, str]:
 
 
 def _is_shrinking(command: Command, case: object) -> bool:
-    """Return whether a failure of this case would go unreported.
+    """Return whether hypothesis is only trying this case while shrinking, and so won't print its failure.
 
-    After its first failure, hypothesis reports a case only when it runs that case a second time.
+    Once it has finished shrinking, hypothesis runs the final case again and reports that run. So if the
+    command has failed before, but not on this case, we know that this run won't be reported.
     """
     failed = _failed_cases.get(repr(command))
     if not failed or not currently_in_test_context():

@@ -28,7 +28,7 @@ STOP_TIMEOUT: Final = 1.0
 _POLL_INTERVAL: Final = 0.002
 
 _CONNECTION_DIRECTORY: Final = re.compile(r"qb-(?P<server>\d+)-(?P<client>\d+)-")
-"""libqb names a connection's directory in /dev/shm after the pids of both ends."""
+"""libqb names a connection's directory in /dev/shm after the server's and the client's pids."""
 
 Command = Sequence[str | os.PathLike[str]]
 
@@ -50,8 +50,8 @@ def serving(
     Args:
         command: The program and its arguments. A wrapper script must `exec` the server.
         address: Where the server listens. "{service}" stands for the name of a service.
-        services: The services to wait for, as names or `wire.ServiceMessages`. By default, any one service
-            is enough.
+        services: The services to wait for, as names or `wire.ServiceMessages`. By default, wait until the
+            server listens for at least one service.
         env: The server's environment. By default, it is inherited.
 
     Yields:
@@ -114,7 +114,8 @@ def _is_ready(
         return _services_among(sockets, address, names) == names
     if _services_among(sockets, address, KNOWN_SERVICES):
         return True
-    # Accept a service of any name, once the server is idle and so has opened all its sockets.
+    # The server may provide services whose names we don't know. Accept any new socket that matches the
+    # address, but wait until the server is idle, because by then it has opened all its sockets.
     pattern = re.compile(".+".join(re.escape(part) for part in address.split("{service}")))
     has_new_socket = any(pattern.fullmatch(name) for name in sockets - sockets_before)
     return has_new_socket and not is_busy(process.pid)
@@ -131,13 +132,13 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
 
 
 def _remove_connection_files(server_pid: int, files_before: set[Path]) -> None:
-    """Remove the new directories of a dead server. libqb removes them only on a clean shutdown."""
+    """Remove a dead server's connection directories. libqb removes them only on a clean shutdown."""
     for path in set(Path(SHM_DIRECTORY).glob("qb-*")) - files_before:
         match = _CONNECTION_DIRECTORY.match(path.name)
         if match is None:
             continue
         owner = int(match["server"])
-        # If the command forked, the server has another pid, but its client was this process.
+        # If the command forked, we don't know the server's pid, so also match directories by the client's.
         is_ours = owner == server_pid or int(match["client"]) == os.getpid()
         if is_ours and process_state(owner) in (None, "Z"):
             shutil.rmtree(path, ignore_errors=True)

@@ -16,7 +16,7 @@ _MAX_READ_BYTES: Final = 1 << 16
 """Number of bytes to read from each end of a program's output."""
 
 _SHADOW_DUMP: Final = "Shadow bytes around the buggy address:"
-"""AddressSanitizer ends its report with about 35 lines that would displace the useful ones."""
+"""Starts the last 35 or so lines of an AddressSanitizer report. We drop them to keep the excerpt useful."""
 
 
 def process_state(pid: int) -> str | None:

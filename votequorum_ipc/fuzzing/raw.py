@@ -1,8 +1,9 @@
 """A libqb client connection that does not enforce the protocol.
 
-The handshake is correct, and opens the files and sockets that the server names. After that, each mechanism
-can be used on its own: a chunk without a notification byte, a notification byte without a chunk, a write to
-any word of the shared files, or a truncated file. Normal clients use `votequorum_ipc.ipc` instead.
+The connection performs a correct handshake, and opens the files and sockets that the server specifies. After
+that, the caller can break the rules: write a chunk without a notification byte, send a notification byte
+without a chunk, overwrite any word of the shared files, or truncate a file. Normal clients use
+`votequorum_ipc.ipc` instead.
 """
 
 from __future__ import annotations
@@ -111,7 +112,7 @@ class RawConnection:
             self._cleanup = cleanup.pop_all()
 
     def send(self, message: bytes, posts: int, bells: int, chunk_size: int | None) -> None:
-        """Send a message as `strategies.steps.Send` describes. It is dropped if there is no space."""
+        """Send a message, or drop it if there is no space. See `strategies.steps.Send` for the arguments."""
         if not self._rings:
             self.post("request", posts)
             with contextlib.suppress(OSError):
@@ -142,7 +143,7 @@ class RawConnection:
     def has_unread_requests(self) -> bool:
         """Return whether the server has yet to read a datagram, or the notification byte of a request.
 
-        On a damaged connection the server may never read them, so the result is always False.
+        If the connection is damaged, always return False, because the server may never read from it again.
         """
         if self.is_damaged:
             return False

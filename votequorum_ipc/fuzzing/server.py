@@ -44,7 +44,7 @@ IDLE_TIMEOUT: Final = 0.1
 """Seconds after which `hostile_server` disconnects a client that is blocked and sends nothing."""
 
 _MAX_IDLE_CHECKS: Final = 30
-"""A client that is busy gets this many idle timeouts, so that a loaded machine does not change the result."""
+"""How many idle timeouts to allow while the client is still busy, so that system load can't fail a test."""
 
 _FLOOD_SIZE: Final = 400
 
@@ -52,7 +52,7 @@ _BARE_RESPONSE: Final = REFUSAL.encode(error=CS_OK)
 """A successful response that consists of only a header, with id 0."""
 
 _DEFAULT_ERRORS: Final[dict[Layout, int]] = {cmap.GET_RESPONSE: CsErrorCode.NOT_EXIST}
-"""Responses that cannot report success with zeros in all fields. A cmap value has no type 0."""
+"""Errors to send where an all-zero success response would be invalid. In cmap, 0 is not a valid type."""
 
 _server_numbers = itertools.count(1)
 
@@ -73,14 +73,14 @@ def hostile_server(
     """Run a server that follows a script, in a thread, for the duration of a `with` block.
 
     If a client is blocked and sends nothing for 0.1 seconds, the server disconnects it, as a stopping
-    corosync would. The client must notice this while it waits for a response or an event.
+    corosync would. A client that is waiting for a response or an event must notice the disconnect.
 
     Args:
         script: A case from `strategies.server_scripts`.
         address: Where to listen. "{service}" stands for the name of a service. The default is a unique
             abstract socket. For clients that cannot be given an address, use "@{service}".
-        services: Names of corosync's services, or `wire.ServiceMessages` objects. By default, the services
-            of the script.
+        services: Names of corosync's services, or `wire.ServiceMessages` objects. Defaults to
+            `script.services`.
 
     Yields:
         The address.
@@ -156,7 +156,7 @@ async def _serve(
 
 
 def _response_layout(service: ServiceMessages, request: Layout) -> Layout | None:
-    """Find a request's response: the one with the same name, or else "status", or else the same id."""
+    """Find the response to a request. Try the request's name first, then "status", then the request's id."""
     responses = [layout for layout in service.layouts if layout.kind is Kind.RESPONSE]
     by_name = {layout.name: layout for layout in responses}
     by_id = {layout.id: layout for layout in responses}
@@ -231,7 +231,8 @@ class ScriptedServer:
         for _ in range(_MAX_IDLE_CHECKS):
             with trio.move_on_after(self._idle_timeout) as scope:
                 await trio.lowlevel.wait_readable(epoll)
-            # Check the process before polling, or it could send a request and block in between.
+            # Check the client's state before we poll. Otherwise, it could send a request and block between
+            # the two checks, and we would mistake it for idle.
             is_idle = scope.cancelled_caught and not is_busy(client_pid)
             events = dict(epoll.poll(0))
             if events.get(self._socket.fileno(), 0) & HANG_UP:
@@ -275,7 +276,7 @@ class ScriptedServer:
         if action is Act.CLOSE or action is Act.ANSWER_AND_CLOSE:
             raise BrokenPipeError
         if action is Act.ANSWER_LAST:
-            # This is for clients that do not notice `stop_receiving`.
+            # If the client doesn't notice `stop_receiving` and sends another request, disconnect it.
             self._actions = [Act.CLOSE]
 
     def _next_action(self, expected: Layout | None) -> Action:

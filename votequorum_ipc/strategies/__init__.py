@@ -7,7 +7,7 @@
 - `clusters`: cluster configurations and faults.
 
 Generated values are frozen dataclasses. A counterexample prints as a Python expression that recreates it, so
-it can be pasted into a test; `cases` has all the names that it may use.
+you can paste it into a test. Import the names in that expression from `cases`.
 
 This package requires hypothesis: `pip install 'votequorum-ipc[fuzz]'`.
 """

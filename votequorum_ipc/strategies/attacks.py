@@ -59,7 +59,7 @@ _CMAP_KEYS: Final = (
     "totem.config_version",
     "logging.debug",
 )
-"""Random key names would almost never exist, so many cmap requests use one of these."""
+"""A random name would almost never match an existing key, so many cmap requests use one of these names."""
 
 _connection_numbers = st.sampled_from([0, 0, 0, 1])
 _ways = st.sampled_from(WAYS)
@@ -79,8 +79,8 @@ def attacks(
     Args:
         most_steps: The maximum number of steps after the initial `Connect` or conversation.
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
-        conversations: The result of `fuzzing.conversations`. Half of the sequences then start with a prefix
-            of a recorded conversation.
+        conversations: Recorded conversations from `fuzzing.conversations`. If given, half of the sequences
+            start by replaying the beginning of a conversation.
         damage: Whether to attack the transport too. With False, requests can still be invalid, but they are
             sent the way libqb sends them. Use False for a server that is built on libqb.
         exclude: Requests whose ids must never be sent, such as a shutdown request. cfg's `killnode` and
@@ -99,7 +99,7 @@ def attacks(
     mixed = _sequences(most_steps, declarations, conversations, damage, excluded)
     if len(declarations) == 1:
         return mixed
-    # Most sequences stay with one service. Mixed ones also send requests to the wrong service.
+    # Most sequences use a single service. The rest mix services, so some requests go to the wrong one.
     per_service = []
     for service in declarations:
         relevant = [steps for steps in conversations if Connect(0, service.name) in steps]
@@ -110,7 +110,7 @@ def attacks(
 def without_excluded(
     steps: Sequence[Step], excluded: Collection[tuple[str, int]] = _SHUTDOWN_REQUESTS
 ) -> tuple[Step, ...]:
-    """Remove excluded requests, given by service and id, and steps on connections that are not open."""
+    """Remove steps that use a closed connection, and requests whose `(service, id)` is in `excluded`."""
     open_services: dict[int, str] = {}
     kept: list[Step] = []
     for step in steps:
@@ -129,7 +129,7 @@ def without_excluded(
 
 
 def raw_id(data: bytes) -> int:
-    """Return the id that a server would read, even from a truncated header."""
+    """Return the message id that a server would read from `data`, even if the header is truncated."""
     return int.from_bytes(data[:4], sys.byteorder, signed=True)
 
 
@@ -208,7 +208,7 @@ def _joined(
 
 
 def _on_open_connections(steps: list[Step]) -> list[Step]:
-    """Move steps from connections that were never opened to the first one, so that they have an effect."""
+    """Redirect steps that use an unopened connection to the first connection, so that they have an effect."""
     opened: list[int] = []
     result: list[Step] = []
     for step in steps:

@@ -2,7 +2,8 @@
 
 hypothesis generates only the original and the seed. The variants come from `random.Random`, because
 generating ten million of them with hypothesis would take days. Each variant differs from the original in a
-few bytes or words, usually with boundary values: zero, integer limits, message sizes and maximum counts.
+few bytes or words. These are usually set to boundary values, such as zero, integer limits, message sizes and
+maximum counts.
 """
 
 from __future__ import annotations
@@ -127,13 +128,13 @@ def _random_word(rng: random.Random) -> int:
 
 
 def frame_bursts() -> st.SearchStrategy[FrameBurst]:
-    """Generate bursts for the responses and events of corosync's services."""
+    """Generate bursts of corrupted responses and events for corosync's services."""
     messages = one_layout(layouts(kinds=[Kind.RESPONSE, Kind.EVENT]))
     return st.builds(FrameBurst, messages.flatmap(lambda pair: _successful(pair[0].name, pair[1])), _seeds)
 
 
 def ring_bursts() -> st.SearchStrategy[RingBurst]:
-    """Generate bursts for rings of various sizes."""
+    """Generate bursts of corrupted rings of various sizes."""
 
     def bursts_for(max_msg_size: int) -> st.SearchStrategy[RingBurst]:
         sizes = st.lists(st.integers(0, max_msg_size), max_size=3).map(tuple)

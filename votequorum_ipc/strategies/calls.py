@@ -1,8 +1,8 @@
-"""Strategies for valid and invalid calls of the library's handles, on several connections.
+"""Strategies for valid and invalid method calls on the library's handles, across several connections.
 
-A call's arguments are the fields of its request, so their strategies come from its layout. Some values are
-favored because they are meaningful in the small clusters that tests use. The first call on a connection opens
-it, so every subsequence of a sequence is valid.
+A call's arguments are the fields of its request, so we derive their strategies from the request's layout. We
+favor values that are meaningful in the small clusters that tests use. A connection is opened on first use, so
+a sequence stays valid when hypothesis removes calls from it.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _FAVORED_VALUES: Final[dict[str, st.SearchStrategy[Any]]] = {
 
 @dataclass(frozen=True)
 class Call:
-    """A call of a method of a handle."""
+    """A method call on a `Votequorum` or `Quorum` handle."""
 
     connection: int
     """The number of the connection. Each service has its own numbering."""
@@ -60,7 +60,7 @@ def calls(
     Args:
         connections: The number of connections to each service.
         services: "votequorum", "quorum", or both.
-        methods: The methods to choose from. By default, all that every corosync release supports.
+        methods: The methods to choose from. Defaults to the methods that every corosync release supports.
 
     Raises:
         ValueError: If a service or method is unknown.
@@ -94,6 +94,6 @@ def call_sequences(
     services: Collection[str] = ("votequorum", "quorum"),
     methods: Collection[str] | None = None,
 ) -> st.SearchStrategy[tuple[Call, ...]]:
-    """Generate up to `most` calls for `fuzzing.answers`. The other arguments are as for `calls`."""
+    """Generate up to `most` calls for `fuzzing.answers`. The other arguments are the same as in `calls`."""
     single = calls(connections=connections, services=services, methods=methods)
     return as_tuples(st.lists(single, max_size=most))

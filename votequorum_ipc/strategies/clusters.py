@@ -25,7 +25,7 @@ from ..errors import Library
 from ..types import ValueType
 
 _DURATIONS: Final = [0.5, 5.0, 10.0, 30.0]
-"""The arguments of "advance" events, in seconds. They cover the range of corosync's default timeouts."""
+"""How many seconds an "advance" event can last. These values span corosync's default timeouts."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ def starts(config: ClusterConfig) -> bool:
 
 
 def cluster_configs(most_nodes: int = 6) -> st.SearchStrategy[ClusterConfig]:
-    """Generate configurations with which corosync starts.
+    """Generate cluster configurations that corosync accepts.
 
     Args:
         most_nodes: The maximum number of nodes.

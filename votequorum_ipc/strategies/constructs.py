@@ -1,4 +1,4 @@
-"""Recognize common patterns in construct definitions."""
+"""Recognize common patterns in `construct` definitions."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ def count_field(field: c.Construct, struct: c.Struct) -> str | None:
     if not callable(expression):
         return None
 
-    # Evaluate the expression with a unique marker for each member. A plain reference returns the marker.
+    # Evaluate the expression with a unique marker in place of each member. If the expression simply refers to
+    # one member, we get that member's marker back.
     markers = {member.name: object() for member in struct.subcons if member.name}
     try:
         result = expression(c.Container(markers))

@@ -1,8 +1,9 @@
 """Strategies for hostile servers: their response to the handshake, and their behavior after it.
 
 A script lists only the ways in which a server differs from a correct one. It can replace or truncate the
-connection response, or point its paths elsewhere. It then applies one action to each request, and behaves
-correctly once the actions are used up. A counterexample therefore shrinks to the one action that matters.
+connection response, or change the file paths in that response. After the handshake, the server applies one of
+the script's actions to each request, and behaves correctly once the actions are used up. A counterexample
+therefore shrinks to the one action that matters.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class Act(enum.Enum):
     TWICE = "twice"
     """Respond twice."""
     SWAP = "swap"
-    """Send the response to a different request."""
+    """Send a response of the wrong type."""
     FLOOD = "flood"
     """Send hundreds of events, then respond."""
     CLOSE = "close"
@@ -88,7 +89,7 @@ class Say(Printed):
 class Reply(Printed):
     """Respond with this message to the first request that expects its type.
 
-    Other requests skip this action, so the client never receives a larger response than it has a buffer for.
+    Other requests skip this action, so the client never receives a response that is too large for its buffer.
     """
 
     message: Frame | AlmostValid
@@ -120,13 +121,13 @@ class ServerScript(Printed):
     response: Frame | AlmostValid | bytes | None = None
     """The response to the connection request, or None for the correct one."""
     paths: tuple[Path, Path, Path] = (Path.GOOD, Path.GOOD, Path.GOOD)
-    """What the response's request, response and event paths refer to."""
+    """What the three paths in the connection response refer to, in the order request, response, event."""
     cut: int | None = None
     """Disconnect after sending this many bytes of the connection response. None sends all of it."""
     actions: tuple[Action, ...] = ()
     """One action for each request, in order."""
     services: tuple[ServiceMessages, ...] = ()
-    """The services to listen for. If empty, corosync's."""
+    """The services to provide. If this is empty, the server provides corosync's services."""
 
 
 def server_scripts(
@@ -216,8 +217,8 @@ def _responses_and_events(
 def _intact_actions(
     responses: st.SearchStrategy[Frame] | None, events: st.SearchStrategy[Frame] | None
 ) -> st.SearchStrategy[Action]:
-    # These acts keep responses in step with requests. ANSWER_LAST replaces CLOSE: a libqb client gets the
-    # same error from both, but takes two seconds to notice CLOSE.
+    # With these actions, every response still matches its request. We use ANSWER_LAST instead of CLOSE,
+    # because a libqb client gets the same error from both but takes two seconds to notice CLOSE.
     acts = weighted(
         (4, st.just(Act.ANSWER)),
         (12, st.just(Act.ANSWER_LAST)),

@@ -1,7 +1,8 @@
 """Strategies for whole messages: valid, almost valid, and arbitrary bytes.
 
-An almost valid message is a valid one with a single mutation, which it records. A shrunk counterexample
-therefore names its cause: `AlmostValid(Frame('votequorum', 'getinfo response', {...}), Lie.SIZE, 'size', 0)`.
+An almost valid message is a valid message with a single mutation. It keeps a record of that mutation, so a
+shrunk counterexample shows what caused the failure:
+`AlmostValid(Frame('votequorum', 'getinfo response', {...}), Lie.SIZE, 'size', 0)`.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ MESSAGES: Final = {
 _HEADER: Final = c.Struct(*REQUEST_HEADER)
 
 _MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5}
-"""Counts and terminators are what C programs most often trust. Other mutations have weight 1."""
+"""We favor counts and terminators because C programs often fail to check them. The default weight is 1."""
 
 
 @dataclass(frozen=True)
@@ -177,7 +178,7 @@ def one_layout(
 
 
 def frames_of(service: Service, layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[Frame]:
-    """Generate valid messages for one layout. `chosen` is as for `fields_of`."""
+    """Generate valid messages for one layout. `chosen` is the same as in `fields_of`."""
     message = str(layout)
     return fields_of(layout, **chosen).map(lambda fields: Frame(service, message, fields))  # type: ignore[arg-type]
 
@@ -202,7 +203,8 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
     for site in mutation_sites(frame.layout, data):
         sites.setdefault(site.kind, []).append(site)
 
-    # Choose the kind before the site. Otherwise nearly every mutation would be to an ordinary number.
+    # Choose the kind of mutation first, and then the site. Most sites are ordinary numbers, so if we chose a
+    # site directly, the other kinds would be rare.
     kinds = [kind for kind in Lie if kind in sites]
     for kind, weight in _MUTATION_WEIGHTS.items():
         if kind in sites:
@@ -226,7 +228,7 @@ def arbitrary(max_size: int = 400, *, services: Services | None = None) -> st.Se
 
     Args:
         max_size: The maximum length.
-        services: The services whose message ids appear in the headers, as for `valid`.
+        services: The services whose message ids appear in the headers. Takes the same values as in `valid`.
     """
     bodies = st.binary(max_size=max_size - _HEADER.sizeof())
     return st.binary(max_size=max_size) | _with_header(one_layout(layouts(services=services)), bodies)
@@ -251,7 +253,7 @@ def frames(
 ) -> st.SearchStrategy[Frame | AlmostValid | bytes]:
     """Generate a mix of valid messages, almost valid messages and arbitrary bytes.
 
-    `bytes()` converts any of them. The arguments are as for `valid`.
+    Call `bytes()` on a generated value to encode it. The arguments are the same as in `valid`.
     """
     valid_frames = valid(services=services, kinds=kinds, messages=messages)
     return st.one_of(valid_frames, almost_valid(valid_frames), arbitrary(services=services))
@@ -267,7 +269,7 @@ def _replacements(kind: Lie, size: int, integer_format: str) -> st.SearchStrateg
         return st.integers(1, 255).map(lambda byte: bytes([byte]) * size)
     if integer_format:
         return integers(integer_format[-1])
-    # All bits set is NaN in a float.
+    # Include the value with all bits set, which is a NaN if the field is a float.
     return st.binary(min_size=size, max_size=size) | st.just(b"\xff" * size)
 
 

@@ -23,7 +23,7 @@ class Lie(enum.Enum):
     """The kind of mutation in an almost valid message."""
 
     FIELD = "field"
-    """A number is replaced by another one, which may or may not be valid."""
+    """A numeric field is set to a different value, which may or may not be valid."""
     SIZE = "size"
     """The header's `size` differs from the length of the message."""
     LENGTH = "length"
@@ -33,7 +33,7 @@ class Lie(enum.Enum):
     ID = "id"
     """The header's `id` is replaced."""
     TERMINATOR = "terminator"
-    """A string has no NUL terminator, or its length field exceeds its array."""
+    """A string has no NUL terminator, or its length field is larger than its buffer."""
     PADDING = "padding"
     """Padding is not zero. This does not change the meaning of the message."""
 
@@ -91,7 +91,7 @@ def _sites_of(piece: Piece, *, is_count: bool) -> Iterator[Site]:
 
 
 def _underlying_number(field: c.Construct) -> c.FormatField | None:
-    """Return the number that an enum, flag, constant, count or adapter is stored as."""
+    """Return the numeric field type that stores an enum, flag, constant, count or adapter."""
     while isinstance(field, c.Adapter | c.Const | c.Default | c.Rebuild | CountOf):
         field = unnamed(field.subcon)
     if field is c.Flag:

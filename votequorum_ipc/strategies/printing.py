@@ -13,7 +13,7 @@ from typing import Any, Final, SupportsBytes
 from ..wire import ServiceMessages
 
 _RUN: Final = re.compile(r"(.{1,4}?)\1{15,}", re.DOTALL)
-"""A pattern of up to four characters that occurs at least 16 times in a row."""
+"""Matches a sequence of up to four characters that occurs at least 16 times in a row."""
 
 
 class Printed:
@@ -76,7 +76,7 @@ def _abbreviate(value: Any) -> Any:
 
 
 def _run_length_repr(value: str | bytes) -> str:
-    """Return an expression for a string in which long runs are products, such as `b'ab' + b'x' * 255`."""
+    """Return a `repr` of the string that abbreviates long runs, as in `b'ab' + b'x' * 255`."""
     text = value if isinstance(value, str) else value.decode("latin-1")
     terms = []
     position = 0

@@ -1,7 +1,8 @@
 """Strategies for ring buffer operations, and for corruption of a ring or control block.
 
-A ring treats messages as opaque, so a write is described by just a size and a fill byte. All words of a
-message differ, which exposes misplaced data. Sizes close to the word size or the ring size are favored.
+A ring treats messages as opaque, so a write is described by just a size and a fill byte. Every word in a
+message is different, so we can detect data that ends up in the wrong place. We favor sizes that are close to
+the word size or the ring size.
 """
 
 from __future__ import annotations
@@ -70,8 +71,8 @@ RingStep = Write | Fill | Publish | Read
 class RingLie:
     """A corruption of a ring: an overwritten word, or a resized file.
 
-    For the part "header", `where` is the name of a field. For "data", it is the index of a word. For
-    "length", it is "header" or "data", and `value` is the new size of that file.
+    If `part` is "header", `where` is the name of a header field. If `part` is "data", `where` is the index of
+    a word. If `part` is "length", `where` selects the "header" or "data" file, and `value` is its new size.
     """
 
     part: str
@@ -86,7 +87,7 @@ class RingScript:
 
     max_msg_size: int
     start: int
-    """The initial value of both pointers, modulo the ring's length."""
+    """The initial value of the read and write pointers, modulo the ring's length."""
     steps: tuple[RingStep, ...]
     lies: tuple[RingLie, ...] = ()
     """The corruptions to apply after `steps`."""
@@ -120,14 +121,14 @@ def ring_steps(max_msg_size: int, max_steps: int) -> st.SearchStrategy[tuple[Rin
 
 
 def ring_scripts(most_steps: int = 40) -> st.SearchStrategy[RingScript]:
-    """Generate scripts of up to `most_steps` operations, without corruption."""
+    """Generate scripts of up to `most_steps` operations that don't corrupt the ring."""
     return st.sampled_from(MESSAGE_SIZES).flatmap(
         lambda size: st.builds(RingScript, st.just(size), _starts, ring_steps(size, most_steps))
     )
 
 
 def damaged_ring_scripts(most_steps: int = 10) -> st.SearchStrategy[RingScript]:
-    """Generate scripts with corruption, and up to `most_steps` operations before and after it."""
+    """Generate scripts that corrupt the ring, with up to `most_steps` operations before and after that."""
     return st.sampled_from(MESSAGE_SIZES).flatmap(
         lambda size: st.builds(
             RingScript,
@@ -144,7 +145,7 @@ _starts = st.just(0) | st.integers(0, 3071)
 
 
 def ring_lies(words: int = 3072) -> st.SearchStrategy[RingLie]:
-    """Generate corruptions of the pointers, sizes, counts and chunk headers of a ring of `words` words."""
+    """Generate corrupt pointers, sizes, counts and chunk headers for a ring that is `words` words long."""
     near = st.integers(-2, 2).map(lambda delta: (words + delta) & 0xFFFFFFFF)
     values = st.one_of(integers("L"), near, st.sampled_from(_MAGICS))
     return st.one_of(

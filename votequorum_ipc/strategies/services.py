@@ -56,7 +56,7 @@ def service_name(service: Service) -> str:
 
 
 def is_built_in(service: ServiceMessages) -> bool:
-    """Return whether the name alone identifies this declaration."""
+    """Return whether this is the library's own declaration of one of corosync's services."""
     return service.name in SERVICES and service_messages(service.name) is service
 
 

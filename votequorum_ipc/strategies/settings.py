@@ -18,5 +18,5 @@ fuzz_settings: Final = settings(
 """A decorator for tests that call `fuzzing.check_server` or `fuzzing.check_client`.
 
 It runs 1,000 cases without a deadline, stops at the first bug, and reports one shrunk counterexample.
-To change a value, derive new settings: `@settings(fuzz_settings, max_examples=5000)`.
+To change a setting, derive new settings: `@settings(fuzz_settings, max_examples=5000)`.
 """

@@ -1,8 +1,8 @@
 """The steps of a hostile client, as plain values that can be generated, shrunk and stored.
 
 `fuzzing.attack` performs them. Steps refer to connections by number, and a step on a connection that is not
-open does nothing. Every subsequence of a sequence is therefore valid, which makes shrinking effective. This
-module does not need hypothesis.
+open does nothing. A sequence therefore stays valid when steps are removed from it, which makes shrinking
+effective. This module does not need hypothesis.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from .printing import Printed
 from .services import service_name
 
 HONEST_SIZE: Final = 8192
-"""The `max_msg_size` of a well-behaved client: the minimum that corosync grants."""
+"""The `max_msg_size` that a well-behaved client requests. It is the smallest size that corosync grants."""
 
 WAYS: Final = ("request", "response", "event")
 """The three channels of a connection. Each has a ring, or a pair of counters in the control block."""
@@ -47,7 +47,7 @@ class Handshake(Printed):
 
 @dataclass(frozen=True)
 class Send(Printed):
-    """Send any bytes as a request.
+    """Send arbitrary bytes as a request.
 
     With shared memory, this writes `data` to the ring, overwrites the chunk's size with `chunk_size` if that
     is not None, posts the semaphore `posts` times, and sends `bells` notification bytes on the setup socket.
@@ -73,7 +73,7 @@ class Bell:
 
 @dataclass(frozen=True)
 class Post:
-    """Increase the number of queued messages without sending any."""
+    """Increase the count of queued messages without actually sending a message."""
 
     connection: int
     way: str

@@ -1,4 +1,4 @@
-"""Derive a strategy for a field's values from its construct definition.
+"""Derive a strategy for a field's values from its `construct` definition.
 
 Integers cover the whole range of their type, with a bias towards the limits and small numbers. Strings are
 often as long as their field allows.
@@ -37,7 +37,7 @@ MAX_ITEMS: Final = 40
 
 _MAX_STRING_BYTES: Final = 300
 _MAX_PREFIXED_STRING_BYTES: Final = 126
-"""This fits even a signed one-byte length that counts itself."""
+"""Small enough for any length prefix, even a signed byte that includes itself in the length."""
 
 _TRANSPARENT: Final = (c.Aligned, c.Default, c.Hex, c.Padded, c.Prefixed, c.Restreamed, c.Transformed)
 """Wrappers that take the same values as the construct that they wrap."""
@@ -53,7 +53,7 @@ def register_strategy(
     Args:
         target: A construct, a construct class such as your own `Adapter`, or a layout. Use a layout if its
             fields depend on each other, as with `Switch`.
-        strategy: Generates the values to build from. For a layout, it generates the arguments of `encode`.
+        strategy: Generates the field's values. For a layout, it must generate the arguments of `encode`.
 
     Raises:
         TypeError: If `strategy` is not a hypothesis strategy.
@@ -68,7 +68,7 @@ def register_strategy(
 def fields_of(layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]:
     """Generate the arguments for a layout's `encode`.
 
-    Most responses report success, because programs ignore the other fields of an error response.
+    Most generated responses report success, because programs ignore the other fields of an error response.
 
     Args:
         layout: The message.
@@ -163,7 +163,7 @@ def _numbers(field: c.Construct) -> st.SearchStrategy[Any] | None:
         case c.FormatField() if field.fmtstr[-1] in RANGES:
             return integers(field.fmtstr[-1])
         case c.FormatField() if field.fmtstr[-1] in "efd":
-            # NaN is left to mutations, so that a valid message compares equal after a round trip.
+            # Exclude NaN, so that a valid message compares equal after a round trip. Mutations cover NaN.
             return st.floats(width=field.length * 8, allow_nan=False)
         case c.BytesInteger(length=int(length)):
             return _sized_integers(length * 8, signed=field.signed)
@@ -204,7 +204,7 @@ def _strings(field: c.Construct) -> st.SearchStrategy[Any] | None:
         case c.StringEncoded():
             return _encodable_text(field.encoding, _MAX_STRING_BYTES)
         case c.Bytes(length=int(length)):
-            # Use flatmap, because with map hypothesis would print a call that the reader cannot run.
+            # If we used `map`, hypothesis would print the value as a call that can't be pasted into a test.
             patterns = st.binary(min_size=1, max_size=MAX_ITEMS)
             return patterns.flatmap(lambda pattern: st.just((pattern * length)[:length]))
     if field is c.GreedyBytes:
@@ -242,7 +242,7 @@ def _members(
     chosen: Mapping[str, st.SearchStrategy[Any]],
     path: str,
 ) -> st.SearchStrategy[dict[str, Any]]:
-    """Generate a dictionary with the given fields of a struct, in which counts agree with their lists."""
+    """Generate a dictionary of values for a struct's fields. Each count matches the length of its list."""
     strategies = {}
     counted: dict[str, list[str]] = {}
     for name, field in fields.items():
@@ -286,7 +286,7 @@ def _overridden(
 
 @st.composite
 def _adapted(draw: st.DrawFn, adapter: c.Adapter, raw_values: st.SearchStrategy[Any]) -> Any:
-    """Generate an adapter's values by decoding those of the construct that it wraps."""
+    """Generate values for the construct that an adapter wraps, and decode them with the adapter."""
     data = adapter.subcon.build(draw(raw_values))
     try:
         value = adapter.parse(data)

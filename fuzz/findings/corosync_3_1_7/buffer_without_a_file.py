@@ -1,7 +1,7 @@
 """A client asks cpg to map a file that does not exist, and the daemon fails an assertion.
 
-Effect: SIGABRT. The request is part of cpg's zero-copy API (`cpg_zcb_alloc` in C), and its response could
-have reported an error instead.
+Effect: SIGABRT. The request is part of cpg's zero-copy API (`cpg_zcb_alloc` in C). The daemon could
+have responded with an error instead.
 Requires: an authorized user and one request, with any configuration and either transport.
 Log: cpg.c: message_handler_req_lib_cpg_zc_alloc: Assertion `res == 0' failed.
 """

@@ -1,8 +1,9 @@
 """Two clients each truncate a ring and disconnect, and the second disconnect kills the daemon.
 
-Effect: SIGBUS while closing the connection. libqb catches the first one, but leaves its handler with
-`longjmp`. SIGBUS then stays blocked, and a blocked SIGBUS kills the process. The two truncations can be hours
-apart and come from different clients, so the second alone does not reproduce it on a fresh daemon.
+Effect: SIGBUS while closing the connection. libqb catches the first SIGBUS, but uses `longjmp` to leave the
+signal handler. The signal therefore stays blocked, and the next SIGBUS kills the process. The two truncations
+can be hours apart and come from different clients. Replaying only the second one does not crash a fresh
+daemon.
 Requires: an authorized user, the shared memory transport, and two connections with one ftruncate each. No
 request is needed.
 Log: nothing. strace shows "SIGBUS {si_code=BUS_ADRERR}", then "killed by SIGBUS".
