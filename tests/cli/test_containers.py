@@ -56,7 +56,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
     "shm": ([*POD, *OWN_SHM, *COMMAND], "its shared memory is not in this process's /dev/shm"),
     "writable shm": ([*POD, *READ_ONLY_SHM, *COMMAND], "Mount /dev/shm writable"),
     "uidgid": ([*POD, *AS_USER], f"refuses uid {USER}, gid {USER}. Run as root, or allow this user"),
-    "visible root": ([*POD, *ROOTLESS], "connect with server_uids={65534}, or give the address '@{service}'"),
+    "visible root": ([*POD, *ROOTLESS], "connect with server_uids={65534}, or use the address '@{service}'"),
 }
 """What a container may lack: a process like it, and what the error says."""
 
