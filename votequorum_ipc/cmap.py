@@ -380,7 +380,9 @@ def _default_type(value: Value | Buffer) -> ValueType:
     if isinstance(value, str):
         return ValueType.STRING
     if isinstance(value, numbers.Number):
-        raise InvalidParam(f"a number needs a type such as ValueType.UINT32, got {value!r} without one")
+        raise InvalidParam(
+            f"a number needs a type; specify one for {value!r} (for example, ValueType.UINT32)"
+        )
     return ValueType.BINARY
 
 

@@ -263,7 +263,9 @@ class Handle(Generic[EventT]):
         if event is None:
             if was_interrupted:
                 # Reassembly has side effects, so the first attempt may have consumed the other fragments.
-                raise Interrupt("a signal handler interrupted the reassembly of a message, which may be lost")
+                raise Interrupt(
+                    "a signal handler interrupted the reassembly of a message; the message may be lost"
+                )
             self._decode_finished = message
             return
         callback = self._callbacks.get(type(event))

@@ -49,9 +49,13 @@ _EXTRA_INFO_REQUIREMENT = "extra info requires a corosync newer than 3.1.10"
 
 _HINTS: Final = {
     "getinfo NOT_EXIST": _NO_NODE,
-    "setexpected INVALID_PARAM": "{expected_votes} is below the votes present, or would lose quorum",
+    "setexpected INVALID_PARAM": (
+        "{expected_votes} is less than the number of votes present, or would make the cluster lose quorum"
+    ),
     "setvotes NAME_NOT_FOUND": _NO_NODE,
-    "setvotes INVALID_PARAM": "{votes} votes for node {nodeid} would lose quorum; start more nodes first",
+    "setvotes INVALID_PARAM": (
+        "the cluster would lose quorum if node {nodeid} had {votes} votes; start more nodes first"
+    ),
     "trackstart EXIST": "this handle is already tracking; the current state was sent again",
     "trackstop NOT_EXIST": "this handle is not tracking",
     "qdevice_register ACCESS": _DEVICE_NOT_ALLOWED,
@@ -208,7 +212,10 @@ class Votequorum(Handle[VotequorumEvent]):
             Exist: This handle is already tracking. The current state is sent anyway.
         """
         if isinstance(context, TrackFlags):
-            warn(f"the first argument is the context; use trackstart(flags=TrackFlags.{context.name})")
+            warn(
+                "the first argument is the context, not the flags; "
+                f"use trackstart(flags=TrackFlags.{context.name})"
+            )
         self._events_started = True
         await self._call(Call(wire.TRACKSTART, wire.STATUS_RESPONSE, context=context, track_flags=flags))
 

@@ -202,7 +202,7 @@ def test_links_go_down_and_up_and_are_slow(served: Served, prefix: str) -> None:
 def test_a_link_that_makes_no_sense_is_refused(served: Served) -> None:
     for rest in ("", " 1 2", " down 1", " down 1 9", " down 1 2 3", " loss 1 2", " loss 1 2 x"):
         complaint = served.complain(f"link{rest}")
-        assert re.search("such as|there is no|no such node|have no link|is not a number", complaint), rest
+        assert re.search("for example|there is no|no such node|have no link|is not a number", complaint), rest
 
 
 def test_clients_see_the_effect_of_typed_commands_at_the_printed_addresses(
@@ -269,11 +269,11 @@ NONSENSE = {
     "up": "missing node ids",
     "up 9": "no such node: 9; the nodes are 1, 2, 3",
     "down one": "invalid node id: 'one'",
-    "split 1": "split takes PARTITION:NODE",
+    "split 1": "'split' takes PARTITION:NODE",
     "split a:1": "invalid partition number: 'a'",
-    "join 0": "join takes two or more partitions",
+    "join 0": "'join' takes two or more partitions",
     "join 0 5": "no such partition: 5",
-    "qdevice maybe 1": "qdevice takes on or off",
+    "qdevice maybe 1": "'qdevice' takes 'on' or 'off'",
     "qdevice on": "missing node ids",
     "\x1b[31m": "unknown command '\\x1b[31m'",
 }

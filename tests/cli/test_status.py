@@ -228,7 +228,10 @@ async def test_a_status_can_wait_for_members() -> None:
         cluster.up(3)
         late = await trio.to_thread.run_sync(without_daemon, *arguments)
         typo = await trio.to_thread.run_sync(without_daemon, *arguments, "--wait-for", "nod1")
-    assert (early.returncode, early.stderr) == (1, "votequorum-ipc: not a member after 0.5 s: node3\n")
+    assert (early.returncode, early.stderr) == (
+        1,
+        "votequorum-ipc: timed out after 0.5 s waiting for these nodes to join: node3\n",
+    )
     assert late.returncode == 0
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")
 

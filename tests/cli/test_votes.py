@@ -56,7 +56,8 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
             ["setexpected", "3"],
             "INVALID_PARAM",
             7,
-            "the cluster would lose quorum: 3 expected votes require 2, and it has 1 vote; use at most 1",
+            "the cluster would lose quorum: with 3 expected votes, quorum is 2, "
+            "but the cluster has only 1 vote; use at most 1",
         ),
         (
             ["setvotes", "99", "1"],
@@ -70,7 +71,12 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
             17,
             "unknown node 'nod1'; configured nodes: 1 (node1)",
         ),
-        (["setvotes", "1", "0"], "INVALID_PARAM", 7, "0 votes for node 1 would lose quorum; start more"),
+        (
+            ["setvotes", "1", "0"],
+            "INVALID_PARAM",
+            7,
+            "the cluster would lose quorum if node 1 had 0 votes; start more",
+        ),
     ],
 )
 def test_a_refusal_is_one_line_with_the_reason_and_exit_code_1(
@@ -95,7 +101,8 @@ def test_refused_expected_votes_say_whether_they_are_below_the_votes_present_or_
     below, above = (votequorum_ipc(cluster3[1], "setexpected", votes) for votes in ("2", "6"))
     assert below.stderr == "votequorum-ipc: expected votes must be at least the 3 votes present, got 2\n"
     assert above.stderr == (
-        "votequorum-ipc: the cluster would lose quorum: 6 expected votes require 4, and it has 3 votes; "
+        "votequorum-ipc: the cluster would lose quorum: with 6 expected votes, quorum is 4, "
+        "but the cluster has only 3 votes; "
         "use at most 5, or start more nodes first\n"
     )
     assert (below.returncode, above.returncode) == (1, 1)

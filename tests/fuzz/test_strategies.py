@@ -170,23 +170,23 @@ def test_a_text_is_one_name() -> None:
 @pytest.mark.parametrize(
     ("draw", "complaint"),
     [
-        (lambda: valid(services=["vq"]), "unknown service 'vq'; the closest are .*votequorum"),
-        (lambda: valid(kinds=["event"]), "unknown kind 'event'; the closest are Kind.EVENT"),
+        (lambda: valid(services=["vq"]), "unknown service 'vq'; closest matches: .*votequorum"),
+        (lambda: valid(kinds=["event"]), "unknown kind 'event'; closest matches: Kind.EVENT"),
         (
             lambda: valid(messages=["getinfo"]),
-            "unknown message 'getinfo'; the closest are getinfo request, getinfo response",
+            "unknown message 'getinfo'; closest matches: getinfo request, getinfo response",
         ),
         (lambda: valid(services=["quorum"], messages=["getinfo response"]), "no message matches"),
         (
             lambda: call_sequences(services=["votequorum"], methods=["getinf"]),
-            "unknown method 'getinf'; the closest are getinfo",
+            "unknown method 'getinf'; closest matches: getinfo",
         ),
         (lambda: call_sequences(methods=[]), "no message matches"),
-        (lambda: attacks(services=["vq"]), "unknown service 'vq'; the closest are .*votequorum"),
-        (lambda: server_scripts("sock"), "unknown transport 'sock'; the closest are socket, shm"),
+        (lambda: attacks(services=["vq"]), "unknown service 'vq'; closest matches: .*votequorum"),
+        (lambda: server_scripts("sock"), "unknown transport 'sock'; closest matches: socket, shm"),
         (
             lambda: server_scripts(messages=["getinfo"]),
-            "unknown message 'getinfo'; the closest are getinfo response",
+            "unknown message 'getinfo'; closest matches: getinfo response",
         ),
     ],
 )

@@ -163,7 +163,7 @@ def test_a_semaphore_raised_without_a_chunk_is_an_error_and_gives_no_old_message
     assert writer.write(b"message")
     assert reader.read() == b"message"
     writer.publish(1)
-    with pytest.raises(MessageError, match="the value is positive, but the ring is empty"):
+    with pytest.raises(MessageError, match="the semaphore is positive, but the ring is empty"):
         reader.read()
 
 

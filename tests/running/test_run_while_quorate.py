@@ -190,7 +190,7 @@ async def test_an_invalid_argument_is_named(options: dict[str, Any], complaint: 
 
 
 async def test_a_coroutine_in_place_of_its_function_is_an_error_that_says_what_to_write() -> None:
-    with contextlib.closing(sleep(0)) as called, pytest.raises(TypeError, match="pass work, not work"):
+    with contextlib.closing(sleep(0)) as called, pytest.raises(TypeError, match="without calling it"):
         await run_while_quorate(called)  # type: ignore[arg-type]
 
 

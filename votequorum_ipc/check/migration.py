@@ -142,7 +142,7 @@ class _Planner:
                     "udp and udpu support only one link, so it cannot be replaced while corosync is running"
                 )
         elif self._links and not self._successors:
-            return "the links change, and no machine is in both files"
+            return "the links change, and the two files have no machine in common"
         elif self._links.steps() is None:
             return "all links change, and no link number is free for a temporary link"
         return None

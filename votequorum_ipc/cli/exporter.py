@@ -64,7 +64,8 @@ _EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False)
 @click.option(
     "--once",
     is_flag=True,
-    help="Print the metrics (or write FILE) once. Exit with status 1 if quorum is unknown.",
+    help="Print the metrics once (or write them to the --textfile) and exit. "
+    "The exit status is 1 if quorum is unknown.",
 )
 @seconds_option("--timeout", ANSWER_SECONDS, "How long each scrape waits for corosync to respond.")
 @click.option(

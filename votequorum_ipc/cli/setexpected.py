@@ -43,6 +43,6 @@ def _explain_rejection(expected_votes: int, present: int) -> str:
     quorum = expected_votes // 2 + 1
     max_expected = 2 * present - 1
     return (
-        f"the cluster would lose quorum: {expected_votes} expected votes require {quorum}, and it has "
-        f"{votes}; use at most {max_expected}, or start more nodes first"
+        f"the cluster would lose quorum: with {expected_votes} expected votes, quorum is {quorum}, "
+        f"but the cluster has only {votes}; use at most {max_expected}, or start more nodes first"
     )

@@ -157,7 +157,9 @@ async def _wait_for_members(address: str | None, nodes: Collection[str], timeout
                 unknown = missing - _ids_and_names(view.configured)
                 if view.configured and unknown:
                     raise NameNotFound(f"not in the node list: {', '.join(sorted(unknown))}")
-    raise Timeout(f"not a member after {timeout:g} s: {', '.join(sorted(missing))}")
+    raise Timeout(
+        f"timed out after {timeout:g} s waiting for these nodes to join: {', '.join(sorted(missing))}"
+    )
 
 
 def _ids_and_names(nodes: Iterable[Member | ConfiguredNode]) -> set[str]:

@@ -251,7 +251,7 @@ def _reject_features_incompatible_with_device(rules: Rules) -> None:
             raise ConfigurationError(
                 f"quorum.device is not compatible with {feature.key}",
                 key=f"quorum.{feature.key}",
-                remedy=f"remove {feature.key}, or the device",
+                remedy=f"remove either {feature.key} or the device",
             )
 
 

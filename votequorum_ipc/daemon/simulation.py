@@ -391,7 +391,7 @@ class Simulation:
             return numbers
         if number not in numbers:
             available = ", ".join(map(str, numbers)) or "none"
-            raise ValueError(f"nodes {node} and {peer} have no link {number}; their links: {available}")
+            raise ValueError(f"nodes {node} and {peer} have no link {number}; available links: {available}")
         return [number]
 
     def _publish(self, name: str, key: Key | None) -> None:

@@ -28,5 +28,5 @@ def conversations(path: str | os.PathLike[str]) -> list[tuple[Step, ...]]:
             steps = by_client.setdefault(seen.client, [Connect(0, service)])
             steps.append(Send(0, seen.request, about=f"{service} {seen.layout}"))
     if not by_client:
-        raise ValueError(f"{path} contains no requests; record while a program is making calls")
+        raise ValueError(f"{path} contains no requests; record it again while a program is making calls")
     return [tuple(steps) for steps in by_client.values()]

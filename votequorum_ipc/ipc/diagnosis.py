@@ -56,8 +56,8 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
                 template = candidate.replace(service, "{service}")
                 return (
                     f"corosync is listening on {candidate}, but this program tried {where}, because only one "
-                    f"of them sees the file {FORCE_FILESYSTEM_SOCKETS}. Make it visible to both or neither, "
-                    f"or use the address {template!r}"
+                    f"of the two processes sees the file {FORCE_FILESYSTEM_SOCKETS}. Make it visible to both "
+                    f"or neither, or use the address {template!r}"
                 )
 
     others = [name for name in KNOWN_SERVICES if name != service and _listens(name, address, listening)]

@@ -332,7 +332,7 @@ class Exchange:
     def _deliver(self, response: bytes) -> None:
         """Complete the oldest pending call."""
         if not self.unanswered:
-            raise MessageError("the daemon sent a response without a request", field="response")
+            raise MessageError("the daemon sent a response, but no request was pending", field="response")
         call = self.unanswered[0]
         call.response = response
         call.ready = True

@@ -33,10 +33,10 @@ def _effect(status: ClusterStatus | None, node_id: int) -> str:
         return "there is no quorum to lose"
     if node_id == QDEVICE_NODEID:
         if margin.device is None:
-            return "nothing would change, it does not vote now"
+            return "nothing would change, because it is not voting"
         return _verdict(margin.device)
     if not any(member.node_id == node_id for member in status.members):
-        return "nothing would change, it is already missing"
+        return "nothing would change, because it is already missing"
     return _verdict(node_id not in margin.alone) + _remaining_votes(status, node_id)
 
 

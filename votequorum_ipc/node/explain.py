@@ -85,9 +85,10 @@ def why_undecided(status: ClusterStatus) -> str:
 
     if status.rings_since > 1:
         return (
-            f"{summary}. {status.rings_since} memberships have formed since, so some nodes cannot reach each "
-            "other, and programs that use cpg are blocked. Repair the network, or stop corosync on the node "
-            "that is partly unreachable or missing from another node's corosync.conf"
+            f"{summary}. {status.rings_since} memberships have formed since the last decision, which means "
+            "that some nodes cannot reach each other, and programs that use cpg are blocked. Repair the "
+            "network, or stop corosync on the node that is partly unreachable or missing from another "
+            "node's corosync.conf"
         )
     if status.waits_for_device:
         return f"{summary}. The quorum device has not voted yet"

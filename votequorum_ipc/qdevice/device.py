@@ -386,12 +386,12 @@ class QuorumDevice:
 def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     conflict = f"cannot register quorum device {name!r}: {info.qdevice_name!r} is registered"
     if InfoFlags.QDEVICE_REGISTERED in info.flags:
-        return f"{conflict} on this node; use that name, or run votequorum-ipc qdevice unregister first"
+        return f"{conflict} on this node; use that name, or run 'votequorum-ipc qdevice unregister' first"
     # A node forgets the name only when the last device in its own partition is unregistered. Until then, it
     # sends the name to all other nodes at each membership change (see
     # message_handler_req_exec_votequorum_qdevice_reg).
     return (
-        f"{conflict} on another node, or was when that node crashed or was partitioned; use that name, or "
-        "unregister it there. If no node has it any more, start and stop a device with that name while all "
-        "nodes are members"
+        f"{conflict} on another node, or was still registered there when that node crashed or was "
+        "partitioned; use that name, or unregister it there. If no node has that device any more, start and "
+        "stop a device with that name while all nodes are members"
     )

@@ -247,7 +247,9 @@ class Ring:
         # Equal pointers always mean an empty ring, because the writer leaves two words of a full ring free.
         used = (write_pt - read_pt) % count
         if not used:
-            raise MessageError("the value is positive, but the ring is empty", field="ring header.posted_sem")
+            raise MessageError(
+                "the semaphore is positive, but the ring is empty", field="ring header.posted_sem"
+            )
         size = self._data[read_pt]
         magic = self._data[(read_pt + 1) % count]
         if magic != CHUNK_COMMITTED:

@@ -106,7 +106,7 @@ class SupervisedCommand:
             await trio.sleep(delay)
             raise Interrupted
         self._backoff = Backoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
-        raise Interrupted("its permission was not renewed in time")
+        raise Interrupted("its permission to run was not renewed in time")
 
     def close(self) -> None:
         """Terminate any remaining processes of the command, and its supervisor."""

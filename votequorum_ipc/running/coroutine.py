@@ -89,7 +89,7 @@ async def run_while_quorate(
         OSError: The watchdog timer could not be created.
     """
     if not callable(work):
-        raise TypeError(f"work must be an async function, got {work!r}; pass work, not work()")
+        raise TypeError(f"work must be an async function, got {work!r}; pass the function without calling it")
     if not isinstance(stop_within, Real) or not stop_within > 0:
         raise InvalidParam(f"stop_within must be a positive number of seconds, got {stop_within!r}")
     permit = make_permit(lock, stop_within, fenced, address)

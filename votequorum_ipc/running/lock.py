@@ -50,7 +50,9 @@ class LockPermit:
         address: str | os.PathLike[str] | None = None,
     ) -> None:
         if stop_within == math.inf:
-            raise InvalidParam("stop_within must be finite with a lock, or other nodes would wait forever")
+            raise InvalidParam(
+                "stop_within must be finite when a lock is used; otherwise, other nodes would wait forever"
+            )
         survive_upgrades()
         self._name = name
         self._address = address

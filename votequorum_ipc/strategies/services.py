@@ -28,7 +28,7 @@ def select_names(what: str, given: Collection[Any] | None, known: Collection[Any
     for name in given:
         if name not in known:
             similar = difflib.get_close_matches(str(name), map(str, known), n=5, cutoff=0)
-            raise ValueError(f"unknown {what} {name!r}; the closest are {', '.join(similar)}")
+            raise ValueError(f"unknown {what} {name!r}; closest matches: {', '.join(similar)}")
     return given
 
 

@@ -74,7 +74,10 @@ def read_packets(path: Path) -> Iterator[tuple[float, bytes]]:
             except (ValueError, EOFError, dpkt.Error):
                 raise MessageError("not a pcap or pcapng file") from None
             if reader.datalink() != LINK_TYPE:
-                raise MessageError(f"not written by trace: the link type is {reader.datalink()}, not USER0")
+                raise MessageError(
+                    "this file was not created by the 'trace' command: "
+                    f"the link type is {reader.datalink()}, not USER0"
+                )
             for timestamp, data in reader:
                 yield _normalize_timestamp(timestamp), data
         except EOFError as error:

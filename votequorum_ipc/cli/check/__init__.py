@@ -31,7 +31,7 @@ from .usage import validate_options, validate_property_names
 @click.argument("files", nargs=-1, type=click.Path(readable=False, path_type=Path))
 @click.option("--running", is_flag=True, help="Check the configuration of the local corosync.")
 @address_option
-@click.option("--together", is_flag=True, help="Check that FILES, one from each node, are consistent.")
+@click.option("--together", is_flag=True, help="Check that the FILES (one per node) are consistent.")
 @click.option(
     "--from",
     "old_file",
@@ -120,7 +120,10 @@ from .usage import validate_options, validate_property_names
     "or --site.",
 )
 @click.option(
-    "--nodes", type=click.IntRange(1, 16), metavar="N", help="Number of nodes, if there is no FILE."
+    "--nodes",
+    type=click.IntRange(1, 16),
+    metavar="N",
+    help="Number of nodes for --suggest, if no FILE is given.",
 )
 def command(**parameters: Any) -> None:
     """Check which failures a corosync.conf survives.

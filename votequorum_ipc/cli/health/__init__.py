@@ -75,8 +75,8 @@ def _exit_unknown(reason: str) -> NoReturn:
     metavar="METRIC=RANGE",
     type=_parse_warning_threshold,
     multiple=True,
-    help="Report WARNING if METRIC is outside RANGE, for example margin=2: or latency=20. An empty RANGE "
-    f"disables the default threshold. METRIC is one of: {', '.join(FIGURES)}.",
+    help="Report WARNING if METRIC is outside RANGE (for example, 'margin=2:' or 'latency=20'). "
+    f"An empty RANGE disables the default threshold. METRIC is one of: {', '.join(FIGURES)}.",
 )
 @click.option(
     "-c",

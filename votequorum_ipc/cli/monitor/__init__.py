@@ -37,7 +37,7 @@ def _parse_kinds(text: str) -> frozenset[str]:
     "--exec",
     "text",
     metavar="COMMAND",
-    help="Run COMMAND at startup, on every change, and on exit. Runs never overlap.",
+    help="Run COMMAND at startup, on every change, and on exit. Only one instance runs at a time.",
 )
 @click.option(
     "--on",

@@ -66,7 +66,9 @@ def _parse_requirement(text: str) -> int | None:
 )
 @click.option("--shell", is_flag=True, help="Run the commands with /bin/sh.")
 @click.option(
-    "--master-wins", is_flag=True, help="Be quorate whenever the device votes, regardless of other votes."
+    "--master-wins",
+    is_flag=True,
+    help="Make this node quorate whenever the device votes, regardless of other votes.",
 )
 @click.option(
     "--leave-registered",

@@ -62,7 +62,9 @@ _DEFAULT_PREFIX: Final = "vqsim"
     "--device", "device_votes", type=click.IntRange(1), help="Allow a quorum device with this many votes."
 )
 @click.option("--ipc", type=click.Choice(get_args(TransportName)), help="IPC transport (default: shm).")
-@click.option("--node", type=int, help="Node that uses corosync's socket names (default: the first).")
+@click.option(
+    "--node", type=int, help="Which node listens on corosync's standard socket names (default: the first)."
+)
 @click.option("--prefix", help="Prefix all socket names, so that several clusters can run concurrently.")
 @click.option("--immediate", is_flag=True, help="Deliver multicasts immediately, without simulated latency.")
 @click.option("--seed", type=int, default=0, help="Random seed for the multicast latency (default: 0).")

@@ -127,13 +127,13 @@ class Console:
 
     def _split(self, arguments: Sequence[str]) -> None:
         if not all(":" in argument for argument in arguments):
-            raise ValueError("split takes PARTITION:NODE, such as 1:3")
+            raise ValueError("'split' takes PARTITION:NODE (for example, 'split 1:3')")
         self._move(self._parse_nodes(arguments))
 
     def _join(self, arguments: Sequence[str]) -> None:
         numbers = [_parse_number(argument, "partition number") for argument in arguments]
         if len(numbers) < 2:
-            raise ValueError("join takes two or more partitions")
+            raise ValueError("'join' takes two or more partitions")
         unknown = set(numbers) - set(self.partitions.values())
         if unknown:
             raise ValueError(f"no such partition: {min(unknown)}")
@@ -142,13 +142,13 @@ class Console:
 
     def _heal(self, arguments: Sequence[str]) -> None:
         if arguments:
-            raise ValueError("heal takes no arguments")
+            raise ValueError("'heal' takes no arguments")
         self._assigned_partitions.clear()
         self._simulation.heal()
 
     def _qdevice(self, arguments: Sequence[str]) -> None:
         if not arguments or arguments[0].lower() not in _SUBCOMMANDS["qdevice"]:
-            raise ValueError("qdevice takes on or off, followed by nodes")
+            raise ValueError("'qdevice' takes 'on' or 'off', followed by node ids")
         vote = True if arguments[0].lower() == "on" else None
         for nodeid in self._parse_nodes(arguments[1:]):
             if nodeid not in self._simulation.model.nodes:
@@ -173,7 +173,10 @@ class Console:
 
     def _link(self, arguments: Sequence[str]) -> None:
         if len(arguments) not in (3, 4) or arguments[0].lower() not in _SUBCOMMANDS["link"]:
-            raise ValueError("link takes down, up, latency or loss and two nodes, such as: link down 1 2")
+            raise ValueError(
+                "'link' takes an action (down, up, latency or loss) and two nodes "
+                "(for example, 'link down 1 2')"
+            )
         action = arguments[0].lower()
         node = _parse_number(arguments[1], "node id")
         peer = _parse_number(arguments[2], "node id")
@@ -185,7 +188,9 @@ class Console:
             return
 
         if not has_value:
-            raise ValueError(f"link {action} takes two nodes and a number, such as: link {action} 1 2 0.2")
+            raise ValueError(
+                f"'link {action}' takes two nodes and a number (for example, 'link {action} 1 2 0.2')"
+            )
         try:
             value = float(arguments[3])
         except ValueError:
@@ -226,7 +231,7 @@ class Console:
                     raise ValueError(f"no such node: {nodeid}; the nodes are {', '.join(map(str, known))}")
                 nodes[nodeid] = partition
         if not nodes:
-            raise ValueError("missing node ids, as in: up 1,2 or split 1:3")
+            raise ValueError("missing node ids (for example, 'up 1,2' or 'split 1:3')")
         return nodes
 
     def _move(self, nodes: dict[int, int]) -> None:

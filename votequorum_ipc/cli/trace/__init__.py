@@ -78,7 +78,9 @@ class Filter:
 @click.option(
     "--summary", is_flag=True, help="Count the messages instead of showing them, and print a table on exit."
 )
-@click.option("--write", metavar="FILE", type=click.Path(path_type=Path), help="Also record to a pcap file.")
+@click.option(
+    "--write", metavar="FILE", type=click.Path(path_type=Path), help="Also save the messages to a pcap file."
+)
 @click.option(
     "--read",
     metavar="FILE",

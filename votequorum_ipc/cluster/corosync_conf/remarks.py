@@ -92,7 +92,7 @@ def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:
     if dns_dependent:
         yield (
             f"no nodeid for {', '.join(dns_dependent)}: corosync derives it from the address that the name "
-            "resolves to; here, such nodes are numbered in file order"
+            "resolves to; this tool numbers such nodes in file order instead"
         )
 
 
