@@ -2,6 +2,7 @@
 
 import re
 import struct
+import sys
 from dataclasses import dataclass
 
 import pytest
@@ -83,3 +84,19 @@ async def test_another_daemon_at_the_same_address_is_not_mistaken_for_ours(start
 async def test_a_connected_socket_works_without_cmap(shm_daemon):
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()
+
+
+SMALL_SHARED_MEMORY = """
+from votequorum_ipc.blocking import cluster_status
+from votequorum_ipc.testing import simulated_cluster_in_thread
+
+with simulated_cluster_in_thread(nodes=3) as cluster:
+    print(cluster_status(cluster.address(1)).quorate)
+"""
+
+
+def test_the_version_check_needs_no_more_shared_memory_than_the_status_itself(host):
+    # This is enough for connections to quorum and votequorum, but not for a full-size one to cmap.
+    script = 'mount -t tmpfs -o size=300k tmpfs /dev/shm && exec "$@"'
+    done = host.run(["sh", "-c", script, "sh", sys.executable, "-c", SMALL_SHARED_MEMORY])
+    assert done.stdout == "True\n", done.stderr

@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from .addresses import Address, sibling
 from .cmap import COROSYNC_2_KEY, Cmap
 from .errors import InvalidParam, Library, NotSupported
-from .ipc import Connection
+from .ipc import Connection, connect
 from .ipc.handshake import nothing_listens
 from .types import Value
 
@@ -40,12 +40,13 @@ class DaemonProbe:
         except InvalidParam:
             return None
         try:
-            cmap = await Cmap.initialize(address=address, server_uids=self._server_uids)
+            # `Cmap.initialize` would allocate much larger rings, for which /dev/shm may have no space.
+            connection = await connect("cmap", address=address, server_uids=self._server_uids)
         except Library as error:
             if nothing_listens(error):
                 return None
             raise
-        async with cmap:
+        async with Cmap(connection, None) as cmap:
             if cmap.connection.server_pid != self._server_pid:
                 # corosync has restarted, or the caller has moved to another network namespace.
                 return None
