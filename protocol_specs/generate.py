@@ -134,7 +134,8 @@ def _frame_dump(subject: str, old: str) -> Iterator[str]:
     """Yield the annotated dump of a recorded frame."""
     service, message, case = _parts(subject, 3)
     frame = find(service, message, case)
-    yield f"Recorded: {frame.context} ({frame.client})."
+    description = frame.context[0].upper() + frame.context[1:]
+    yield f"{description}. Recorded with {frame.client}."
     yield ""
     yield "```text"
     yield from dump(_declaration(service, message), frame.data)
