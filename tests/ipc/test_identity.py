@@ -234,6 +234,8 @@ def test_a_user_that_is_not_mapped_in_a_user_namespace_is_not_identified(caller:
     the same.
     """
     identity = "--map-root-user" if caller == 0 else "--user"
+    if subprocess.run(["unshare", "--user", identity, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("user namespaces are not available")
     done = subprocess.run(
         ["unshare", "--user", identity, sys.executable, "-c", IN_A_USER_NAMESPACE],
         env=ENVIRONMENT,

@@ -207,7 +207,7 @@ def test_a_configuration_in_which_any_two_quorate_partitions_have_a_node_in_comm
     ("info", "advice"),
     [
         (None, "set provider: corosync_votequorum"),
-        (_info(InfoFlags.TWONODE), "two_node: add a quorum device"),
+        (_info(InfoFlags.TWONODE), "two_node: remove that option, and add a quorum device"),
         (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing: remove it"),
         (_info(InfoFlags.AUTO_TIE_BREAKER), "auto_tie_breaker: use a quorum device"),
         (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale: remove it"),
