@@ -27,6 +27,7 @@ def troubles(seen, words: str) -> list[Trouble]:
     return [each for each in seen if isinstance(each, Trouble) and words in each.text]
 
 
+@pytest.mark.real_root  # Without real-time priority, a busy machine makes the tracer miss short connections.
 def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()

@@ -62,6 +62,7 @@ class LockGroup:
         self._address = address
         self._connections = contextlib.AsyncExitStack()
         self._joined = False
+        self._ring_before_join: RingId | None = None
         self.cmap: Cmap
         self.votequorum: Votequorum | None = None
         """None if corosync has no quorum provider."""
@@ -92,6 +93,7 @@ class LockGroup:
             self._cpg = await enter(cpg)
             self.local_node_id = await self._cpg.local_get()
             self._joined = False
+            self._ring_before_join = None
             self.config_changed = True
             await self._cpg.join(self._group_name)
             self._connections = stack.pop_all()
@@ -137,12 +139,17 @@ class LockGroup:
         while (event := self._cpg.next_event_nowait()) is not None:
             if isinstance(event, CpgConfchg):
                 # Only members receive this event, so the first one tells us that we have joined.
+                if not self._joined and self._ring_before_join is not None:
+                    contender.on_ring(self._ring_before_join, boottime())
                 self._joined = True
             elif isinstance(event, CpgTotemConfchg):
                 # We don't receive messages that were sent before we joined, so the quiet period must not
-                # start until then.
+                # start until then. The ring arrives early if another process joins at the same time, and
+                # corosync doesn't send it again.
                 if self._joined:
                     contender.on_ring(event.ring_id, boottime())
+                else:
+                    self._ring_before_join = event.ring_id
             else:
                 message = decode(event.message)
                 if message is not None:

@@ -1,0 +1,30 @@
+"""How a lock's group turns cpg events into events of its contender."""
+
+from unittest import mock
+
+import pytest
+
+from votequorum_ipc import CpgConfchg, CpgTotemConfchg, RingId
+from votequorum_ipc.running.group import LockGroup
+
+RING = RingId(1, 8)
+JOINED = CpgConfchg("lock", (), {}, {})
+INITIAL_RING = CpgTotemConfchg(RING, (1, 2, 3))
+
+
+def rings_after(*events):
+    group = LockGroup("lock", None)
+    group._cpg = mock.Mock(next_event_nowait=mock.Mock(side_effect=[*events, None]))
+    contender = mock.Mock()
+    group._dispatch_cpg_events(contender)
+    return [call.args[0] for call in contender.on_ring.call_args_list]
+
+
+@pytest.mark.parametrize("events", [(JOINED, INITIAL_RING), (INITIAL_RING, JOINED)], ids=["usual", "raced"])
+def test_the_ring_is_reported_once_whether_it_arrives_before_or_after_the_join(events):
+    # corosync sends the initial ring early if another process's join is delivered before ours.
+    assert rings_after(*events, JOINED) == [RING]
+
+
+def test_the_ring_is_not_reported_before_the_join():
+    assert rings_after(INITIAL_RING) == []
