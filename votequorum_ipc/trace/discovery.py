@@ -274,5 +274,5 @@ def _explain_refusal(credentials: _Credentials | None) -> str:
         return "was refused, and has exited"
     uid, gid = credentials
     if uid == 0 or gid == 0:
-        return "was refused: corosync was not ready"
+        return "was refused because corosync was not ready, or disconnected before it could be traced"
     return f"was refused: uidgid in corosync.conf allows neither uid {uid} nor gid {gid}"
