@@ -59,10 +59,10 @@ def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterat
     """Call `handler`, or raise `Raised`, at the library's nth place where a signal handler could run."""
     count = 0
 
-    def at(frame: FrameType, event: str, _: object) -> None:
+    def at(frame: FrameType, event: str, argument: object) -> None:
         nonlocal count
         if event in ("call", "c_return") and "/votequorum_ipc/" in frame.f_code.co_filename:
-            if _is_finalizing(frame):
+            if _is_finalizing(frame) or isinstance(argument, GeneratorExit):
                 return  # Python ignores exceptions raised there
             count += 1
             if count == place:
