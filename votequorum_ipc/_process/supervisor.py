@@ -131,6 +131,10 @@ def receive_message(channel: socket.socket) -> list[Any] | None:
         data = channel.recv(MAX_MESSAGE_SIZE)
     except BlockingIOError:
         return None
+    except ConnectionResetError:
+        # The peer closed the channel without reading all of our messages. Linux reports that once, before
+        # the messages that the peer had already sent.
+        return receive_message(channel)
     except ConnectionError:
         raise EOFError from None
     if not data:

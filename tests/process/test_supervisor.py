@@ -1,0 +1,18 @@
+"""The channel between a program and the supervisor of its command."""
+
+import socket
+
+import pytest
+
+from votequorum_ipc._process.supervisor import receive_message, send_message
+
+
+def test_a_result_arrives_although_the_supervisor_exited_with_an_unread_message():
+    parent, supervisor = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with parent:
+        with supervisor:
+            send_message(parent, "deadline", 5)
+            send_message(supervisor, "result", 127)
+        assert receive_message(parent) == ["result", 127]
+        with pytest.raises(EOFError):
+            receive_message(parent)
