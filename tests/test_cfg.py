@@ -120,6 +120,8 @@ async def test_links_may_have_different_address_families(start_daemon, addresses
 async def test_ring_status_is_not_requested_where_it_would_crash_corosync(start_daemon):
     if installation.demands_encryption():
         pytest.skip("this corosync has no udpu transport")
+    if installation.version() < (3, 1, 7):
+        pytest.skip("this configuration is known to crash only corosync 3.1.7 and newer")
     unnamed = RawNode(0x7F000001, options=(("ring0_addr", "127.0.0.1"),))
     async with await connected(start_daemon(Config(nodes=(unnamed,)))) as cfg:
         with pytest.raises(NotSupported, match="would crash corosync"):

@@ -103,9 +103,19 @@ def test_a_recording_is_not_written_over_itself(tmp_path):
     assert (result.exit_code, path.read_bytes()) == (64, before)
 
 
-def test_wireshark_names_the_fields_of_a_recording(tmp_path):
+@pytest.fixture(scope="module")
+def tshark_with_lua(tmp_path_factory):
     if not shutil.which("tshark"):
         cannot("tshark is not installed")
+    script = tmp_path_factory.mktemp("lua") / "probe.lua"
+    script.write_text('print("the script ran")')
+    argv = ["tshark", "-X", f"lua_script:{script}", "-r", DIRECTORY / "quorumtool.pcap.gz", "-c", "1"]
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    if "the script ran" not in done.stdout:
+        pytest.skip("this tshark does not run Lua scripts for this user")
+
+
+def test_wireshark_names_the_fields_of_a_recording(tmp_path, tshark_with_lua):
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
     fields = ["corosync.program", "corosync.votequorum.expected_votes", "corosync.votequorum.quorum"]
@@ -119,9 +129,7 @@ def test_wireshark_names_the_fields_of_a_recording(tmp_path):
     assert "Lua" not in done.stderr
 
 
-def test_wireshark_dissects_a_message_larger_than_its_packet_limit(tmp_path):
-    if not shutil.which("tshark"):
-        cannot("tshark is not installed")
+def test_wireshark_dissects_a_message_larger_than_its_packet_limit(tmp_path, tshark_with_lua):
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
     recorder = Recorder(tmp_path / "file")

@@ -8,6 +8,7 @@ import re
 import shutil
 import socket
 import subprocess
+import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator, Sequence
@@ -72,7 +73,12 @@ class Prometheus:
     def query(self, expression: str) -> list[Any]:
         """The current series of an expression. Raises `OSError` for an invalid one."""
         quoted = urllib.parse.urlencode({"query": expression})
-        with urllib.request.urlopen(f"{self._url}?{quoted}", timeout=10) as answer:
+        try:
+            answer = urllib.request.urlopen(f"{self._url}?{quoted}", timeout=10)
+        except urllib.error.HTTPError as error:
+            error.close()  # It holds the response's file.
+            raise
+        with answer:
             result: list[Any] = json.load(answer)["data"]["result"]
         return result
 
