@@ -10,6 +10,7 @@ import subprocess
 import time
 from typing import Self
 
+import pytest
 from click.testing import CliRunner
 
 from protocol_specs.conversations import DIRECTORY

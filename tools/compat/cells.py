@@ -136,7 +136,14 @@ CELLS = (
         note="Its Python 3.9 is too old, so a newer Python is tested against its corosync.",
     ),
     Cell("debian-12", "Debian 12", Way.INSIDE, EVERYTHING, "bookworm"),
-    Cell("debian-13", "Debian 13", Way.INSIDE, EVERYTHING, "trixie"),
+    Cell(
+        "debian-13",
+        "Debian 13",
+        Way.INSIDE,
+        EVERYTHING,
+        "trixie",
+        explained={"tests/cli/test_trace.py::test_wireshark_": "Wireshark 4.4 runs no Lua scripts as root."},
+    ),
     Cell(
         "debian-sid",
         "Debian sid",
