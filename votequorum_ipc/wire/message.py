@@ -87,8 +87,8 @@ class MessageStruct(FastStruct):
         self._id = id_
         self._defaults = defaults
         body = _body_of(subcons)
-        self._steps = group_plain_fields(body)
-        self._needs_container = any(runs_user_code(step) for step in self._steps)
+        self._body_steps = group_plain_fields(body)
+        self._needs_container = any(runs_user_code(step) for step in self._body_steps)
 
         self.value_names: list[str] = []
         for field in body:
@@ -114,7 +114,7 @@ class MessageStruct(FastStruct):
             self.max_size = self.min_size + sum(field.most * field.width for field in self._lists)
 
         self.only_run: PlainRun | None = None
-        match self._steps or [PlainRun([])]:
+        match self._body_steps or [PlainRun([])]:
             case [PlainRun() as run] if run.names == self.value_names:
                 self.only_run = run
 
@@ -191,7 +191,7 @@ class MessageStruct(FastStruct):
         context["size"] = size
         message.seek(_HEADER_SIZE)
         try:
-            parse_fields(self._steps, message, context, path)
+            parse_fields(self._body_steps, message, context, path)
         except c.ConstructError:
             self._check_counts(size, context, path)
             raise
@@ -228,7 +228,7 @@ class MessageStruct(FastStruct):
             # error instead of using a wrong value.
             context["size"] = self.min_size if self.is_fixed_size else None
         message.write(bytes(_HEADER_SIZE))
-        build_fields(self._steps, message, context, path)
+        build_fields(self._body_steps, message, context, path)
         if context["size"] is None:
             context["size"] = message.seek(0, io.SEEK_END)
         message.seek(0)
