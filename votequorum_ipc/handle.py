@@ -26,7 +26,8 @@ from .errors import (
     error_from_code,
 )
 from .ipc import Connection
-from .ipc.backend import INFINITY, checkpoint
+from .ipc.backend import checkpoint
+from .ipc.backend_protocol import INFINITY
 from .types import DispatchFlags
 from .wire.call import Call
 from .wire.header import CS_OK, message_id, reply_error

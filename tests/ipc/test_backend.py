@@ -17,7 +17,8 @@ from tests.ways import RUNNERS, TASKS, every_way, settled, task_group
 from votequorum_ipc import BadHandle, CsError, Library, Votequorum
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc import Connection, backend, blocking_backend, connect, wait_for_any
-from votequorum_ipc.ipc.backend import INFINITY, current_time, move_on_after, shielded, sleep
+from votequorum_ipc.ipc.backend import current_time, move_on_after, shielded, sleep
+from votequorum_ipc.ipc.backend_protocol import INFINITY
 from votequorum_ipc.ipc.tasks import run_with_background_task
 
 FOREVER = 10**6

@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from .._util.kernel import boottime
-from ..ipc.backend import INFINITY, current, move_on_after, shielded, sleep
+from ..ipc.backend import current, move_on_after, shielded, sleep
+from ..ipc.backend_protocol import INFINITY
 from .procfs import descendants_of, has_own_proc
 from .supervisor import (
     Job,

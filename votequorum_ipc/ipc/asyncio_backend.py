@@ -14,11 +14,10 @@ import contextlib
 import contextvars
 import select
 import types
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hashable
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hashable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from .backend import INFINITY, TaskGroup
-from .tasks import wait_for_first_news
+from .backend_protocol import INFINITY, Event, TaskGroup, wait_for_first_news
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
@@ -143,7 +142,6 @@ class AsyncioBackend:
     name: Final = "asyncio"
     edges: Final = _Edges
     resume = staticmethod(_complete)
-    wait_for_any = staticmethod(wait_for_first_news)
     lock: Final = asyncio.Lock
     event: Final = asyncio.Event
 
@@ -214,6 +212,9 @@ class AsyncioBackend:
         with _Scope(INFINITY) as scope:
             async with asyncio.TaskGroup() as group:
                 yield lambda function, *args: group.create_task(function(*args)), scope.cancel
+
+    async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
+        await wait_for_first_news(self, connections, interrupt)
 
     def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):

@@ -20,7 +20,8 @@ from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ..errors import BadHandle, Busy, Timeout
-from .backend import BLOCKING_RUNS, INFINITY, NO_LOOP, BlockingRun, Edges, Event, TaskGroup
+from .backend import BLOCKING_RUNS, NO_LOOP, BlockingRun
+from .backend_protocol import INFINITY, Edges, Event, TaskGroup
 from .polling import PollableFlag, new_poller
 from .run_lock import RunLock
 

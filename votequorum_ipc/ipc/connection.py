@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from ..errors import BadHandle, CsError, TooBig
 from ..types import TransportName
-from .backend import Backend, Edges
+from .backend_protocol import Backend, Edges
 from .exchange import CallbackWaiter, PendingCall, Undo, Waiter
 from .handshake import Setup
 from .lifetime import Lifetime

@@ -27,7 +27,8 @@ from pathlib import Path
 from typing import Final
 
 from ..errors import BadHandle, Library
-from .backend import INFINITY, Backend, current_run_lock, shielded, sleep
+from .backend import current_run_lock, shielded, sleep
+from .backend_protocol import INFINITY, Backend
 from .handshake import Setup
 from .transport import Transport
 from .waiting import Waiting

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from .backend import INFINITY, Event, current
+from .backend import current
+from .backend_protocol import INFINITY, Event
 from .connection import Connection
 from .lifetime import wait_for_server_exit
 

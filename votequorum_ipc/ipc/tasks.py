@@ -6,11 +6,12 @@ the remaining tasks are cancelled. The blocking backend has no tasks, and raises
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
 from .._util.exception_groups import collapse_exception_group
-from .backend import INFINITY, Event, current
+from .backend import current
+from .backend_protocol import INFINITY
 
 T = TypeVar("T")
 
@@ -44,18 +45,3 @@ async def run_concurrently(functions: Iterable[Callable[[], Coroutine[Any, Any, 
         async with current().tasks() as (start, _):
             for function in functions:
                 start(function)
-
-
-async def wait_for_first_news(connections: Sequence[Any], interrupt: Event | None) -> None:
-    """Implement `Backend.wait_for_any` with one task per connection."""
-
-    async def wait_then_cancel(wait: Callable[[], Awaitable[object]]) -> None:
-        await wait()
-        cancel()
-
-    with collapse_exception_group(alike=True):
-        async with current().tasks() as (start, cancel):
-            for connection in connections:
-                start(wait_then_cancel, connection.wait_for_news)
-            if interrupt is not None:
-                start(wait_then_cancel, interrupt.wait)

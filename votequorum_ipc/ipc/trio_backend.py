@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import select
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from typing import Any, Final
 
 import trio
 
-from .backend import TaskGroup
-from .tasks import wait_for_first_news
+from .backend_protocol import Event, TaskGroup, wait_for_first_news
 
 
 class _Edges:
@@ -49,7 +48,6 @@ class TrioBackend:
     checkpoint = staticmethod(trio.lowlevel.checkpoint)
     checkpoint_if_cancelled = staticmethod(trio.lowlevel.checkpoint_if_cancelled)
     resume = staticmethod(trio.lowlevel.reschedule)
-    wait_for_any = staticmethod(wait_for_first_news)
     let_others_run = staticmethod(trio.lowlevel.cancel_shielded_checkpoint)
     wait_readable = staticmethod(trio.lowlevel.wait_readable)
     wait_writable = staticmethod(trio.lowlevel.wait_writable)
@@ -74,6 +72,9 @@ class TrioBackend:
     async def tasks(self) -> AsyncIterator[TaskGroup]:
         async with trio.open_nursery() as nursery:
             yield nursery.start_soon, nursery.cancel_scope.cancel
+
+    async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
+        await wait_for_first_news(self, connections, interrupt)
 
     def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):  # trio is not running, so no task is waiting

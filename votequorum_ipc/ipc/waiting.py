@@ -26,7 +26,7 @@ from typing import Any, Final
 
 from ..errors import Library, error_from_errno
 from ..ring.sockets import HANG_UP
-from .backend import Backend, Edges
+from .backend_protocol import Backend, Edges
 from .exchange import CallbackWaiter, Exchange, PendingCall, Waiter
 from .transport import DAEMON_GONE_HINT, EDGES, Transport
 

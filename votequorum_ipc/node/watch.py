@@ -27,7 +27,8 @@ from .._util.kernel import boottime, suspended
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist, Timeout, TryAgain
 from ..ipc import backend
-from ..ipc.backend import Event, current_time, move_on_after, sleep
+from ..ipc.backend import current_time, move_on_after, sleep
+from ..ipc.backend_protocol import Event
 from ..ipc.preload import survive_upgrades
 from ..types import (
     Change,

@@ -15,7 +15,8 @@ from typing import Any, Self
 
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
-from ..ipc.backend import INFINITY, current, current_time, move_on_after, shielded, sleep
+from ..ipc.backend import current, current_time, move_on_after, shielded, sleep
+from ..ipc.backend_protocol import INFINITY
 from ..ipc.handshake import nothing_listens
 from ..retry import Backoff, retry
 from ..types import DispatchFlags, InfoFlags, NodeInfo, NodelistNotification, RingId

@@ -1,0 +1,136 @@
+"""The interface that the trio, asyncio and blocking backends implement.
+
+The rest of the library is written only once, as coroutines that do all their waiting through a `Backend`.
+"""
+
+from __future__ import annotations
+
+import select
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self
+
+from .._util.exception_groups import collapse_exception_group
+
+if TYPE_CHECKING:
+    from _typeshed import HasFileno
+
+INFINITY: Final = float("inf")
+
+
+class Scope(Protocol):
+    """A deadline for a block of code, like the result of `trio.move_on_after`."""
+
+    @property
+    def cancelled_caught(self) -> bool:
+        """Whether the block was cancelled by this scope's own deadline."""
+
+    def __enter__(self) -> Self: ...
+
+    def __exit__(self, exc_type: type[BaseException] | None, /, *_: Any) -> bool | None: ...
+
+
+class Event(Protocol):
+    """A one-shot event, like `trio.Event`."""
+
+    def set(self) -> None: ...
+
+    def is_set(self) -> bool: ...
+
+    async def wait(self) -> object: ...
+
+
+TaskGroup = tuple[Callable[..., object], Callable[[], object]]
+"""A task group's `start(async_function, *args)` and `cancel()` functions."""
+
+
+class Edges(Protocol):
+    """Lets a connection's I/O task wait for the connection's edge-triggered epoll object."""
+
+    async def wait(self, seconds: float | None) -> None:
+        """Wait for an epoll event, a call to `interrupt`, or the timeout. May return spuriously."""
+
+    def interrupt(self) -> None:
+        """Make `wait` return. Only called while a task is waiting."""
+
+    def close(self) -> None:
+        """Release resources. Call this after interrupting any waiter, before closing the epoll object."""
+
+
+class Backend(Protocol):
+    """The operations that the library needs from an event loop. Cancellation raises the loop's exception."""
+
+    @property
+    def name(self) -> str:
+        """One of "trio", "asyncio" and "blocking"."""
+
+    @property
+    def lock(self) -> Callable[[], AbstractAsyncContextManager[object]]:
+        """Factory for a fair lock between tasks."""
+
+    @property
+    def event(self) -> Callable[[], Event]:
+        """Factory for an event."""
+
+    def current_task(self) -> Hashable:
+        """Return an object that identifies the calling task, thread or greenlet."""
+
+    def current_time(self) -> float:
+        """Return the time on the loop's clock, in seconds."""
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def checkpoint(self) -> None:
+        """Let other tasks run, and deliver a pending cancellation."""
+
+    async def checkpoint_if_cancelled(self) -> None:
+        """Deliver a pending cancellation. Raises `RuntimeError` if this backend is not running."""
+
+    async def let_others_run(self) -> None:
+        """Let other tasks run. trio never delivers a cancellation here, but asyncio may."""
+
+    def move_on_after(self, seconds: float) -> Scope: ...
+
+    async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Run an async function to completion, and postpone any cancellation until then."""
+
+    async def wait_readable(self, sock: HasFileno) -> None: ...
+
+    async def wait_writable(self, sock: HasFileno) -> None: ...
+
+    def edges(self, epoll: select.epoll) -> Edges:
+        """Wrap a connection's epoll object. Raises `OSError` if the process is out of file descriptors."""
+
+    async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
+        """Store a token in `suspended[waiter]`, and sleep until that token is passed to `resume`.
+
+        Whoever calls `resume` must remove the entry from `suspended`. If the task is cancelled, this method
+        removes the entry itself. May return spuriously.
+        """
+
+    def resume(self, token: Any, /) -> None:
+        """Wake a suspended task."""
+
+    def tasks(self) -> AbstractAsyncContextManager[TaskGroup]:
+        """Open a task group. The block exits when all of its tasks have finished."""
+
+    async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
+        """Wait until `has_news()` is true for one of the connections, or `interrupt` is set."""
+
+    def closing(self, file: Any, /) -> None:
+        """Notify the event loop that a file descriptor is about to be closed."""
+
+
+async def wait_for_first_news(backend: Backend, connections: Sequence[Any], interrupt: Event | None) -> None:
+    """Implement `Backend.wait_for_any` with one task per connection."""
+
+    async def wait_then_cancel(wait: Callable[[], Awaitable[object]]) -> None:
+        await wait()
+        cancel()
+
+    with collapse_exception_group(alike=True):
+        async with backend.tasks() as (start, cancel):
+            for connection in connections:
+                start(wait_then_cancel, connection.wait_for_news)
+            if interrupt is not None:
+                start(wait_then_cancel, interrupt.wait)
