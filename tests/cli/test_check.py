@@ -167,6 +167,9 @@ def test_a_custom_property_may_have_the_name_of_a_built_in_one_and_no_docstring(
         ("--from FILE --down node9=0.1", "--down is ignored with --from"),
         ("--from FILE --confirm", "--confirm is ignored with --from"),
         ("--from FILE --accept typo", "--accept: unknown property 'typo'"),
+        ("--from FILE --processes 2", "--processes is ignored with --from"),
+        ("--no-remedies --processes 2", "--processes is ignored with --no-remedies"),
+        ("--suggest any-node --processes 2", "--processes is ignored with --suggest"),
         ("--together FILE --site 1,2", "--site is ignored without --down"),
     ],
 )

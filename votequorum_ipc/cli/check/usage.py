@@ -20,7 +20,11 @@ def validate_options(options: Options) -> None:
         _validate_suggest(options)
     else:
         _validate_inputs(options)
+    _warn_about_ignored_options(options)
+    _warn_about_ignored_processes(options)
 
+
+def _warn_about_ignored_options(options: Options) -> None:
     if options.address is not None and not options.running:
         _warn("--address is ignored without --running")
     if options.old_file and not options.suggest:
@@ -35,6 +39,17 @@ def validate_options(options: Options) -> None:
             _warn("--vqsim is ignored with --json")
     elif options.replay and options.vqsim:
         _warn("--vqsim is ignored with --replay")
+
+
+def _warn_about_ignored_processes(options: Options) -> None:
+    """Warn if `--processes` has no effect. Only the search for remedies uses it."""
+    if options.processes > 1:
+        if options.suggest:
+            _warn("--processes is ignored with --suggest")
+        elif options.old_file:
+            _warn("--processes is ignored with --from")
+        elif options.no_remedies:
+            _warn("--processes is ignored with --no-remedies")
 
 
 def validate_property_names(known: Sequence[str], options: Options) -> None:
