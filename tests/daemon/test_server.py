@@ -127,7 +127,7 @@ async def test_the_doorbells_of_events_come_when_the_client_takes_them_one_by_on
     async with open_server(transport="shm") as server:
         service = Echo()
         server.listen(service, ADDRESS)
-        setup = await set_up("echo", limits.MOST_GRANTED_MSG_SIZE, ADDRESS)
+        setup = await set_up("echo", limits.MAX_GRANTED_MSG_SIZE, ADDRESS)
         ring = Ring.open(setup.response.event, setup.response.max_msg_size)
         try:
             for _ in range(number):

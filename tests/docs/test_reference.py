@@ -113,6 +113,7 @@ def test_a_limit_has_the_value_of_its_constant(value: str, path: str) -> None:
 def test_every_limit_of_the_embedded_daemon_is_listed() -> None:
     limits = importlib.import_module("votequorum_ipc.daemon.limits")
     names = {name for name in vars(limits) if name.isupper()}
+    names -= {"LEAST_GRANTED_MSG_SIZE", "MOST_GRANTED_MSG_SIZE"}  # aliases
     assert names - {path.rpartition(".")[2] for _, path in LIMITS} == {"BACKLOG"}
 
 

@@ -15,7 +15,7 @@ import trio
 from ..errors import Library, MessageError
 from ..ring.sockets import Credentials, receive_all
 from ..wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE
-from .limits import LEAST_GRANTED_MSG_SIZE, MOST_GRANTED_MSG_SIZE
+from .limits import MAX_GRANTED_MSG_SIZE, MIN_GRANTED_MSG_SIZE
 from .transport import ServerTransport
 
 _REQUEST_SIZE = CONNECTION_REQUEST.least_size
@@ -41,7 +41,7 @@ async def receive_request(sock: socket.socket) -> tuple[Credentials, int]:
     if client is None:
         raise MessageError("connection request has no credentials", field="SCM_CREDENTIALS")
     requested_size = CONNECTION_REQUEST.decode(raw).max_msg_size
-    granted_size = min(max(requested_size, LEAST_GRANTED_MSG_SIZE), MOST_GRANTED_MSG_SIZE)
+    granted_size = min(max(requested_size, MIN_GRANTED_MSG_SIZE), MAX_GRANTED_MSG_SIZE)
     return client, granted_size
 
 

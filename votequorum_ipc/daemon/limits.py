@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-LEAST_GRANTED_MSG_SIZE: Final = 8192
+MIN_GRANTED_MSG_SIZE: Final = 8192
 """The minimum message size granted to a client, in bytes (corosync's IPC_MSG_SIZE)."""
 
-MOST_GRANTED_MSG_SIZE: Final = 1 << 20
+MAX_GRANTED_MSG_SIZE: Final = 1 << 20
 """The maximum message size granted to a client, in bytes. corosync's C libraries request this size. A
 shared-memory connection has three rings, so it uses three times this much memory."""
 
@@ -38,3 +38,7 @@ BACKLOG: Final = 128
 
 MAX_ADDED_KEYS: Final = 10_000
 """The maximum number of keys that clients may add to a node's cmap. Adding more fails with NO_MEMORY."""
+
+# Former names.
+LEAST_GRANTED_MSG_SIZE: Final = MIN_GRANTED_MSG_SIZE
+MOST_GRANTED_MSG_SIZE: Final = MAX_GRANTED_MSG_SIZE
