@@ -1,4 +1,4 @@
-"""Helpers for tests of the model: start a cluster, ask a node, list the quorate nodes."""
+"""Helpers for tests of the model: start a cluster, query a node, list the quorate nodes."""
 
 from __future__ import annotations
 
@@ -26,24 +26,24 @@ DEVICE = "net"
 
 
 def started(config: ClusterConfig) -> Cluster:
-    """A cluster with all its nodes up."""
+    """Create a cluster and start all of its nodes."""
     cluster = Cluster(config)
     cluster.up(*config.nodeids)
     return cluster
 
 
 def cluster_of(nodes: int, **options: Any) -> Cluster:
-    """A cluster of this many nodes with one vote each, all up."""
+    """Start a cluster in which each node has one vote."""
     return started(ClusterConfig.of(nodes, **options))
 
 
 def quorate(cluster: Cluster) -> set[int]:
-    """The nodes that are quorate."""
+    """Return the ids of the quorate nodes."""
     return {nodeid for nodeid, node in cluster.nodes.items() if node.quorate}
 
 
 def ask(cluster: Cluster, nodeid: int, request: Request) -> Response:
-    """The answer to a new votequorum client of a node."""
+    """Send a request on a new votequorum connection, and return the response."""
     conn = cluster.connect(nodeid, ServiceKind.VOTEQUORUM)
     response = answer(cluster.request(conn, request), conn)
     cluster.disconnect(conn)
@@ -51,18 +51,18 @@ def ask(cluster: Cluster, nodeid: int, request: Request) -> Response:
 
 
 def answer(outputs: Outputs, conn: Conn) -> Response:
-    """The one response to a connection."""
+    """Return the response that was sent to `conn`. There must be exactly one."""
     (response,) = [output for output in sent_to(conn, outputs) if isinstance(output, Response)]
     return response
 
 
 def error(cluster: Cluster, nodeid: int, request: Request) -> CsErrorCode:
-    """The error code for a new votequorum client of a node."""
+    """Send a request on a new votequorum connection, and return the error code."""
     return ask(cluster, nodeid, request).error
 
 
 def info(cluster: Cluster, nodeid: int, of: int = 0) -> NodeInfo:
-    """A node's answer to getinfo."""
+    """Call getinfo on a node and return the result."""
     value = ask(cluster, nodeid, GetInfo(of)).value
     assert isinstance(value, NodeInfo)
     return value
@@ -76,36 +76,36 @@ def tracker(
     context: int = 0,
     flags: TrackFlags = TrackFlags.CHANGES_ONLY,
 ) -> Conn:
-    """A client that follows a node's changes from now on."""
+    """Connect to a node and start tracking changes."""
     conn = cluster.connect(nodeid, service)
     cluster.request(conn, TrackStart(flags, context))
     return conn
 
 
 def sent_to(conn: Conn, outputs: Outputs) -> list[Output]:
-    """The outputs for one connection, in order."""
+    """Return the responses and events that were sent to `conn`, in order."""
     return [output for to, output in outputs if to == conn]
 
 
 def register(cluster: Cluster, nodeid: int, name: str = DEVICE) -> Conn:
-    """A device on a node, registered but not polled yet."""
+    """Register a quorum device on a node, without polling it."""
     conn = cluster.connect(nodeid, ServiceKind.VOTEQUORUM)
     cluster.request(conn, QdeviceRegister(name))
     return conn
 
 
 def poll(cluster: Cluster, conn: Conn, *, vote: bool = True) -> Outputs:
-    """Poll a node's device with the current ring."""
+    """Poll a node's device with the current ring id."""
     return cluster.request(conn, QdevicePoll(DEVICE, vote, cluster.node(conn.nodeid).ring_id))
 
 
 def live_device(cluster: Cluster, nodeid: int) -> Conn:
-    """A device on a node, which votes for it."""
+    """Register a quorum device on a node and cast its vote."""
     conn = register(cluster, nodeid)
     poll(cluster, conn)
     return conn
 
 
 def master_wins(cluster: Cluster, conn: Conn, *, allow: bool = True) -> Outputs:
-    """Let a device's partition win, or not."""
+    """Enable or disable master_wins for a device."""
     return cluster.request(conn, QdeviceMasterWins(DEVICE, allow))

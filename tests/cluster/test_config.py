@@ -1,4 +1,4 @@
-"""How votequorum reads a configuration: what it refuses, disables and computes."""
+"""How votequorum reads a configuration: what it rejects, disables and computes."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
-"""A corosync.conf gives the configuration that a real corosync reads from it, or corosync's reason for not
-starting, with the line and what to write instead.
+"""Tests of the corosync.conf parser.
 
-`test_reader.py` compares the reader with a real corosync.
+The parser must produce the same configuration as corosync. If corosync would reject the file, the parser must
+report the same error, along with a line number and a suggested fix.
+
+`test_reader.py` compares the parser with a real corosync daemon.
 """
 
 from __future__ import annotations
@@ -36,12 +38,12 @@ CONF = TOTEM + NODES + QUORUM
 
 
 def with_options(*options: str) -> str:
-    """The file with further lines in its quorum section."""
+    """Return the sample file with extra lines in its quorum section."""
     return CONF.replace("votequorum\n}", "\n ".join(["votequorum", *options]) + "\n}")
 
 
 def refusal(text: str | bytes) -> ConfigurationError:
-    """The reader's objection to a file."""
+    """Return the error that the parser raises for a file."""
     with pytest.raises(ConfigurationError) as refused:
         parse_corosync_conf(text)
     return refused.value
@@ -131,7 +133,7 @@ def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
     assert "got 'low'" in warning
 
 
-# -- what is refused, and what to write instead ------------------------------------------------------------
+# -- rejected files and suggested fixes --------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -144,14 +146,14 @@ def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
             "Extra characters after opening bracket",
             "next line",
         ),
-        (CONF + "}\n", 17, "Unexpected closing brace", "remove it"),
-        (CONF.removesuffix("}\n"), 15, "Missing closing brace", "close the section quorum"),
+        (CONF + "}\n", 17, "Unexpected closing brace", "remove this '}'"),
+        (CONF.removesuffix("}\n"), 15, "Missing closing brace", "close the quorum section"),
         (CONF.replace("nodeid: 2", "nodeid: two"), 10, "expected to be integer in range (0..4294967295)", ""),
         (
             CONF.replace("nodeid: 2", "nodeid: 1"),
             10,
             "Nodeid 1 appears twice",
-            "node 192.0.2.2 another nodeid",
+            "node 192.0.2.2 a different nodeid",
         ),
         (CONF.replace("nodeid: 2", ""), 11, "explicit nodeid", "give node 192.0.2.2 a nodeid"),
         (
@@ -178,7 +180,7 @@ def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
             "two_node and quorum device",
             "remove two",
         ),
-        (CONF.replace("_votequorum", "_ykd"), 15, "no votes", "provider: corosync_votequorum"),
+        (CONF.replace("_votequorum", "_ykd"), 15, "not based on votes", "provider: corosync_votequorum"),
         (CONF + "system {\n qb_ipc_type: mq\n}\n", 18, "Invalid system.qb_ipc_type", "native, shm or socket"),
     ],
 )
@@ -219,7 +221,7 @@ def _same(content: bytes) -> bool:
     return parse_corosync_conf(content).cluster == parse_corosync_conf(CONF).cluster
 
 
-# -- what is accepted, and hardly meant --------------------------------------------------------------------
+# -- warnings about likely mistakes ------------------------------------------------------------------------
 
 
 def only_warning(conf: CorosyncConf) -> str:
@@ -231,7 +233,7 @@ def test_a_key_in_a_wrong_section_is_named_with_the_right_one() -> None:
     conf = parse_corosync_conf(CONF.replace("version: 2", "version: 2\n two_node: 1"))
     assert not conf.cluster.two_node
     assert "line 3: totem.two_node" in only_warning(conf)
-    assert only_warning(conf).endswith("in the section quorum")
+    assert only_warning(conf).endswith("in the quorum section")
 
 
 def test_unknown_keys_are_listed_once_with_their_lines() -> None:
@@ -246,7 +248,7 @@ def test_a_second_node_list_replaces_the_first_nodes() -> None:
     conf = parse_corosync_conf(CONF + "nodelist {\n node {\n  nodeid: 3\n }\n}\n")
     assert conf.cluster.nodeids == (3, 2)
     assert only_warning(conf).startswith(
-        "line 17: the nodes of a second nodelist overwrite those of the first"
+        "line 17: a second nodelist section overwrites the nodes in the first"
     )
 
 
@@ -257,7 +259,7 @@ def test_a_node_without_an_address_can_never_join(totem: str) -> None:
     text = CONF.replace("version: 2", totem).replace("ring0_addr: 192.0.2.2", "name: two")
     conf = parse_corosync_conf(text)
     assert (conf.cluster.nodeids, conf.absent) == ((1, 2), (2,))
-    assert only_warning(conf).startswith("node two can never join, but its votes are still expected")
+    assert only_warning(conf).startswith("node two can never join, but still counts toward the expected")
 
 
 def test_udpu_derives_node_ids_from_addresses() -> None:
@@ -265,7 +267,7 @@ def test_udpu_derives_node_ids_from_addresses() -> None:
     assert parse_corosync_conf(text).cluster.nodeids == (1, 0xC0000202)
     named = parse_corosync_conf(text.replace("192.0.2.2", "second"))
     assert named.cluster.nodeids == (1, 2)
-    assert "from the address that the name resolves to" in only_warning(named)
+    assert "derives a missing id from the node's IP address" in only_warning(named)
 
 
 def test_what_depends_on_the_machine_is_listed() -> None:

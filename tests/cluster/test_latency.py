@@ -1,4 +1,4 @@
-"""Multicasts that take time. Once all have arrived, the oracle is the cluster without latency."""
+"""Tests of delayed multicasts. Once they have all arrived, the state must match a cluster without latency."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ DEVICE = ClusterConfig.of(3, device=DeviceConfig(votes=1))
 
 
 def started(config: ClusterConfig, latency: Latency | None) -> Cluster:
-    """A cluster whose nodes are all up and have heard each other."""
+    """Start all nodes of a cluster, and wait until they have exchanged their state."""
     cluster = Cluster(config, latency)
     cluster.up(*config.nodeids)
     cluster.settle()
@@ -42,7 +42,7 @@ def client(cluster: Cluster, nodeid: int = 1) -> Conn:
 
 
 def info(cluster: Cluster, at: int, about: int = 0) -> NodeInfo:
-    """A node's report about another node, or about itself."""
+    """Return what a node reports about another node or about itself."""
     [(_, output)] = cluster.request(client(cluster, at), GetInfo(about))
     assert isinstance(output, Response)
     assert isinstance(output.value, NodeInfo)
@@ -112,7 +112,7 @@ def test_a_membership_change_takes_until_the_nodes_have_heard_each_other() -> No
 
 
 def test_all_survivors_hear_what_one_of_them_heard_from_a_dead_node() -> None:
-    """Otherwise their databases would differ permanently."""
+    """If only some survivors got a dead node's message, their databases would differ permanently."""
     seen = set()
     for seed in range(30):
         cluster = started(ClusterConfig.of(4), Latency(seed=seed))
@@ -166,7 +166,7 @@ def take_step(cluster: Cluster, step: tuple[Any, ...]) -> None:
 
 
 def view(cluster: Cluster) -> dict[int, Any]:
-    """Each node's report about the whole cluster."""
+    """Return what each node reports about the whole cluster."""
     return {
         nodeid: (node.quorate, node.ring_id, node.members, info(cluster, nodeid))
         for nodeid, node in cluster.nodes.items()
@@ -177,7 +177,7 @@ def view(cluster: Cluster) -> dict[int, Any]:
 def test_once_all_multicasts_have_arrived_the_result_is_as_without_latency(
     steps: list[tuple[Any, ...]], leg: float
 ) -> None:
-    """If all delays are equal, the order is that of sending, and so are all its effects."""
+    """If all delays are equal, multicasts arrive in the order they were sent, as they do without latency."""
     immediate, cluster = (started(ClusterConfig.of(4), each) for each in (None, Latency(leg, leg)))
     for step in steps:
         for each in (immediate, cluster):
@@ -209,6 +209,6 @@ def test_nodes_of_a_ring_hear_everything_in_one_order(steps: list[tuple[Any, ...
 
 
 def common(order: list[object], other: list[object]) -> list[int]:
-    """The multicasts that are in both lists. Each is one object, which all nodes get."""
+    """Return the `id()` of each multicast that is in both lists. All nodes receive the same objects."""
     there = {id(message) for message in other}
     return [id(message) for message in order if id(message) in there]

@@ -1,4 +1,4 @@
-"""Options of the quorum section: a field of `ClusterConfig` is enough for a key to be written and read."""
+"""Tests that every quorum option in `ClusterConfig` can be written to a file and read back."""
 
 from __future__ import annotations
 

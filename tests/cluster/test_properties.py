@@ -69,7 +69,7 @@ four_nodes = st.one_of(
 
 
 def play(config: ClusterConfig, script: list[tuple[str, object]]) -> Iterator[tuple[Cluster, Outputs]]:
-    """Feed the inputs; each node has one client of each service, which connects when the node starts."""
+    """Feed the inputs to a cluster. Whenever a node starts, we connect one client to each of its services."""
     cluster = Cluster(config)
     for word, what in script:
         yield cluster, _input(cluster, word, what)

@@ -325,7 +325,7 @@ def test_a_client_that_leaves_while_it_waits_is_not_answered() -> None:
 
 
 def split_and_set(votes: int, to: int, speaks_first: int | None = None) -> Cluster:
-    """Five nodes that have met again after the majority changed the device's votes without node 1."""
+    """Isolate node 1 of five, change the device's votes on the other nodes, and heal the partition."""
     cluster = cluster_of(5, device=DeviceConfig(votes=votes))
     if speaks_first is not None:
         cluster.speaks_first[1, 2, 3, 4, 5] = speaks_first - 1
@@ -350,5 +350,5 @@ def test_a_device_gets_its_old_votes_back_from_a_node_that_was_away() -> None:
 
 
 def test_a_devices_votes_fall_only_on_a_node_without_quorum_that_hears_from_a_quorate_one() -> None:
-    """The quorate nodes hear of the old votes from node 1, and for them a device's votes only grow."""
+    """Node 1 announces the old, higher votes, and quorate nodes always accept an increase."""
     assert device_votes(split_and_set(2, to=1, speaks_first=1)) == [1, 2, 2, 2, 2]

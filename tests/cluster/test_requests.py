@@ -1,4 +1,4 @@
-"""What clients receive: answers and events of both services, their order, and ring ids."""
+"""Tests of the responses and events that clients receive, including their order and their ring ids."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ MEMBER, DEAD = NodeState.MEMBER, NodeState.DEAD
 
 
 def quorum_client(cluster: Cluster, nodeid: int, model: int) -> Conn:
-    """A client of the quorum service with a model, which tracks changes."""
+    """Connect to the quorum service, select an event model, and start tracking changes."""
     conn = cluster.connect(nodeid, ServiceKind.QUORUM)
     cluster.request(conn, ModelGetType(model))
     cluster.request(conn, TrackStart(TrackFlags.CHANGES_ONLY))
@@ -108,7 +108,7 @@ def test_setexpected_can_make_a_minority_quorate() -> None:
 
 
 def test_setvotes_can_give_a_node_most_of_the_votes() -> None:
-    """The new quorum, and whether it can be reached, follow from the votes then present."""
+    """The new quorum is calculated from the votes that are present after the change."""
     cluster = cluster_of(3)
     assert error(cluster, 1, SetVotes(1, 100)) is CsErrorCode.OK
     assert (info(cluster, 2).total_votes, info(cluster, 2).quorum) == (102, 52)
@@ -432,7 +432,7 @@ def test_a_node_starts_in_the_group_that_it_was_put_in() -> None:
 
 
 def test_a_node_cannot_be_in_two_groups() -> None:
-    with pytest.raises(ValueError, match="two groups"):
+    with pytest.raises(ValueError, match="more than one group"):
         cluster_of(3).partition({1, 2}, {2, 3})
 
 
@@ -457,7 +457,7 @@ def test_time_adds_up_exactly() -> None:
 
 
 def runtime(cluster: Cluster, nodeid: int) -> dict[str, RuntimeValue]:
-    """A node's runtime keys without their prefix."""
+    """Return a node's runtime keys, without their prefix."""
     prefix = "runtime.votequorum."
     return {key.removeprefix(prefix): value for key, value in cluster.node(nodeid).runtime.items()}
 

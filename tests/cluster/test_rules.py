@@ -1,4 +1,4 @@
-"""A reload in the model: which figures and keys follow the new configuration, and who is notified."""
+"""Tests of reloads in the model: which values and keys change, and which clients are notified."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from .bench import DEVICE, cluster_of, error, info, live_device, poll, register,
 
 
 def value(cluster: Cluster, key: str) -> int | None:
-    """A runtime key of node 1."""
+    """Return the value of a runtime key on node 1."""
     found: RuntimeValue | None = cluster.node(1).runtime.get(f"runtime.votequorum.{key}")
     return None if found is None else int(found.value)
 

@@ -6,11 +6,14 @@
     cluster.request(conn, TrackStart(TrackFlags.CHANGES, context=7))
     cluster.partition({1}, {2, 3})  # -> [(conn, NodelistNotification(...)), (conn, QuorumNotification(...))]
 
-`config` defines the options, `corosync_conf` reads them from a file, and `rules` interprets them as
-votequorum does. `cluster` joins nodes into rings, `membership` carries their multicasts, and `detection`
-decides when a failure is noticed. `node` models one corosync process, and `votes` calculates its quorum.
-`multicasts`, `requests`, `vsf_quorum` and `groups` handle messages from other nodes and from clients. The
-reference is corosync 3.1.7.
+The model follows corosync 3.1.7. The main modules are:
+
+- `config` defines the options, and `corosync_conf` reads them from a file.
+- `rules` interprets the options the way votequorum does.
+- `cluster` joins nodes into rings, and `membership` delivers the multicasts within a ring.
+- `detection` decides when the nodes notice a failure.
+- `node` models one corosync process, and `votes` calculates its quorum.
+- `multicasts`, `requests`, `vsf_quorum` and `groups` handle messages from other nodes and from clients.
 
 The model reproduces these quirks of corosync:
 
@@ -21,17 +24,17 @@ The model reproduces these quirks of corosync:
 - last_man_standing checks whether the node with the lowest id is present, even if the tie breaker is a
   different node.
 - The quorum service's trackstop succeeds without a preceding trackstart.
-- The quorum is truncated to 8 bits, so 600 votes require 45 instead of 301.
+- The quorum is truncated to 8 bits, so a cluster with 600 votes has a quorum of 45 instead of 301.
 - master_wins stays enabled on a node after its device is unregistered.
 
-It does not reproduce these bugs of corosync 3.1.7:
+It does not reproduce these bugs in corosync 3.1.7:
 
 - Sums of votes wrap at 32 bits, so setexpected accepts 4294967295.
-- expected_votes_tracking writes to a closed file descriptor, which stores nothing or overwrites another file.
-  The model keeps the value in `Disk`, as votequorum(5) describes.
+- expected_votes_tracking writes to a closed file descriptor, so the value is lost or ends up in an unrelated
+  file. The model keeps the value in `Disk`, which gives the behavior that votequorum(5) describes.
 - A 255-byte device name without a NUL causes an abort or an over-read. The model returns INVALID_PARAM.
 - A device message from an unknown node causes an abort. The model ignores the message.
-- wait_for_all would cause an abort on a node that is already quorate.
+- corosync aborts if wait_for_all makes a node wait while that node is already quorate.
 - The fields of an error response contain uninitialized data. In the model the value is None.
 
 docs/embedded-daemon.md lists the differences between a simulated cluster and a real one.

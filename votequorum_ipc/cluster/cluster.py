@@ -1,15 +1,17 @@
 """The cluster model: nodes, the network between them, virtual time, and client connections.
 
-Each method processes one input to completion: rings form, and all nodes of a partition receive the multicasts
-in the same order. The method returns everything that was sent to clients. Three things take virtual time:
+Each method feeds one input to the cluster and returns everything that was sent to clients as a result. By the
+time it returns, any new rings have normally formed, and all nodes of a partition have received the same
+multicasts in the same order. There are three exceptions, in which virtual time has to pass first:
 
 - A membership change waits for a quorum device to poll, or for its sync timeout to expire.
 - With a `Latency`, multicasts stay in flight until `advance` or `settle` delivers them.
 - With `detection_delay`, nodes notice a failure only after corosync's timeouts (see `detection`).
 
 A ring id consists of the lowest member's id and a sequence number. A new ring takes the highest sequence
-number that any of its members has seen, and adds four. A starting node continues from its stored sequence
-number. It is alone in its first ring, because knet's links only come up after the node has started.
+number that any of its members has seen, and adds four. A node stores its sequence number on disk, so the
+count continues after a restart. Every node starts out in a ring of its own, because knet's links only come up
+after the node has started.
 
 Source: exec/totemsrp.c and exec/sync.c of corosync 3.1.7.
 """
@@ -37,8 +39,8 @@ RING_SEQ_STEP = 4
 _SERVICES_BEFORE_VOTEQUORUM = 3
 """The number of services that synchronize before votequorum: cmap, cpg and quorum."""
 
-_SHUTDOWN_LEGS = 10
-"""How long a clean shutdown takes, as a multiple of `Latency.leg`.
+_SHUTDOWN_DELAY_FACTOR = 10
+"""A clean shutdown takes this many times as long as one network delay (see `Latency.leg`).
 
 This is long enough for the other nodes to receive the announcement that the node is leaving.
 """
@@ -50,9 +52,10 @@ Outputs = list[tuple[Conn, Output]]
 def usually_speaks_first(members: tuple[int, ...]) -> int:
     """Return the index of the member that typically sends first when votequorum synchronizes a new ring.
 
-    The others follow in id order, as the token circulates. Each service that synchronizes before votequorum
-    moves the starting point back by one member. In runs against real corosync, this rule held for all rings
-    of up to 6 nodes and for most larger ones (see `tests/against_corosync/test_on_real.py`).
+    The other members follow in id order, as the token circulates. Three services synchronize ahead of
+    votequorum, and each of them shifts the first sender back by one member. When we compared this rule with
+    real corosync, it held for all rings of up to 6 nodes and for most larger ones (see
+    `tests/against_corosync/test_on_real.py`).
     """
     return -_SERVICES_BEFORE_VOTEQUORUM % len(members)
 
@@ -66,15 +69,17 @@ class Cluster:
         config: The configuration of all nodes.
         latency: How long multicasts take to arrive. By default they arrive immediately, unlike in corosync.
         detection_delay: If True, a crash, hang or partition is detected only after the token and consensus
-            timeouts, and a connection opened during a membership change gets the previous quorum decision.
+            timeouts. In addition, a client that connects during a membership change doesn't have to wait for
+            the change to complete, and sees the old quorum state.
 
     Attributes:
         disks: Each node's persistent state, by node id. A test may modify it while the node is down.
-        speaks_first: Maps the members of a ring to the index of the member that sends first, overriding
-            `usually_speaks_first`. With a `latency`, the delays determine the order instead.
+        speaks_first: Overrides `usually_speaks_first` for specific rings. For example, `{(1, 2, 3): 2}` means
+            that node 3 (at index 2) sends first in the ring of nodes 1, 2 and 3. If there is a `latency`, the
+            delays determine the order instead.
 
     Raises:
-        ConfigurationError: If corosync would not start with `config`.
+        ConfigurationError: If corosync would reject `config` at startup.
     """
 
     def __init__(
@@ -146,7 +151,8 @@ class Cluster:
         """Start nodes. Nodes that are already up are ignored.
 
         Raises:
-            ConfigurationError: If `reload` has installed a configuration with which corosync would not start.
+            ConfigurationError: If `reload` has installed a configuration that corosync would reject at
+                startup.
         """
         self._check_ids(nodeids)
         # Deriving the rules takes time linear in the cluster size, so we only do it once per configuration.
@@ -169,9 +175,10 @@ class Cluster:
         return self._take_outputs()
 
     def leave(self, *nodeids: int) -> Outputs:
-        """Shut nodes down cleanly. Nodes that are already down are ignored, and paused ones resume first.
+        """Shut nodes down cleanly. Nodes that are already down are ignored.
 
-        If the cluster has a `latency`, the nodes keep running briefly so that they can announce the shutdown.
+        A paused node is resumed before it shuts down. If the cluster has a `latency`, the nodes keep running
+        briefly so that they can announce the shutdown.
         """
         self._check_ids(nodeids)
         leaving = sorted(set(nodeids) & self.nodes.keys())
@@ -184,7 +191,7 @@ class Cluster:
             if self.latency is None:
                 self._complete_shutdown(nodeid)
             else:
-                self._leaving[nodeid] = self._clock.now + _SHUTDOWN_LEGS * self.latency.leg(nodeid)
+                self._leaving[nodeid] = self._clock.now + _SHUTDOWN_DELAY_FACTOR * self.latency.leg(nodeid)
         self._update_rings()
         return self._take_outputs()
 
@@ -228,17 +235,18 @@ class Cluster:
             self._check_ids(group)
             for nodeid in group:
                 if nodeid in seen:
-                    raise ValueError(f"node {nodeid} is in two groups")
+                    raise ValueError(f"node {nodeid} is listed in more than one group")
                 seen.add(nodeid)
 
     def heal(self) -> Outputs:
-        """Remove all partitions."""
+        """Repair the network, so that all nodes can reach each other again."""
         return self.partition()
 
     def reform(self, *nodeids: int) -> Outputs:
-        """Simulate a token loss: the rings of these nodes form again with the same members.
+        """Simulate a token loss on the given nodes.
 
-        A ring that is already missing a member is not affected.
+        Each affected ring is replaced by a new ring with the same members. If a ring is already stalled
+        because a member is unreachable, we leave it alone.
 
         Raises:
             Library: If one of the nodes is down.
@@ -260,7 +268,7 @@ class Cluster:
 
         Raises:
             ValueError: If `config` omits a running node or changes the quorum provider.
-            ConfigurationError: If a number is out of range.
+            ConfigurationError: If a numeric setting is out of range.
         """
         missing = self._nodes.keys() - set(config.nodeids)
         if missing:
@@ -281,12 +289,12 @@ class Cluster:
         return self._take_outputs()
 
     def reconfigure(self, nodeid: int, config: ClusterConfig) -> Outputs:
-        """Change the configuration of one running node, as a write to its cmap does.
+        """Change the configuration of one running node, as if a client had modified its cmap keys.
 
         The change lasts until the next `reload`.
 
         Raises:
-            ConfigurationError: If a number is out of range.
+            ConfigurationError: If a numeric setting is out of range.
         """
         node = self.node(nodeid)
         check_ranges(config)
@@ -564,7 +572,7 @@ class Cluster:
                 self._dispatch(delivery)
 
     def _group_by_ring(self, members: tuple[int, ...]) -> Collection[list[int]]:
-        """Group nodes by the ring that they come from."""
+        """Group nodes by their previous ring."""
         rings: dict[RingId, list[int]] = {}
         for nodeid in members:
             rings.setdefault(self._nodes[nodeid].ring_id, []).append(nodeid)
@@ -626,7 +634,7 @@ class Cluster:
             self._nodes[nodeid].deliver(delivery.packets)
 
     def _collect(self, membership: Membership, nodeids: Collection[int]) -> None:
-        """Collect the pending multicasts and client outputs of these nodes."""
+        """Collect everything that these nodes have queued for other nodes and for their clients."""
         for nodeid in nodeids:
             node = self._nodes[nodeid]
             effects = node.effects
@@ -642,7 +650,7 @@ class Cluster:
                 effects.outputs.clear()
 
     def _finish(self, nodeid: int) -> Outputs:
-        """Process the effects of an input to one node, and return the resulting outputs."""
+        """Process the effects of an input to one node, and return what was sent to clients."""
         membership = self._membership[nodeid]
         self._collect(membership, (nodeid,))
         if membership.in_flight or membership.synchronizing:

@@ -20,7 +20,7 @@ MAX_UINT32 = 2**32 - 1
 
 
 class ConfigurationError(ValueError):
-    """corosync would not start with this configuration.
+    """Raised for a configuration that corosync would reject at startup.
 
     Attributes:
         reason: The error that corosync reports.
@@ -74,9 +74,9 @@ class NodeConfig:
 
     Args:
         nodeid: The node's id.
-        votes: Its `quorum_votes`.
-        name: Its name. A simulated daemon reports it, but it does not affect quorum.
-        addresses: Its address on each link, indexed by link number. Missing links are "".
+        votes: The value of `quorum_votes`.
+        name: The node's name. A simulated daemon reports the name, but it has no effect on quorum.
+        addresses: The node's address on each link, indexed by link number. Missing links are "".
     """
 
     nodeid: int
@@ -127,8 +127,8 @@ class ClusterConfig:
         token: `totem.token` in milliseconds. The default is the value in `file_keys`, or else 3000.
     """
 
-    # The `_option` fields are the only list of the quorum section's keys. Code that reads or writes a
-    # corosync.conf, or fills cmap, derives the keys from them through the `options` module.
+    # The fields declared with `_option` define the keys of the quorum section. The `options` module uses them
+    # to read and write corosync.conf and to fill in cmap, so we don't need to list the keys anywhere else.
     nodes: tuple[NodeConfig, ...]
     expected_votes: int | None = _option(None, ValueType.UINT32)
     two_node: bool = _option(False, ValueType.UINT8)

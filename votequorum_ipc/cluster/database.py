@@ -1,11 +1,11 @@
 """votequorum's node database, which holds what one node knows about every node in the cluster.
 
-A node is added when its first message arrives. It is never removed, only marked dead. The quorum device has
-an entry with id 0, which is never a member. As in votequorum, notifications list the other nodes by id and
-the local node last.
+We create an entry for a node when the first message from that node arrives. Entries are never removed, only
+marked dead. The quorum device has an entry with id 0, which is never a member. As in votequorum,
+notifications list the remote nodes first, sorted by id, followed by the local node.
 
-A node needs the members' vote totals each time it receives a message. We update the totals incrementally
-instead of recomputing them, so that a cluster of hundreds of nodes can start within seconds.
+The members' vote totals are needed every time a message arrives. We update the totals incrementally instead
+of recomputing them, so that a cluster of hundreds of nodes can start within seconds.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ..types import QDEVICE_NODEID, Node, NodeState
 from .messages import NodeFlags
 
 UNSET_STATE: Final = NodeState(0)
-"""The state of the quorum device's entry, which votequorum never sets."""
+"""votequorum never assigns a state to the quorum device's entry, so the entry keeps this initial value."""
 
 _MEMBER: Final = NodeState.MEMBER  # Avoids the slow enum attribute lookup on the hot path.
 
@@ -136,9 +136,9 @@ class NodeDatabase:
             self.change(node, expected_votes=expected_votes)
 
     def states(self) -> tuple[Node, ...]:
-        """Return the node list of a quorum notification.
+        """Build the node list for a quorum notification.
 
-        It contains every node ever seen, followed by the device if one is registered locally.
+        The list contains every node ever seen, followed by the device if one is registered locally.
         """
         nodeids = sorted(self._by_id.keys() - {self.us.nodeid, QDEVICE_NODEID})
         nodeids.append(self.us.nodeid)

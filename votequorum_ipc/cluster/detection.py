@@ -4,8 +4,8 @@ A ring breaks when a member crashes, hangs or becomes unreachable. The other mem
 token timeout expires. They then wait until the consensus timeout expires, in case the missing member returns,
 before they form a new ring. Until then they keep reporting the old membership and the old quorum state.
 
-If the ring is repaired before the token timeout, nobody notices. If it is repaired later, the same members
-form a new ring immediately.
+If the ring is repaired before the token timeout expires, nobody notices. If it is repaired while the nodes
+are waiting for the consensus timeout, they immediately form a new ring with the same members.
 
 Sources: `token` and `consensus` in corosync.conf(5), and exec/totemsrp.c of corosync 3.1.7.
 """
@@ -39,7 +39,7 @@ class FailureDetector:
 
     @property
     def waiting(self) -> Iterable[int]:
-        """The nodes whose ring is broken."""
+        """The ids of the nodes that are waiting for a broken ring to be repaired or replaced."""
         return self._token_deadlines.keys()
 
     def start(self, nodeid: int) -> None:
@@ -53,8 +53,8 @@ class FailureDetector:
     def resume(self, nodeid: int, paused_at: int) -> None:
         """Adjust a node's timers after it has been paused.
 
-        If the token timer expired during the pause, the node only notices that now, so its consensus timer
-        starts now too.
+        A node can't react to a token timeout while it's paused. If the timeout expired during the pause, we
+        start the consensus timer from the moment the node resumes.
         """
         deadline = self._token_deadlines.get(nodeid)
         if deadline is not None and paused_at < deadline < self._clock.now:

@@ -1,7 +1,8 @@
-"""The pending side effects of a node's services: multicasts, client outputs and timers.
+"""The pending side effects of a node's services: multicasts, messages to clients, and timers.
 
 The services of a node share one `Effects` object and never block. After each input the `Cluster` collects the
-effects, delivers the multicasts to all nodes in the same order, and returns the outputs to its caller.
+effects, delivers the multicasts to all nodes in the same order, and returns the responses and events to its
+caller.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """A node's `cpg` service: group membership, and the delivery of group events to local clients.
 
-Joins, leaves and messages are multicasts, so all nodes of a partition see them in the same order. Each node
-knows the processes of all nodes. When a new ring forms, the nodes exchange their local process lists to find
-out which processes have left or joined.
+Joins, leaves and messages are multicasts, so all nodes of a partition see them in the same order. Every node
+keeps track of all group members, including those on other nodes. When a new ring forms, the nodes exchange
+their local process lists to find out which processes have left or joined.
 
-A client that has left a group still receives the group's events and cannot join again, because corosync keeps
-a client's state until the client disconnects.
+corosync keeps a client's state until the client disconnects. As a result, a client that has left a group
+keeps receiving that group's events, and it can't join again on the same connection.
 
 Source: exec/cpg.c of corosync 3.1.7.
 """
@@ -145,7 +145,7 @@ class ProcessGroups:
             self._notify_changes([process], CpgReason.JOIN)
 
     def _proc_leave(self, sender: int, group: str, pid: int, reason: CpgReason) -> None:
-        """Remove a process. Its group is notified even if the process was unknown."""
+        """Remove a process from `group`. We notify the group even if the process wasn't a member."""
         process = Process(sender, pid, group)
         if process in self.processes:
             self.processes.remove(process)
@@ -170,7 +170,7 @@ class ProcessGroups:
         """Update the groups after a new ring has formed.
 
         Args:
-            transitional: The nodes that come from the same ring as this node.
+            transitional: The members of the new ring that were also in this node's previous ring.
             members: The members of the new ring.
             ring_id: The id of the new ring.
             processes: The `local_processes` of all members.

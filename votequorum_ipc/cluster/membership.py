@@ -1,17 +1,19 @@
 """A totem ring and its in-flight multicasts.
 
 Totem puts all multicasts of a ring into one total order. Every node receives them in that order, but not at
-the same time. A `Latency` determines how long a packet takes to get its place in the order, and then to reach
-each node. A `Latency` has no state: it derives each delay from a seed and the packet number, so a copy of a
-cluster behaves like the original. Without a `Latency`, multicasts are delivered immediately.
+the same time. A `Latency` determines how long it takes for a packet to be sequenced (assigned its position
+in the order), and how long it then takes to reach each node. Each delay is computed from a seed and the
+packet number, without any hidden state, so a copy of a cluster behaves like the original. Without a
+`Latency`, multicasts are delivered immediately.
 
-The ring keeps one ordered list of packets and each node's position in it. A node receives all packets that
-are due in a single step, which keeps rings with hundreds of nodes fast.
+The ring keeps one ordered list of packets and each node's position in it. If several packets are due for
+a node, we deliver them as one batch, which keeps rings with hundreds of nodes fast.
 
 When a group of nodes moves from one ring to a new one, they first catch up with each other. If any of them
 has sent or delivered a packet, all of them deliver it. The other in-flight packets are lost.
 
-Source: extended virtual synchrony, as implemented by the recovery in exec/totemsrp.c of corosync 3.1.7.
+Source: extended virtual synchrony, as implemented by the recovery protocol in exec/totemsrp.c of corosync
+3.1.7.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ _TICK = 10_000
 _TICKS_PER_SECOND = NANOSECONDS // _TICK
 
 _HASH_RANGE = 2**64
-"""The number of distinct `hash()` values, half of which are negative."""
+"""The number of distinct values that `hash()` can return."""
 
 _TRIM_THRESHOLD = 100
 """While packets are in flight, we let this many delivered packets accumulate before we discard them."""
@@ -45,14 +47,14 @@ _TRIM_THRESHOLD = 100
 class Latency:
     """How long multicasts take to arrive in a simulated cluster.
 
-    The delay has two parts, called legs. After the first leg, the multicast gets its position in the total
-    order. After the second leg, it reaches a node. Each leg takes a pseudorandom time, rounded to a multiple
-    of 10 microseconds.
+    Each multicast is delayed twice. The first delay is the time it takes totem to assign the multicast a
+    position in the total order. The second is the time it then takes to reach a particular node. Both delays
+    are pseudorandom, and are rounded to a multiple of 10 microseconds.
 
     Args:
-        least: The minimum duration of a leg, in seconds.
-        most: The maximum duration of a leg, in seconds.
-        seed: The random seed. The same seed always gives the same durations.
+        least: The minimum length of each delay, in seconds.
+        most: The maximum length of each delay, in seconds.
+        seed: The random seed. The same seed always gives the same delays.
 
     Raises:
         ValueError: If `least` is negative or greater than `most`.
@@ -69,8 +71,9 @@ class Latency:
             )
 
     def leg(self, *what: int) -> int:
-        """Return the duration of a leg in nanoseconds, as a deterministic function of the arguments."""
+        """Return a pseudorandom delay in nanoseconds. The same arguments always give the same delay."""
         # Hashes of integer tuples are well mixed and, unlike those of strings, the same in every process.
+        # A hash is signed, so we add 0.5 to get a fraction between 0 and 1.
         fraction = hash((self.seed, what)) / _HASH_RANGE + 0.5
         seconds = self.least + (self.most - self.least) * fraction
         return round(seconds * _TICKS_PER_SECOND) * _TICK
@@ -80,7 +83,7 @@ class Packet(NamedTuple):
     """The messages that a node multicasts at one instant."""
 
     instant: int
-    """When the packet was sent. `Membership.send` replaces this with the time it enters the total order."""
+    """When the packet was sent. If the ring has latency, `Membership.send` adds the sending delay."""
     number: int
     """A unique number, which breaks ties between packets with the same `instant`."""
     sender: int
@@ -88,7 +91,7 @@ class Packet(NamedTuple):
 
 
 class Delivery(NamedTuple):
-    """A sequence of packets, and the nodes that receive them now."""
+    """A batch of packets, and the nodes to deliver them to."""
 
     packets: Sequence[Packet]
     nodeids: tuple[int, ...]
@@ -96,7 +99,10 @@ class Delivery(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Membership:
-    """A ring and its multicasts. Its nodes share this object until they join another ring."""
+    """A ring, together with the multicasts that are in flight on it.
+
+    All members of the ring share one `Membership` object. A node keeps using it until it joins another ring.
+    """
 
     ring_id: RingId
     members: tuple[int, ...]
@@ -108,15 +114,15 @@ class Membership:
     departed: set[int] = field(default_factory=set)
     """The members that have shut down cleanly. The others do not wait for them."""
     _immediate: deque[Packet] = field(default_factory=deque)
-    """The undelivered packets of a ring without latency."""
+    """The packets that are waiting to be delivered. Only used if `latency` is None."""
     _order: list[Packet] = field(default_factory=list)
-    """The packets of a ring with latency, in total order."""
+    """The packets, in the order in which the nodes receive them. Only used if `latency` is set."""
     _positions: dict[int, int] = field(default_factory=dict)
     """The number of packets in `_order` that each node has received."""
     _next_deliveries: list[tuple[int, int, int]] = field(default_factory=list)
     """A heap of (due time, packet number, node id) for each node's next packet. Entries may be stale."""
     _last_ordered: dict[int, int] = field(default_factory=dict)
-    """The time at which each sender's last packet was ordered. A sender's packets are never reordered."""
+    """The timestamp of each sender's latest packet. We use it to keep a sender's packets in order."""
 
     def __post_init__(self) -> None:
         if self.latency is not None:
@@ -128,7 +134,7 @@ class Membership:
         return bool(self._immediate) or self._first_due() != inf
 
     def send(self, packet: Packet) -> None:
-        """Add a packet to the total order."""
+        """Queue a packet for delivery to all members of the ring."""
         if self.latency is None:
             self._immediate.append(packet)
             return
@@ -136,7 +142,7 @@ class Membership:
         instant = max(instant, self._last_ordered.get(packet.sender, 0))
         self._last_ordered[packet.sender] = instant
         packet = packet._replace(instant=instant)
-        # Any packet that has already been delivered has an earlier instant, so we always insert after it.
+        # Packets that were already delivered have earlier timestamps, so the new one always goes after them.
         index = bisect.bisect(self._order, packet)
         self._order.insert(index, packet)
         for nodeid, position in self._positions.items():
@@ -163,7 +169,10 @@ class Membership:
         return Delivery(packets, (nodeid,))
 
     def next_due(self) -> float:
-        """Return when the next delayed packet is due, or infinity if none is or the ring is stalled."""
+        """Return the time of the next scheduled delivery.
+
+        The result is infinity if nothing is scheduled, or if the ring is stalled.
+        """
         if self.stalled:
             return inf
         return self._first_due()
@@ -191,7 +200,11 @@ class Membership:
                 self._positions[nodeid] -= delivered
 
     def recover(self, together: Collection[int]) -> Iterator[Delivery]:
-        """Remove nodes that are moving to a new ring together, and yield the packets they still need."""
+        """Remove a group of nodes from this ring, and yield the packets that they must still receive.
+
+        Args:
+            together: The ids of the nodes, which must all be moving to the same new ring.
+        """
         positions = {nodeid: self._positions.pop(nodeid, len(self._order)) for nodeid in together}
         for index in range(min(positions.values()), len(self._order)):
             packet = self._order[index]
@@ -201,5 +214,5 @@ class Membership:
                 yield Delivery((packet,), missing)
 
     def forget(self, nodeid: int) -> None:
-        """Stop delivering to a node that has stopped."""
+        """Stop delivering packets to a node. Call this when the node goes down."""
         self._positions.pop(nodeid, None)

@@ -41,14 +41,17 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class GetInfo(Request):
-    """votequorum 0. Returns a `NodeInfo`, or fails with NOT_EXIST. Node id 0 selects the local node."""
+    """Get a `NodeInfo` for a node (votequorum request 0).
+
+    Node id 0 selects the local node. Fails with NOT_EXIST if the node is unknown.
+    """
 
     nodeid: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class SetExpected(Request):
-    """votequorum 1. Sets the cluster's expected votes.
+    """Set the cluster's expected votes (votequorum request 1).
 
     Fails with INVALID_PARAM if the new value is lower than the number of votes present, or if the partition
     would lose quorum.
@@ -59,10 +62,10 @@ class SetExpected(Request):
 
 @dataclass(frozen=True, slots=True)
 class SetVotes(Request):
-    """votequorum 2. Sets a node's votes.
+    """Set a node's votes (votequorum request 2).
 
-    Fails with NAME_NOT_FOUND if the node is unknown, and with INVALID_PARAM if the votes present after the
-    change would not reach the quorum.
+    Fails with NAME_NOT_FOUND if the node is unknown, and with INVALID_PARAM if the partition wouldn't have
+    enough votes for quorum after the change.
     """
 
     nodeid: int
@@ -71,7 +74,7 @@ class SetVotes(Request):
 
 @dataclass(frozen=True, slots=True)
 class TrackStart(Request):
-    """votequorum 3 and quorum 1. Starts tracking changes.
+    """Start tracking changes (votequorum request 3, quorum request 1).
 
     Fails with EXIST if the client is already tracking. The quorum service ignores `context`.
     """
@@ -82,19 +85,25 @@ class TrackStart(Request):
 
 @dataclass(frozen=True, slots=True)
 class TrackStop(Request):
-    """votequorum 4 and quorum 2. votequorum fails with NOT_EXIST if the client is not tracking."""
+    """Stop tracking changes (votequorum request 4, quorum request 2).
+
+    If the client isn't tracking, votequorum returns NOT_EXIST, whereas the quorum service returns OK.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class QdeviceRegister(Request):
-    """votequorum 5. Fails with EXIST if the partition already has a device with a different name."""
+    """Register a quorum device (votequorum request 5).
+
+    Fails with EXIST if the partition already has a device with a different name.
+    """
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class QdeviceUnregister(Request):
-    """votequorum 6. Unregisters the device.
+    """Unregister the quorum device (votequorum request 6).
 
     Fails with NOT_EXIST if no device is registered on this node, and with INVALID_PARAM if the device has a
     different name.
@@ -105,7 +114,7 @@ class QdeviceUnregister(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdeviceUpdate(Request):
-    """votequorum 7. Renames the device. The errors are the same as for `QdeviceUnregister`."""
+    """Rename the quorum device (votequorum request 7). The errors are the same as for `QdeviceUnregister`."""
 
     oldname: str
     newname: str
@@ -113,7 +122,10 @@ class QdeviceUpdate(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdevicePoll(Request):
-    """votequorum 8. Reports the device's vote. Fails with MESSAGE_ERROR if `ring_id` is not current."""
+    """Cast or withdraw the quorum device's vote (votequorum request 8).
+
+    Fails with MESSAGE_ERROR if `ring_id` is not the id of the current ring.
+    """
 
     name: str
     cast_vote: bool
@@ -122,7 +134,7 @@ class QdevicePoll(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdeviceMasterWins(Request):
-    """votequorum 9. Sets whether the device's vote alone makes a partition quorate."""
+    """Set whether the device's vote alone makes a partition quorate (votequorum request 9)."""
 
     name: str
     allow: bool
@@ -130,38 +142,44 @@ class QdeviceMasterWins(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdeviceSetExtraInfo(Request):
-    """votequorum 10, added after corosync 3.1.10. Like 3.1.7, the model rejects it with INVALID_PARAM."""
+    """Set the quorum device's extra info (votequorum request 10).
+
+    This request was added after corosync 3.1.10. The model rejects it with INVALID_PARAM, as 3.1.7 does.
+    """
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class QdeviceGetExtraInfo(Request):
-    """votequorum 11, added after corosync 3.1.10. Like 3.1.7, the model rejects it with INVALID_PARAM."""
+    """Get the extra info of a node's quorum device (votequorum request 11).
+
+    This request was added after corosync 3.1.10. The model rejects it with INVALID_PARAM, as 3.1.7 does.
+    """
 
     nodeid: int
 
 
 @dataclass(frozen=True, slots=True)
 class GetQuorate(Request):
-    """quorum 0. Returns a bool."""
+    """Ask whether the node is quorate (quorum request 0). The response contains a bool."""
 
 
 @dataclass(frozen=True, slots=True)
 class GetType(Request):
-    """quorum 3. Returns a `QuorumType`."""
+    """Get the `QuorumType`, which says whether a quorum provider is configured (quorum request 3)."""
 
 
 @dataclass(frozen=True, slots=True)
 class ModelGetType(Request):
-    """quorum 4. Selects the event model. Fails with INVALID_PARAM unless `model` is 0 or 1."""
+    """Select the event model (quorum request 4). Fails with INVALID_PARAM unless `model` is 0 or 1."""
 
     model: int
 
 
 @dataclass(frozen=True, slots=True)
 class CpgJoin(Request):
-    """cpg 0. Joins a group.
+    """Join a group (cpg request 0).
 
     Fails with EXIST if the client or its process has already joined, and with TRY_AGAIN if the process is
     still leaving the group.
@@ -174,7 +192,10 @@ class CpgJoin(Request):
 
 @dataclass(frozen=True, slots=True)
 class CpgLeave(Request):
-    """cpg 1. Fails with BUSY while the client is joining, and with NOT_EXIST if it is not in a group."""
+    """Leave a group (cpg request 1).
+
+    Fails with BUSY if the client is still joining, and with NOT_EXIST if it is not in a group.
+    """
 
     group: str
     pid: int
@@ -182,10 +203,10 @@ class CpgLeave(Request):
 
 @dataclass(frozen=True, slots=True)
 class CpgMcast(Request):
-    """cpg 2 (a whole message, without a response) and cpg 12 (a fragment).
+    """Send a whole message (cpg request 2) or one fragment of a message (cpg request 12) to the group.
 
-    Fails with NOT_EXIST if the client is not in a group, and with INTERRUPT if the group has changed since
-    the first fragment.
+    Only fragments get a response. Sending fails with NOT_EXIST if the client is not in a group, and with
+    INTERRUPT if the group's membership has changed since the first fragment was sent.
     """
 
     message: bytes
@@ -221,7 +242,7 @@ It returns None if it will respond later, or if the request has no response.
 
 @dataclass(frozen=True, slots=True)
 class ConnectionClosed:
-    """Signals that the connection's node has stopped. This is always the connection's last output."""
+    """Signals that the connection's node has stopped. Nothing else is sent on the connection afterward."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,7 +256,7 @@ class Conn:
 
 @dataclass(frozen=True, slots=True)
 class CpgFragment(CpgMessage):
-    """A delivered fragment of a cpg message. The fields are those of `CpgMcast`."""
+    """A delivered fragment of a cpg message. See `CpgMcast` for the meaning of the fields."""
 
     msglen: int
     type: int

@@ -56,7 +56,8 @@ def _nodeinfo(
     if changed or node is db.us or flags & NodeFlags.FIRST:
         recalculate_quorum(vq, allow_decrease=leaving or adopts_expected_votes, by_nodes=leaving)
 
-    # Use `node.flags` rather than `flags`. If we are the sender, the recalculation may have changed them.
+    # If this is our own message, `recalculate_quorum` may have just updated `node.flags`, which would make
+    # the `flags` argument out of date.
     if vq.rules.wait_for_all and node.flags & NodeFlags.QUORATE and not node.flags & NodeFlags.WFASTATUS:
         vq.set_wait_for_all_status(False)
 

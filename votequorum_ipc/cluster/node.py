@@ -132,7 +132,7 @@ class NodeModel:
         multicasts.send_nodeinfo(vq)
 
     def deliver(self, packets: Iterable[Packet]) -> None:
-        """Run the handlers of the multicasts in these packets."""
+        """Run the handler for each multicast in `packets`."""
         for packet in packets:
             for service, handle, args in packet.messages:
                 handle(self._states[service], packet.sender, *args)
@@ -283,7 +283,7 @@ class NodeModel:
         self.effects.notify(vq.trackers, vq.nodelist_event)
 
     def activate_votequorum(self) -> None:
-        """Complete a membership change: recalculate and report quorum, then catch up on deferred work."""
+        """Complete a membership change: recalculate and report quorum, then handle deferred messages."""
         vq = self.votequorum
         if self._has_provider:
             recalculate_quorum(vq)

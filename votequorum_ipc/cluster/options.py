@@ -35,7 +35,7 @@ KEYS_AT_START: Final = frozenset(
 _NODEID_KEY: Final = re.compile(r"nodelist\.node\.([0-9]+)\.nodeid")
 
 QuorumKeys = dict[str, TypedValue]
-"""Values by cmap key name."""
+"""Maps cmap key names to their values."""
 
 
 def quorum_keys(config: ClusterConfig) -> QuorumKeys:
@@ -66,7 +66,7 @@ def _option_keys(prefix: str, options: tuple[Option, ...], section: object) -> Q
 
 
 def file_keys(config: ClusterConfig) -> QuorumKeys:
-    """Return the keys of the configuration's corosync.conf.
+    """Return the cmap keys that a corosync.conf with this configuration would set.
 
     If the configuration was read from a file and its quorum settings have not changed since, we return that
     file's keys. Otherwise we generate the keys from the configuration.

@@ -81,11 +81,13 @@ class Rules:
         return self.tie_breaker is not TieBreaker.NONE
 
     def initial_expected_votes(self, tracked: int) -> int:
-        """Return the expected votes of a starting node.
+        """Return the expected votes that a node starts with.
+
+        With expected_votes_tracking, `quorum.expected_votes` is always ignored. The node uses its stored
+        value instead, or the sum of the votes in the node list if it hasn't stored a value yet.
 
         Args:
-            tracked: The highest expected votes that the node has stored. With expected_votes_tracking this
-                replaces `quorum.expected_votes`, even if nothing has been stored yet.
+            tracked: The value that expected_votes_tracking has stored on the node's disk, or 0 if none.
         """
         if self.expected_votes_tracking:
             return tracked or self.nodelist_votes
@@ -146,7 +148,7 @@ def _feature_flags(rules: Rules) -> int:
 
 
 def check_ranges(config: ClusterConfig) -> None:
-    """Raise `ConfigurationError` if a number is out of range or the provider is unknown."""
+    """Raise `ConfigurationError` if a numeric setting is out of range or the provider is unknown."""
     if config.provider not in ("", PROVIDER):
         raise ConfigurationError(f"quorum.provider must be {PROVIDER}, got {config.provider!r}")
     nodeids = config.nodeids
@@ -215,7 +217,7 @@ def _reject_two_node_with_device(rules: Rules) -> None:
         raise ConfigurationError(
             "two_node and quorum device cannot be configured at the same time",
             key="quorum.two_node",
-            remedy="remove two_node: the device takes its place",
+            remedy="remove two_node, which isn't needed with a quorum device",
         )
 
 
@@ -227,8 +229,9 @@ def _prefer_tie_breaker_to_two_node(rules: Rules) -> None:
 
 
 def _check_tie_breaker_with_odd_votes(rules: Rules) -> None:
-    # With an odd number of votes, one side of a split is larger than the other. If that side reboots, it
-    # could become quorate even though it lacks the tie-breaker node. Only wait_for_all prevents this.
+    # With an odd number of votes, one side of a split is larger than the other. The smaller side can still
+    # be quorate if it has the tie-breaker node. If the larger side then reboots, it has enough votes to
+    # become quorate too, and we get a split brain. Only wait_for_all prevents this.
     if not rules.auto_tie_breaker or rules.nodelist_votes % 2 == 0 or rules.wait_for_all:
         return
     if rules.config.last_man_standing:
@@ -239,7 +242,7 @@ def _check_tie_breaker_with_odd_votes(rules: Rules) -> None:
         )
     rules.tie_breaker = TieBreaker.NONE
     rules.warnings.append(
-        "auto_tie_breaker needs wait_for_all in a cluster with an odd number of votes and has been disabled"
+        "auto_tie_breaker has been disabled, because it requires wait_for_all if the number of votes is odd"
     )
 
 
@@ -265,8 +268,9 @@ def _check_configured_device_votes(rules: Rules) -> None:
 
 
 def _compute_device_votes(rules: Rules) -> None:
-    # If we compute the device's votes, they are part of the initial expected votes. If they are configured,
-    # the expected votes only grow later, when `recalculate_quorum` counts more votes than it expected.
+    # If the file doesn't set the device's votes, we derive them here and include them in the initial expected
+    # votes. Votes that the file sets explicitly are not included at this point. They get added later, when
+    # `recalculate_quorum` finds that the total exceeds the expected votes.
     if rules.device_votes is not None:
         return
     if rules.expected_votes:

@@ -43,8 +43,8 @@ class Entry(NamedTuple):
 class NodeSnapshot(NamedTuple):
     """Everything that determines the future behavior of a settled node, except for its timers.
 
-    `row` has an entry for each member, including the node itself, sorted by id. The fields from `quorum`
-    onward mirror the attributes of `VotequorumState`.
+    `row` is the node's view of its ring: one `Entry` for each member (including the node itself), sorted by
+    id. `quorum` and all later fields are copies of the `VotequorumState` attributes with the same names.
     """
 
     row: tuple[Entry, ...]
@@ -69,14 +69,14 @@ _get_mirrored_fields: Final = attrgetter(*_MIRRORED_FIELDS)
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Placed:
-    """A node's snapshot together with its position in the cluster.
+    """A node's snapshot, plus the information needed to put the node back into a cluster.
 
     Attributes:
         nodeid: The node's id.
-        members: The members of its ring.
-        snapshot: Its state.
-        timer: The rank of its last_man_standing timer among all running timers (0 expires first), or
-            `NO_TIMER`.
+        members: The members of the node's ring.
+        snapshot: The node's state.
+        timer: When the node's last_man_standing timer expires relative to the other nodes' timers. Timers
+            with lower values expire first, starting at 0. `NO_TIMER` if the timer isn't running.
     """
 
     nodeid: int
@@ -90,7 +90,8 @@ class Workbench(Cluster):
 
     Args:
         config: The configuration of all nodes.
-        reduced: If False, snapshots keep every field. Tests use this to verify the reduction.
+        reduced: Whether snapshots leave out the fields that can't affect the node's behavior under this
+            configuration. Tests pass False to check that leaving them out doesn't change any results.
     """
 
     def __init__(self, config: ClusterConfig, *, reduced: bool = True) -> None:
@@ -106,7 +107,8 @@ class Workbench(Cluster):
     def place(self, nodes: tuple[Placed, ...]) -> None:
         """Replace all running nodes with `nodes`.
 
-        The restored timers get deadlines in the past. The lower a timer's rank, the earlier its deadline.
+        If a node had a timer running, we restore the timer with a deadline in the past. The deadlines are
+        chosen so that the timers expire in the order given by `Placed.timer`.
         """
         self._clock.now = 0
         self._nodes = {}
@@ -129,7 +131,7 @@ class Workbench(Cluster):
             _restore(node, placed)
 
     def fire_first(self) -> None:
-        """Fire the timers that are due to expire first, and no others."""
+        """Fire only the timers with the earliest deadline."""
         self._clock.now = min(deadline for deadline, _, _ in self._timers())
         self.advance(0)
         self._clock.now = 0
@@ -177,8 +179,8 @@ def _capture(vq: VotequorumState) -> NodeSnapshot:
 
 
 def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
-    """Reset the fields that `rules` never read, so that equivalent states compare equal."""
-    # If any kind of tie breaker is enabled, last_man_standing checks whether the lowest node is present.
+    """Reset the fields that don't matter under `rules`, so that equivalent states compare equal."""
+    # If any kind of tie breaker is enabled, last_man_standing looks for the node with the lowest id.
     uses_lowest = rules.tie_breaker is TieBreaker.LOWEST or (
         rules.config.last_man_standing and rules.auto_tie_breaker
     )
@@ -194,9 +196,12 @@ def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
 def _reduce_previous_members(members: tuple[int, ...], rules: Rules) -> tuple[int, ...]:
     """Simplify the list of previous members, keeping only what can affect quorum.
 
-    Only the tie breaker reads the previous members. It only needs to know how many there were, and which of
-    them are in its own node list. Each new ring overwrites them, so they only matter if quorum is
-    recalculated before the next ring forms. That happens when a timer fires or a node leaves.
+    The previous members are used for nothing but breaking ties. For that, it's enough to know how many there
+    were and which of them are listed in `auto_tie_breaker_node`.
+
+    Each new ring overwrites the list, so we can drop it entirely unless quorum may be recalculated before the
+    next ring forms. That happens when a last_man_standing timer fires, or when a node leaves with
+    allow_downscale enabled.
     """
     recalculates_between_rings = rules.config.last_man_standing or rules.config.allow_downscale
     if not recalculates_between_rings or not rules.auto_tie_breaker:

@@ -62,10 +62,10 @@ class VotequorumState:
     runtime: dict[str, int] = field(default_factory=dict)
     """The cmap keys under `runtime.votequorum.`, without that prefix."""
     trackers: dict[Conn, int] = field(default_factory=dict)
-    """The tracking context of each connection that tracks changes."""
+    """Maps each subscribed connection to the `context` that it passed to trackstart."""
 
     def multicast(self, handle: Callable[..., None], *args: Any) -> None:
-        """Queue a multicast. `handle` is its handler in `multicasts`."""
+        """Queue a multicast. Each node that receives it calls `handle`, a function from `multicasts`."""
         self.effects.multicast(ServiceKind.VOTEQUORUM, handle, *args)
 
     def has_flags(self, flags: int) -> bool:
@@ -80,7 +80,7 @@ class VotequorumState:
             self.db.us.flags &= ~flags
 
     def publish(self, **values: int) -> None:
-        """Set attributes, and publish each one in the cmap key of the same name."""
+        """Set the given attributes, and publish each value in cmap as `runtime.votequorum.<name>`."""
         for name, value in values.items():
             setattr(self, name, value)
             self.runtime[name] = value
@@ -91,7 +91,7 @@ class VotequorumState:
         self.set_flags(NodeFlags.WFASTATUS, waiting)
 
     def track_expected_votes(self, expected_votes: int) -> None:
-        """Store the highest expected votes on disk."""
+        """Save `expected_votes` to disk as the highest value seen so far."""
         self.disk.tracked_expected_votes = expected_votes
         self.runtime["ev_tracking_barrier"] = expected_votes
 
@@ -105,15 +105,15 @@ class VotequorumState:
             self.publish(lowest_node_id=lowest, highest_node_id=highest)
 
     def quorum_event(self, _conn: Conn, context: int) -> QuorumNotification:
-        """Build a notification of the current quorum state."""
+        """Build a notification that reports the current quorum state."""
         return QuorumNotification(context, self.quorate, self.db.states())
 
     def nodelist_event(self, _conn: Conn, context: int) -> NodelistNotification:
-        """Build a notification of the current membership."""
+        """Build a notification that reports the current membership."""
         return NodelistNotification(context, self.ring_id, self.members)
 
     def expected_votes_event(self, _conn: Conn, context: int) -> ExpectedVotesNotification:
-        """Build a notification of this node's expected votes."""
+        """Build a notification that reports this node's expected votes."""
         return ExpectedVotesNotification(context, self.db.us.expected_votes & MAX_UINT32)
 
     def notify_quorum(self) -> None:

@@ -3,11 +3,16 @@
 The quorum is `max(expected votes, votes present) // 2 + 1`. With `two_node` it is 1, as long as at most two
 voters are present.
 
-A partition is quorate if its votes reach the quorum, if it wins a tie, or if a master-wins device votes for
-one of its members. With `wait_for_all` it is not quorate until all nodes have been present simultaneously.
+A partition is quorate in any of these cases:
+
+- It has enough votes to reach the quorum.
+- It has half of the expected votes and wins the tie.
+- A master-wins device votes for one of its members.
+
+With `wait_for_all`, no partition is quorate until all nodes have been present at the same time.
 
 The quorum only decreases when `allow_decrease` is passed. If it decreased whenever nodes left, even a small
-minority would become quorate. Every event that can change votes must call `recalculate_quorum` afterwards.
+minority would become quorate. You must call `recalculate_quorum` after any event that can change the votes.
 
 Sources: votequorum(5), and `recalculate_quorum` in exec/votequorum.c of corosync 3.1.7.
 """
@@ -30,7 +35,7 @@ def recalculate_quorum(vq: VotequorumState, *, allow_decrease: bool = False, by_
     Args:
         vq: The node's state.
         allow_decrease: Whether the quorum may be lowered.
-        by_nodes: Set the expected votes to the number of members, plus one if there is a device.
+        by_nodes: Whether to set the expected votes to the number of members, plus one if there is a device.
     """
     db = vq.db
     total_votes = db.member_votes + db.qdevice.votes
@@ -138,8 +143,8 @@ def has_tie_breaker_node(vq: VotequorumState) -> bool:
         if nodeid in vq.members:
             return True
         if nodeid in vq.previous_members:
-            # `nodeid` outranks the remaining candidates. It has only just left, so it may still be running
-            # in the other partition and break the tie there.
+            # This node comes earlier in the list than the remaining candidates, so it takes priority. It was
+            # in our previous ring, so it may still be running in the other partition and win the tie there.
             return False
     return False
 

@@ -1,8 +1,9 @@
 """A node's `quorum` service, which reports whether the node is quorate and who the members are.
 
-The service makes no decisions of its own. votequorum passes its result to `set_quorum`, and each membership
-change supplies the nodes that joined and left. Clients that use protocol model 0 get a single event with the
-quorum state and the members. With model 1, they also get a separate event for each new node list.
+The service makes no decisions of its own. It gets the quorum state from votequorum through `set_quorum`, and
+it works out which nodes have joined or left whenever a new ring forms. Clients that use protocol model 0 get
+a single event with the quorum state and the members. With model 1, they also get a separate event for each
+new node list.
 
 Source: exec/vsf_quorum.c of corosync 3.1.7.
 """
@@ -36,7 +37,7 @@ class VsfQuorum:
     effects: Effects
     quorate: bool = False
     quorum_type: QuorumType = QuorumType.SET
-    """FREE if there is no provider, in which case the node is always quorate."""
+    """Whether a quorum provider is configured. If there is no provider, the node is always quorate."""
     ring_id: RingId = NO_RING
     view: tuple[int, ...] = ()
     sync_ring_id: RingId = NO_RING
@@ -55,7 +56,7 @@ class VsfQuorum:
         """Report a new ring. A node that left and came back is reported as both left and joined.
 
         Args:
-            transitional: The nodes that come from the same ring as this node.
+            transitional: The members of the new ring that were also in this node's previous ring.
             members: The members of the new ring.
             ring_id: The id of the new ring.
         """
@@ -98,7 +99,8 @@ class VsfQuorum:
         return self.effects.track(self.trackers, conn, request, self._nodelist_event, self._quorum_event)
 
     def _trackstop(self, conn: Conn, _request: TrackStop) -> CsErrorCode:
-        # This always succeeds, because corosync 3.1.7 sets NOT_EXIST but then overwrites it with OK.
+        # This succeeds even if the client wasn't tracking. corosync 3.1.7 sets the error to NOT_EXIST in that
+        # case, but then overwrites it with OK.
         self.trackers.pop(conn, None)
         return CsErrorCode.OK
 

@@ -1,4 +1,4 @@
-"""What other releases of corosync make of a file: main's answers are those of a build of August 2026."""
+"""Tests of how other corosync releases parse a file. The results for main come from an August 2026 build."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a file hardly means, and the causes of errors that are in other lines."""
+"""Tests of the warnings about likely mistakes, and of errors whose real cause is on another line."""
 
 from __future__ import annotations
 
@@ -11,14 +11,18 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 NODE = "        ring0_addr: 10.0.0.1\n"
 BEGINNING = "totem {\n    version: 2\n    cluster_name: test\n"
 NOT_CLOSED = {
-    "the node section of line 6 is not closed before line 9": conf(3).replace(f"{NODE}    }}\n", NODE),
-    "the nodelist section of line 5 is not closed before line 18": conf(3).replace("}\nquorum", "quorum"),
-    "the totem section of line 1 is not closed before line 4": conf(3).replace(f"{BEGINNING}}}\n", BEGINNING),
+    "the node section opened on line 6 is not closed before line 9": conf(3).replace(f"{NODE}    }}\n", NODE),
+    "the nodelist section opened on line 5 is not closed before line 18": conf(3).replace(
+        "}\nquorum", "quorum"
+    ),
+    "the totem section opened on line 1 is not closed before line 4": conf(3).replace(
+        f"{BEGINNING}}}\n", BEGINNING
+    ),
 }
 
 
 def said(text: str) -> tuple[str, ...]:
-    """The warnings about a file, or what to do if corosync refuses it."""
+    """Return the warnings about a file, or the suggested fix if the file is rejected."""
     try:
         return parse_corosync_conf(text).warnings
     except ConfigurationError as error:

@@ -6,10 +6,13 @@ conf.cluster  # a ClusterConfig
 conf.warnings  # likely mistakes
 ```
 
-The parser performs the same steps as corosync, in the same order, so that it reports the same error. `lines`
-splits the file into sections and settings, and `keys` converts those to cmap keys. `reading`, `totem` and
-`cluster.rules` then validate the keys. `remarks` finds settings that corosync accepts but that are probably
-mistakes.
+The parser performs the same steps as corosync, in the same order, so that it reports the same error. Each
+step has its own module:
+
+1. The `lines` module splits the file into sections and settings.
+2. The `keys` module converts the settings to cmap keys.
+3. The `reading`, `totem` and `cluster.rules` modules validate the keys.
+4. The `remarks` module looks for settings that corosync accepts but that are probably mistakes.
 """
 
 from .reading import AS_SIMULATED, CorosyncConf, parse_corosync_conf, running_conf

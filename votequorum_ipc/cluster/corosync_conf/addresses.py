@@ -1,6 +1,6 @@
-"""Parses addresses like corosync, but without resolving host names.
+"""Parses addresses the way corosync does, but without resolving host names.
 
-Follows `totemip_parse` in exec/totemip.c of corosync 3.1.7, which calls getaddrinfo.
+This follows `totemip_parse` in exec/totemip.c of corosync 3.1.7, which calls getaddrinfo.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Suggested fixes for common mistakes in a corosync.conf.
 
-These functions only produce advice. They do not decide whether a file is valid.
+These functions only produce hints. They do not decide whether a file is valid.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _BYTE_ORDER_MARKS: Final = (
 
 
 def encoding_hint(content: bytes) -> str:
-    """Return advice if the file has the wrong encoding or line endings, and "" otherwise."""
+    """Return a hint if the file has the wrong encoding or line endings. Otherwise, return an empty string."""
     for mark, encoding in _BYTE_ORDER_MARKS:
         if content.startswith(mark):
             return f"the file is {encoding} with a byte order mark; save it as UTF-8 without one"
@@ -35,11 +35,11 @@ def encoding_hint(content: bytes) -> str:
 
 
 def line_hint(line: str) -> str:
-    """Return advice for a line with a syntax error."""
+    """Return a hint for a line with a syntax error."""
     if "{" in line:
         return "end the line after the '{' and move the rest to the next line"
     if line == "}":
-        return "remove it, or add the line that opens its section"
+        return "remove this '}', or add the line that opens the section"
     if "}" in line:
         return "put the '}' on its own line"
     if "=" in line:
@@ -50,7 +50,7 @@ def line_hint(line: str) -> str:
 
 
 def name_hint(name: str) -> str:
-    """Return advice for a key name that cmap rejects."""
+    """Return a hint for a key name that cmap rejects."""
     hint = _character_hint(name)
     if hint:
         return hint
@@ -58,11 +58,11 @@ def name_hint(name: str) -> str:
         return "put the comment on its own line, starting with '#'"
     if " " in name or "\t" in name:
         return "names must not contain whitespace; is a line break missing?"
-    return "a name, including its sections, must consist of 3 to 255 letters, digits and . _ - / :"
+    return "a key's full path must be 3 to 255 characters long and contain only letters, digits and '._-/:'"
 
 
 def value_hint(value: str) -> str:
-    """Return advice if a value contains a common mistake, and "" otherwise."""
+    """Return a hint if a value contains a common mistake. Otherwise, return an empty string."""
     if "#" in value:
         return f"put the comment on its own line; corosync reads '{value}' as the value"
     if "}" in value:
@@ -75,7 +75,7 @@ def value_hint(value: str) -> str:
 
 
 def _character_hint(text: str) -> str:
-    """Return advice to remove invisible or look-alike characters, or "" if there are none."""
+    """Return a hint that names the invisible or look-alike characters in `text`, or "" if there are none."""
     unusual = []
     for character in dict.fromkeys(text):
         if not (" " <= character <= "~" or character == "\t"):

@@ -4,7 +4,7 @@ Most keys are named after their position in the file. Repeatable sections add a 
 numbered from 0 within each node list, interfaces use their link number, and loggers use their name. If a
 section is repeated and omits a key, the earlier value is kept.
 
-Follows `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7.
+This follows `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -33,9 +33,10 @@ _RANGES: Final = {
 """The minimum and maximum of each type. strtoull also accepts negative numbers, which wrap around."""
 
 _BUFFERED_SECTIONS: Final = ("totem.interface", "logging.logger_subsys", "logging.logging_daemon")
-"""Sections that take their cmap name from one of their own keys.
+"""Sections whose cmap prefix depends on a value inside the section.
 
-We cannot store any of their keys until we have read the whole section.
+For example, an interface with `linknumber: 1` is stored under `totem.interface.1`. That value can appear
+anywhere in the section, so we have to read the whole section before we can store any of its keys.
 """
 
 _SPECIAL_SECTIONS: Final = (*_BUFFERED_SECTIONS, "totem.interface.member", "nodelist.node", "uidgid")
@@ -43,7 +44,7 @@ _SPECIAL_SECTIONS: Final = (*_BUFFERED_SECTIONS, "totem.interface.member", "node
 
 
 class FileKey(NamedTuple):
-    """A value as cmap stores it, and the number of the line that sets it."""
+    """The value of a cmap key, along with its line number in the file."""
 
     value: int | str
     line: int
@@ -54,7 +55,7 @@ FileKeys = dict[str, FileKey]
 
 
 def get_string(entries: FileKeys, key: str) -> str | None:
-    """Return the value of a string key, or None if it is missing or a number, like `icmap_get_string`."""
+    """Return a key's value, or None if the key is missing or isn't a string (like `icmap_get_string`)."""
     entry = entries.get(key)
     if entry and isinstance(entry.value, str):
         return entry.value
@@ -62,7 +63,7 @@ def get_string(entries: FileKeys, key: str) -> str | None:
 
 
 def get_number(entries: FileKeys, key: str, default: int) -> int:
-    """Return the value of a numeric key, or `default` if it is missing or a string."""
+    """Return a key's value, or `default` if the key is missing or isn't numeric."""
     entry = entries.get(key)
     if entry and isinstance(entry.value, int):
         return entry.value
@@ -74,7 +75,8 @@ def config_error(
 ) -> ConfigurationError:
     """Create an error with a line number.
 
-    If `entry` is given, we use its line. Otherwise we use the line of the first of `keys` that the file sets.
+    If `entry` is given, we use its line number. Otherwise we go through `keys` in order, and use the line
+    number of the first key that appears in the file.
     """
     error = ConfigurationError(reason, remedy=remedy)
     if keys:
@@ -87,7 +89,7 @@ def config_error(
 
 
 class ParsedFile:
-    """The sections, settings and resulting cmap keys of a file."""
+    """A parsed file: its sections and settings, and the cmap keys that they produce."""
 
     def __init__(self, release: Release = REFERENCE) -> None:
         self.release = release
@@ -154,10 +156,11 @@ class ParsedFile:
         if self._buffer_freed and special in _BUFFERED_SECTIONS:
             # corosync frees the buffered keys when a subsection ends, and then uses them again here.
             reason = "corosync crashes if this section contains a subsection"
-            raise ConfigurationError(reason, line=closing.line, remedy="close it before opening the next one")
+            raise ConfigurationError(reason, line=closing.line, remedy="move the subsection out of it")
         match special:
             case "nodelist.node":
-                # Closing a subsection of a node also ends the node, so later keys belong to the next node.
+                # corosync treats the end of a subsection as the end of the enclosing `node` section, so any
+                # keys after the subsection are assigned to the next node.
                 self._node_number += 1
             case "totem.interface":
                 link = self._buffered.get("linknumber", FileKey(0, 0)).value
@@ -182,7 +185,7 @@ class ParsedFile:
         return f"logging.logging_daemon.{name}.{subsys.value}"
 
     def _required(self, closing: Closing, key: str) -> int | str:
-        """Return the value of a key that the section being closed must contain."""
+        """Return the value of a required key in the current section. Raise an error if it's missing."""
         if key in self._buffered:
             return self._buffered[key].value
         section = _special_section(closing.section).rpartition(".")[2]
@@ -212,7 +215,11 @@ class ParsedFile:
 
 
 def _special_section(section: str) -> str:
-    """Return `section` if it is special, or else its nearest special ancestor, or "" if there is none."""
+    """Return the innermost entry of `_SPECIAL_SECTIONS` that is or contains `section`.
+
+    For example, both "nodelist.node" and "nodelist.node.extra" give "nodelist.node". If there is no match,
+    the result is an empty string.
+    """
     while section and section not in _SPECIAL_SECTIONS:
         section = section.rpartition(".")[0]
     return section
@@ -223,7 +230,8 @@ def _check_uidgid(setting: Setting) -> None:
         raise _setting_error(setting, "uidgid: Only uid and gid are allowed items", "remove this line")
     if not setting.value or value_hint(setting.value):
         kind = "user" if setting.key == "uid" else "group"
-        raise _setting_error(setting, f"The '{setting.value}' {kind} is not found", "use a name or a number")
+        reason = f"The '{setting.value}' {kind} is not found"  # corosync's wording
+        raise _setting_error(setting, reason, f"use the name or numeric id of an existing {kind}")
 
 
 def _convert(setting: Setting, name: str, release: Release) -> FileKey:

@@ -1,9 +1,15 @@
 """The line-level syntax of corosync.conf.
 
-A line that contains `{` opens a section. Otherwise, a line that contains `:` sets a key, and a `}` closes the
-current section. As a result, `name: a {` opens a section, and a comment after a value is part of the value.
+corosync classifies each line by trying these rules in order:
 
-Follows `parse_section` in exec/coroparse.c of corosync 3.1.7.
+1. If the line contains `{`, it opens a section.
+2. If the line contains `:`, it sets a key.
+3. If the line contains `}`, it closes the current section.
+
+As a result, `name: a {` opens a section. There are no trailing comments, so a `#` after a value is part of
+the value.
+
+This follows `parse_section` in exec/coroparse.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -73,12 +79,12 @@ def read_lines(content: bytes, release: Release = REFERENCE) -> Iterator[Opening
             sections.pop()
         yield event
     if len(sections) > 1:
-        remedy = f"close the section {sections[-1]} with a '}}' on its own line"
+        remedy = f"close the {sections[-1]} section with a '}}' on its own line"
         raise ConfigurationError("Missing closing brace", line=number, remedy=remedy)
 
 
 def _split_lines(content: bytes) -> Iterator[bytes]:
-    """Split a file into lines like `fgets`. As in C, a NUL byte hides the rest of the line."""
+    """Split a file into lines the way `fgets` does. As in C, anything after a NUL in a line is ignored."""
     stream = io.BytesIO(content)
     number = 0
     while chunk := stream.readline(_MAX_LINE_LENGTH):

@@ -1,4 +1,4 @@
-"""The node list of a file, including the node ids that corosync derives from addresses."""
+"""The node list in corosync.conf, including the node ids that corosync derives from addresses."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NOT_DERIVED: Final = -1
 
 
 class Identification(enum.IntEnum):
-    """How a host finds its own entry in the node list, from most to least reliable."""
+    """The ways in which a host can find its own entry in the node list. The most reliable comes first."""
 
     ADDRESS = enum.auto()
     NAME = enum.auto()
@@ -36,9 +36,9 @@ class ListedNode:
     links: dict[int, FileKey] = field(default_factory=dict)
     """The node's addresses, by link number."""
     nodeid: int | None = 0
-    """0 if the node has no id. None if we would need DNS to derive the id from a host name."""
+    """The node's id. This is 0 if the node has no id, and None if deriving it would take a DNS lookup."""
     startup_error: ConfigurationError | None = None
-    """The reason why this node cannot join the cluster, if any."""
+    """The error that prevents this node from joining the cluster, if any."""
 
     @property
     def first(self) -> FileKey:
@@ -79,7 +79,7 @@ class ListedNode:
 
 
 def read_nodes(entries: FileKeys) -> list[ListedNode]:
-    """Return the nodes in the order of their cmap numbers."""
+    """Return the nodes, sorted by the N in `nodelist.node.N`."""
     nodes: dict[int, ListedNode] = {}
     for name, entry in entries.items():
         match = _NODE_KEY.fullmatch(name)

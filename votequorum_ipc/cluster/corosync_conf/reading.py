@@ -1,4 +1,4 @@
-"""The entry points of the parser, and the validation of everything outside the totem section."""
+"""The parser's entry points. This module also validates everything outside the totem section."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from .sections import LOGGER, LOGGING, Choice, KeyTypes, is_known
 from .totem import check_totem, crypto
 
 AS_SIMULATED: Final = {("totem.version", "2"), ("totem.transport", "knet")}
-"""Settings that match the fixed behavior of a simulated cluster."""
+"""A simulated cluster always behaves as if these (key, value) pairs were set."""
 
 _SIMULATED_PREFIXES: Final = (
     "quorum.",
@@ -31,7 +31,10 @@ _SIMULATED_PREFIXES: Final = (
     "system.qb_ipc_type",
     "totem.cluster_name",
 )
-"""Prefixes of the keys that a simulated cluster honors, or that only affect logging."""
+"""Keys with these prefixes are left out of `CorosyncConf.ignored`.
+
+A simulated cluster honors all of them except for the logging keys, which don't affect how a cluster behaves.
+"""
 
 _SUBSYS_KEY: Final = re.compile(r"logging\.logger_subsys\.([^.]+)\.subsys")
 _MAX_SUBSYS_LENGTH: Final = 63
@@ -58,7 +61,7 @@ class CorosyncConf:
     absent: tuple[int, ...] = ()
     """The ids of nodes that can't start with this file. They still count toward the expected votes."""
     not_looked_at: tuple[str, ...] = ()
-    """Things that could prevent corosync from starting, but that we can't check without the host."""
+    """Startup requirements that we didn't check, because they can only be checked on the nodes themselves."""
 
     text: bytes = field(default=b"", repr=False, compare=False)
     """The content of the file. Empty if the configuration was read from a running cluster."""
@@ -77,8 +80,9 @@ class CorosyncConf:
         if crypto(parsed.entries, self.release) == crypto(parsed.entries, MAIN):
             return ""
         return (
-            "corosync will encrypt by default and cannot communicate with nodes that do not; set "
-            "crypto_cipher: aes256 and crypto_hash: sha256, and give all nodes the same key"
+            "corosync will enable encryption by default, so upgraded nodes won't be able to communicate with "
+            "the others; set 'crypto_cipher: aes256' and 'crypto_hash: sha256', and give all nodes the same "
+            "key"
         )
 
     @property
@@ -103,7 +107,7 @@ def parse_corosync_conf(text: str | bytes, release: Release = REFERENCE) -> Coro
         release: The corosync version whose rules apply, such as `(3, 1, 9)`.
 
     Raises:
-        ConfigurationError: If corosync would not start with this file.
+        ConfigurationError: If corosync would reject this file at startup.
     """
     if isinstance(text, str):
         text = text.encode(errors="surrogateescape")
@@ -127,7 +131,7 @@ def parse_corosync_conf(text: str | bytes, release: Release = REFERENCE) -> Coro
 
 
 def running_conf(keys: Mapping[str, Value]) -> CorosyncConf:
-    """Return the configuration of a running corosync, given its cmap keys."""
+    """Return the configuration of a running corosync daemon, given its cmap keys."""
     entries = {name: FileKey(value, 0) for name, value in keys.items() if isinstance(value, (int, str))}
     cluster = _cluster_config(entries, read_nodes(entries))
     return CorosyncConf(cluster=cluster, ipc_type=None, warnings=tuple(quorum_warnings(entries, cluster)))
@@ -193,7 +197,8 @@ def _check_logging(entries: FileKeys) -> None:
         if not match:
             continue
         if len(match[1]) > _MAX_SUBSYS_LENGTH:
-            raise config_error(entries, "unable to create new logging subsystem", "shorten subsys", name)
+            reason = "unable to create new logging subsystem"
+            raise config_error(entries, reason, "use a shorter subsys name", name)
         _check_logger(entries, name.removesuffix("subsys"), LOGGER)
 
 
@@ -217,7 +222,7 @@ def _check_provider(entries: FileKeys) -> None:
         return
     reason = "Invalid quorum provider"
     if provider == "corosync_ykd":
-        reason = "corosync_ykd is not supported, because it uses no votes"
+        reason = "corosync_ykd is not supported, because it is not based on votes"
     raise config_error(entries, reason, f"use provider: {PROVIDER}", "quorum.provider")
 
 

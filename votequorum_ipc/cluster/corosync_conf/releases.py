@@ -24,10 +24,10 @@ NO_BREAK_SPACE: Final[Release] = (3, 1, 8)
 """The first release that treats the byte 0xA0 as whitespace."""
 
 FLAT_SECTIONS: Final[Release] = (3, 1, 10)
-"""The first release that supports `totem.ip_dscp` and rejects subsections of uidgid and member."""
+"""The first release that supports `totem.ip_dscp` and rejects subsections inside `uidgid` and `member`."""
 
 ENCRYPTED: Final[Release] = MAIN
-"""The first release that requires knet and encryption. The requirement can be turned off at build time."""
+"""The first release that requires knet and encryption, unless it was built without these requirements."""
 
 
 def release(text: str) -> Release:

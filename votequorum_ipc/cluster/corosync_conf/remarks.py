@@ -33,7 +33,7 @@ def file_warnings(parsed: ParsedFile, nodes: Sequence[ListedNode], cluster: Clus
 
 
 def root_cause(error: ConfigurationError, parsed: ParsedFile) -> str:
-    """Return advice if `error` results from a malformed value or an unclosed section, and "" otherwise."""
+    """Return a hint if `error` was caused by a malformed value or an unclosed section, or "" if not."""
     if error.key:
         for setting in parsed.settings:
             if setting.line == error.line and value_hint(setting.value):
@@ -51,13 +51,13 @@ def _unclosed_section(openings: Sequence[Opening]) -> str:
         parent = section.rpartition(".")[0]
         if parent in opened_at and _is_nested_too_deeply(section):
             name = parent.rpartition(".")[2]
-            return f"the {name} section of line {opened_at[parent]} is not closed before line {line}"
+            return f"the {name} section opened on line {opened_at[parent]} is not closed before line {line}"
         opened_at[section] = line
     return ""
 
 
 def _is_nested_too_deeply(section: str) -> bool:
-    """Return whether a section is invalid where it is, but would be valid at an outer level."""
+    """Return whether a section is invalid at its nesting level, but would be valid further out."""
     if is_section(section):
         return False
     *parents, name = section.split(".")
@@ -68,8 +68,8 @@ def quorum_warnings(entries: FileKeys, cluster: ClusterConfig) -> Iterator[str]:
     """Yield warnings about quorum options that do not do what the file's author probably intended."""
     if not cluster.provider:
         yield (
-            "quorum.provider is not set: there is no votequorum, and every node is always quorate; "
-            f"set it to {PROVIDER}"
+            "quorum.provider is not set, so votequorum is disabled and every node is always quorate; "
+            f"add 'provider: {PROVIDER}' to the quorum section"
         )
     if cluster.auto_tie_breaker is TieBreaker.NONE and get_number(entries, TIE_BREAKER, 0):
         yield (
@@ -83,16 +83,19 @@ def quorum_warnings(entries: FileKeys, cluster: ClusterConfig) -> Iterator[str]:
 def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:
     for node in nodes:
         if node.startup_error:
-            yield f"{node} can never join, but its votes are still expected: {node.startup_error}"
+            yield f"{node} can never join, but still counts toward the expected votes: {node.startup_error}"
     name_counts = Counter(get_string(node.keys, "name") for node in nodes)
     for name, count in name_counts.items():
         if name and count > 1:
-            yield f"{count} nodes have the name {name}, so commands reject it as ambiguous; use unique names"
+            yield (
+                f"{count} nodes have the name {name}, so you can't select them by name on the command line; "
+                "give each node a unique name"
+            )
     dns_dependent = [str(node) for node in nodes if node.nodeid is None]
     if dns_dependent:
         yield (
-            f"no nodeid for {', '.join(dns_dependent)}: corosync derives it from the address that the name "
-            "resolves to; this tool numbers such nodes in file order instead"
+            f"no nodeid is set for {', '.join(dns_dependent)}. corosync derives a missing id from the node's "
+            "IP address, but this tool doesn't resolve host names, so it assigns ids in file order instead"
         )
 
 
@@ -110,8 +113,8 @@ def _nodelist_warnings(parsed: ParsedFile) -> Iterator[str]:
     lines = [opening.line for opening in parsed.openings if opening.section == "nodelist"]
     for line in lines[1:]:
         yield (
-            f"line {line}: the nodes of a second nodelist overwrite those of the first, because corosync "
-            "numbers them from 0 again; merge the sections"
+            f"line {line}: a second nodelist section overwrites the nodes in the first, because corosync "
+            "starts numbering the nodes from 0 again; merge the two sections"
         )
 
 
@@ -157,12 +160,15 @@ def _unknown_key_hint(setting: Setting) -> str:
         return f"did you mean {similar[0]}?"
     for other_section in KNOWN_KEYS:
         if is_known(other_section, setting.key):
-            return f"{setting.key} belongs in the section {other_section}"
+            return f"{setting.key} belongs in the {other_section} section"
     return ""
 
 
 def host_dependencies(parsed: ParsedFile, nodes: Sequence[ListedNode]) -> Iterator[str]:
-    """Yield the things that could prevent corosync from starting, but that only its host can check."""
+    """Yield the startup requirements that can only be checked on the nodes themselves.
+
+    Each item is a phrase that is meant to be listed under a heading such as "Not checked".
+    """
     yield "whether each node's addresses are configured on an interface"
     yield "the files in the uidgid.d directory next to this file"
 
@@ -170,10 +176,11 @@ def host_dependencies(parsed: ParsedFile, nodes: Sequence[ListedNode]) -> Iterat
     for node in nodes:
         host_names += node.host_names
     if host_names:
-        yield f"what these names resolve to: {_join_unique(host_names)}"
+        yield f"the IP addresses of these hosts: {_join_unique(host_names)}"
     without_address = [str(node) for node in nodes if 0 not in node.links and not node.startup_error]
     if without_address:
-        yield f"whether the host names match these nodes without a ring0_addr: {', '.join(without_address)}"
+        listed = ", ".join(without_address)
+        yield f"whether each node that has no ring0_addr is named after its host: {listed}"
     yield from _file_and_user_dependencies(parsed)
 
 
@@ -192,7 +199,7 @@ def _file_and_user_dependencies(parsed: ParsedFile) -> Iterator[str]:
     if users:
         yield f"whether these users and groups exist: {_join_unique(users)}"
     if log_files:
-        yield f"whether these files can be written: {_join_unique(log_files)}"
+        yield f"write access to these log files: {_join_unique(log_files)}"
 
     state_dir = get_string(entries, "system.state_dir")
     if state_dir:

@@ -1,7 +1,10 @@
 """The sections and keys that corosync recognizes, with the type or the allowed values of each key.
 
-Based on `main_config_parser_cb` in exec/coroparse.c and on exec/logconfig.c of corosync 3.1.7, and on
-corosync.conf(5) and corosync-qdevice(8).
+Sources:
+
+- `main_config_parser_cb` in exec/coroparse.c (corosync 3.1.7)
+- exec/logconfig.c (corosync 3.1.7)
+- corosync.conf(5) and corosync-qdevice(8)
 """
 
 from __future__ import annotations
@@ -18,14 +21,14 @@ _MAX_LISTED_CHOICES: Final = 20
 
 
 class Choice(NamedTuple):
-    """The type of a string key that only allows certain values."""
+    """Describes a string setting that must have one of a fixed set of values."""
 
     values: tuple[str, ...]
     reason: str
     """corosync's error message for any other value."""
     ignore_case: bool = False
     since: Release = ()
-    """The first release that knows and validates the key."""
+    """The first release that recognizes and validates the key."""
 
     def accepts(self, value: str) -> bool:
         if self.ignore_case:

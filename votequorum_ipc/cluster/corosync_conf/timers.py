@@ -1,7 +1,9 @@
-"""Validates the totem timeouts. If the file omits a timeout, we use or derive corosync's default.
+"""Validates the totem timeouts.
 
-Follows `totem_volatile_config_read` and `totem_volatile_config_validate` in exec/totemconfig.c of corosync
-3.1.7.
+If the file omits a timeout, we use the same default as corosync. Some defaults depend on other settings.
+
+This follows `totem_volatile_config_read` and `totem_volatile_config_validate` in exec/totemconfig.c of
+corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -55,6 +57,7 @@ def check_timers(entries: FileKeys, node_count: int) -> None:
 def _too_short(entries: FileKeys, key: str, name: str, milliseconds: int, minimum: int) -> ConfigurationError:
     if key == "token_retransmit" and "totem.token_retransmit" not in entries:
         # The file does not set this value, so report one of the settings that it was derived from.
+        # The wording is corosync's.
         reason = "Not appropriate token or token_retransmits_before_loss_const value set"
         if "totem.token" in entries:
             return _timer_error(entries, "token", reason)

@@ -4,7 +4,7 @@ The rules are checked in corosync's order, so that the first error is the one th
 rules depend on the node that reads the file, because corosync binds to that node's own addresses. We
 therefore check each node's startup separately, and only reject the file if corosync would fail on every node.
 
-Follows `totem_config_read` and `totem_config_validate` in exec/totemconfig.c of corosync 3.1.7.
+This follows `totem_config_read` and `totem_config_validate` in exec/totemconfig.c of corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class _Link:
     """A link as seen by one node."""
 
     port: int = 0
-    """0 if the link is not configured on this node."""
+    """The link's port number, or 0 if the link is not configured on this node."""
     ttl: int = 1
     priority: int = 1
     bind: TotemAddress | None = None
@@ -86,7 +86,8 @@ def check_totem(entries: FileKeys, nodes: Sequence[ListedNode], release: Release
                 reason = f"{address.value} is also the address of {owner}"
                 node.startup_error = totem.error(reason, "give each node its own address", entry=address)
         elif totem.transport == "udpu" and not node.startup_error:
-            # corosync starts if the host name matches, but then waits for a token that is never sent to it.
+            # corosync can find this node's entry by host name, so it does start. But the other nodes have no
+            # address to send the token to, so it never joins them.
             reason = "udpu only sends to the addresses in the node list"
             node.startup_error = totem.error(reason, f"give {node} a ring0_addr", entry=node.first)
 
@@ -282,7 +283,7 @@ class _Totem:
             if node.nodeid and counts[node.nodeid] > 1:
                 reason = f"Nodeid {node.nodeid} appears twice in corosync.conf"
                 entry = node.keys.get("nodeid") or node.first
-                raise self.error(reason, f"give {node} another nodeid", entry=entry)
+                raise self.error(reason, f"give {node} a different nodeid", entry=entry)
 
     def _check_knet_features(self, link_count: int) -> None:
         mode = get_string(self.entries, "totem.link_mode") or "passive"
@@ -296,16 +297,16 @@ class _Totem:
             raise self.error(reason, "use transport: knet, or keep only one link", "totem.transport")
         if self._crypto != ("none", "none"):
             reason = "crypto_cipher & crypto_hash are only valid for the Knet transport."
-            remedy = "use transport: knet, or set both to none and secauth to off"
+            remedy = "use transport: knet, or set crypto_cipher and crypto_hash to none and secauth to off"
             raise self.error(reason, remedy, *_CRYPTO_KEYS)
 
 
 class _NodeStartup:
-    """The startup of corosync on one node. All methods may raise `ConfigurationError`.
+    """The checks that corosync runs when it starts on one node. All methods may raise `ConfigurationError`.
 
     Args:
         totem: The node-independent settings.
-        local: The node that starts, or None for a host that cannot find itself in the node list.
+        local: The node being started, or None for a host that cannot find itself in the node list.
     """
 
     def __init__(self, totem: _Totem, local: ListedNode | None) -> None:
@@ -324,7 +325,7 @@ class _NodeStartup:
         self._totem.check_links(tuple(sorted(self._links)), self._members)
 
     def _read_interfaces(self) -> None:
-        """Read each link that has an interface section, or on which the local node has an address."""
+        """Read the settings of each link that has an `interface` section or a local address."""
         entries = dict(self._totem.interface_entries)
         if self._totem.binds_to_nodelist:
             for number, entry in self._local_links.items():
