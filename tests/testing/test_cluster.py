@@ -1,4 +1,4 @@
-"""The simulated cluster in the test's own loop."""
+"""Tests of a simulated cluster that runs in the test's own event loop."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def test_a_node_starts_while_a_device_poll_is_overdue(mock_clock):
 async def test_a_start_with_an_invalid_reloaded_configuration_changes_nothing():
     device = DeviceConfig(votes=2)
     async with simulated_cluster(nodes=3, device=device, latency=Latency(seed=1)) as cluster:
-        # Running nodes accept this in a reload, but corosync does not start with it.
+        # Running nodes accept this in a reload, but corosync rejects it at startup.
         cluster.reload(configuration(3, {"device": device, "expected_votes": 3}))
         cluster.leave(3)
         with pytest.raises(ConfigurationError, match="votes is too high"):

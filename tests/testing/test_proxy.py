@@ -1,4 +1,4 @@
-"""A simulated cluster in a thread or a process. The oracle is the cluster in the test's own loop."""
+"""Tests that a cluster in a thread or a process behaves like one in the test's own event loop."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ each_place = pytest.mark.parametrize(
         pytest.param(simulated_cluster_in_process, id="process"),
     ],
 )
-"""For what may differ between a thread and a process. All calls take the same way."""
+"""Runs a test with both a thread and a process. Most tests don't need this, because the code is shared."""
 
 
 def connected(cluster: SimulatedClusterProxy, node: int) -> Votequorum:
@@ -212,7 +212,7 @@ def test_the_proxy_has_every_method_that_changes_the_cluster() -> None:
 
 
 class TimeLimit(Exception):
-    """What a handler of SIGALRM raises, wherever the test is."""
+    """Raised by the SIGALRM handler to interrupt the test."""
 
 
 @pytest.mark.parametrize("receives", [False, True], ids=["before the answer", "after it"])

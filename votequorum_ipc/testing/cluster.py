@@ -103,7 +103,10 @@ class SimulatedCluster(Simulation):
 
     @connecting
     async def connect_quorum(self, node: int = 1, *, model: Literal[0, 1] = 1, **callbacks: Any) -> Quorum:
-        """Connect to a node's quorum service. Like `connect`, with the arguments of `Quorum.initialize`."""
+        """Connect to a node's quorum service.
+
+        This works like `connect`, except that the keyword arguments are passed to `Quorum.initialize`.
+        """
         handle = await Quorum.initialize(address=self.address(node), model=model, **callbacks)
         self._handles.append(handle)
         return handle
@@ -134,16 +137,17 @@ async def simulated_cluster(
         config: A complete configuration, to use instead of `nodes` and `options`.
         transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
         access: Who may connect. The default is root and the current user.
-        latency: How long multicasts take to arrive. By default a change reaches all nodes immediately,
-            whereas corosync takes a few milliseconds. With a latency, nothing arrives until you let virtual
-            time pass by calling `advance`, `settle` or `keep_time`.
-        detection_delay: If True, nodes notice a crash, hang or partition only after the token and consensus
-            timeouts, and keep reporting quorum until then. A connection opened during a membership change
-            sees the quorum state from before the change. By default, failures are detected immediately.
+        latency: How long multicasts take to arrive. In real corosync this is a few milliseconds, but by
+            default the simulation delivers them immediately. If you set `latency`, nothing arrives until you
+            let virtual time pass by calling `advance`, `settle` or `keep_time`.
+        detection_delay: By default, nodes detect failures immediately. If this is True, they notice a crash,
+            hang or partition only after the token and consensus timeouts, and keep reporting quorum until
+            then. It also means that a client that connects during a membership change sees the old quorum
+            state.
         **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig(votes=1)`.
 
     Raises:
-        ConfigurationError: If corosync would not start with this configuration.
+        ConfigurationError: If corosync would reject this configuration at startup.
         TypeError: If both `config` and `options` are given.
         RuntimeError: If the caller is not running under trio.
     """

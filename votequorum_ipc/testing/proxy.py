@@ -4,9 +4,9 @@ The cluster is a `SimulatedCluster` in its own `trio.run`. A proxy with the same
 a socket and waits for the result. If either side closes the socket or dies, the other side shuts down too.
 
 The messages are pickled tuples. A call is (call id, method name, args, kwargs), and a reply is (call id,
-result, exception). The first call passes the cluster's arguments, and the last one stops the cluster; both
-have an empty method name. The final reply has the call id None, and the proxy accepts it as the reply to
-whichever call is pending.
+result, exception). Two calls are special, and have an empty method name: the first one starts the cluster
+with the given arguments, and the last one stops it. When the cluster exits, whether normally or with an
+error, it sends a reply with the call id None. That reply completes whichever call the proxy is waiting on.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _MAX_MESSAGE_SIZE: Final = 1 << 20
 """The receive buffer size in bytes. This is larger than any packet that Linux allows by default."""
 
 _START_OR_STOP: Final = ""
-"""The method name of the first and the last call."""
+"""The placeholder that we send instead of a method name when we start or stop the cluster."""
 
 
 def _forwarded(
@@ -59,8 +59,8 @@ def _forwarded(
 class SimulatedClusterProxy:
     """A handle on a cluster from `simulated_cluster_in_thread` or `simulated_cluster_in_process`.
 
-    The methods are those of `SimulatedCluster`. They take effect before they return, may be called from any
-    thread, and raise `RuntimeError` once the cluster has stopped. The program under test connects to
+    The proxy has the same methods as `SimulatedCluster`. They take effect before they return, may be called
+    from any thread, and raise `RuntimeError` once the cluster has stopped. The program under test connects to
     `address(node)`.
     """
 
@@ -133,7 +133,7 @@ def simulated_cluster_in_thread(
         **options: The keyword arguments of `simulated_cluster`.
 
     Raises:
-        ConfigurationError: If corosync would not start with this configuration.
+        ConfigurationError: If corosync would reject this configuration at startup.
     """
     local, remote = _socketpair()
     with concurrent.futures.ThreadPoolExecutor(1, "simulated-cluster") as executor:
