@@ -1,4 +1,4 @@
-"""Binary payloads, which may be any object that supports the buffer protocol."""
+"""Helpers for binary payloads. A payload can be any object that supports the buffer protocol."""
 
 import sys
 from typing import TYPE_CHECKING

@@ -11,11 +11,11 @@ class ShutdownFlags(enum.IntEnum):
     """How `Cfg.try_shutdown` treats clients that track shutdowns (COROSYNC_CFG_SHUTDOWN_FLAG_* in cfg.h)."""
 
     REQUEST = 0
-    """Ask the clients; any of them can refuse."""
+    """Ask the clients for permission to shut down. Any of them can refuse."""
     REGARDLESS = 1
     """Ask the clients and wait for their replies, but ignore refusals."""
     IMMEDIATE = 2
-    """Shut down without asking."""
+    """Shut down without consulting the clients."""
 
 
 class LinkStatus(NamedTuple):
@@ -65,5 +65,8 @@ class ShutdownNotification:
     flags: int
     """The `ShutdownFlags` value of the request."""
     timed_out: bool
-    """True if the shutdown was aborted because a client did not reply in time, so no reply is needed.
-    corosync reports this only to clients that have requested a shutdown themselves."""
+    """True if the shutdown was aborted because a client did not reply in time.
+
+    In that case, you don't need to reply to this notification. corosync only reports the timeout to clients
+    that have requested a shutdown themselves.
+    """

@@ -23,11 +23,11 @@ class CpgReason(enum.IntEnum):
     NODEUP = 4
     """The process's node joined the partition."""
     PROCDOWN = 5
-    """The process exited or disconnected without leaving, or its corosync shut down cleanly."""
+    """The process exited or disconnected without leaving, or corosync shut down cleanly on its node."""
 
 
 class CpgAddress(NamedTuple):
-    """A process in a group (`struct cpg_address` without its reason)."""
+    """A process in a group (`struct cpg_address` without the `reason` field)."""
 
     nodeid: int
     pid: int

@@ -1,7 +1,7 @@
 """Enumerations and flags, named as in the C API.
 
-`NodeState` and the flags accept unknown values, because a newer daemon may send them. corosync 3.1.7 already
-reports a node state of 0 for a quorum device.
+`NodeState` and the flags accept unknown values, because a newer daemon may send them. Even corosync 3.1.7
+sends an undefined value: it reports the state of a quorum device as 0.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class NodeState(enum.IntEnum):
 
 
 class OpenFlag(enum.IntFlag):
-    """Flags that keep unknown bits without caching them.
+    """An `IntFlag` that preserves unknown bits, but doesn't cache the values that contain them.
 
     `enum` caches every combination of bits that it sees, at about 400 bytes each. If we cached values with
     unknown bits, a peer could grow that cache to 4 billion entries.
@@ -78,11 +78,11 @@ class TrackFlags(OpenFlag):
     """Which events `trackstart` subscribes to (CS_TRACK_* in corotypes.h)."""
 
     CURRENT = 1
-    """The current state, once."""
+    """Report the current state once."""
     CHANGES = 2
-    """The current state, then every change."""
+    """Report the current state, and then every change."""
     CHANGES_ONLY = 4
-    """Every change, without the current state."""
+    """Report every change, but don't send the current state first."""
 
 
 class DispatchFlags(enum.IntEnum):

@@ -51,7 +51,7 @@ class QdeviceExtraInfoNotification:
 
 @dataclass(frozen=True, slots=True)
 class QuorumV0Notification:
-    """Quorum or the membership changed (quorum event 3, model 0)."""
+    """The quorum state or the membership changed (quorum event 3, model 0)."""
 
     quorate: bool
     ring_seq: int
@@ -60,7 +60,7 @@ class QuorumV0Notification:
 
 @dataclass(frozen=True, slots=True)
 class QuorumV1Notification:
-    """Quorum or the membership changed (quorum event 6, model 1)."""
+    """The quorum state or the membership changed (quorum event 6, model 1)."""
 
     ring_id: RingId
     quorate: bool

@@ -21,11 +21,14 @@ class Feature(NamedTuple):
     word: str
     """The flag's name in the output of corosync-quorumtool."""
     meaning: str
-    """A format string that describes the option, with `{window}` and `{tie_breaker}` placeholders."""
+    """A description of the option, which reports print after the option's name and a colon.
+
+    This is a format string that may contain the placeholders `{window}` and `{tie_breaker}`.
+    """
     excludes_device: bool = True
     """Whether the option is incompatible with a quorum device."""
     instead: str = ""
-    """The suggested alternative. Empty unless the option lets two partitions be quorate simultaneously."""
+    """What to do instead of using this option. Only set for options that can cause a split brain."""
 
 
 FEATURES: Final = (
@@ -33,7 +36,7 @@ FEATURES: Final = (
         "two_node",
         InfoFlags.TWONODE,
         "2Node",
-        "while at most two nodes are present, one vote is enough for quorum. If they lose contact, both stay "
+        "with two nodes or fewer, one vote is enough for quorum. If the two nodes lose contact, both stay "
         "quorate and fencing must pick the survivor; this check does not model fencing.",
         instead="remove that option, and add a quorum device or a third node",
     ),
@@ -48,8 +51,8 @@ FEATURES: Final = (
         "last_man_standing",
         InfoFlags.LAST_MAN_STANDING,
         "LastManStanding",
-        "{window:g} s after nodes are lost, expected votes drop to the votes that remain, so nodes can fail "
-        "one at a time until two are left.",
+        "when nodes fail, expected_votes is lowered after {window:g} s to match the remaining nodes, so "
+        "nodes can fail one at a time until two are left.",
         instead="remove it",
     ),
     Feature(
@@ -63,7 +66,7 @@ FEATURES: Final = (
         "allow_downscale",
         InfoFlags.ALLOW_DOWNSCALE,
         "AllowDownscale",
-        "expected votes decrease when a node shuts down cleanly.",
+        "expected_votes is lowered when a node shuts down cleanly.",
         instead="remove it",
     ),
 )

@@ -40,11 +40,11 @@ class TrackType(OpenFlag):
     MODIFY = 2
     ADD = 4
     PREFIX = 8
-    """Treat the name as a prefix instead of a single key."""
+    """Track every key that starts with the given name, instead of requiring an exact match."""
 
 
 ALL_TRACK_TYPES: Final = TrackType.DELETE | TrackType.MODIFY | TrackType.ADD | TrackType.PREFIX
-"""Track every kind of change to all keys with a prefix."""
+"""Track every kind of change to all keys under the given prefix."""
 
 
 @dataclass(frozen=True, slots=True)

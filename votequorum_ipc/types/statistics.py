@@ -75,9 +75,9 @@ class TotemStatistics(NamedTuple):
     mtt_rx_token: int
     """Mean time between arrivals of the token, in milliseconds."""
     continuous_gather: int
-    """Attempts to form a membership since the last success."""
+    """The number of attempts to form a membership since the last successful one."""
     firewall_enabled_or_nic_failure: int
-    """1 if so many attempts have failed that corosync suspects a firewall or network failure."""
+    """1 if corosync suspects a firewall or network problem because it keeps failing to form a membership."""
 
     @property
     def token_losses(self) -> int:
@@ -94,6 +94,6 @@ class SchedulingMiss(NamedTuple):
     """A period in which corosync was not scheduled. corosync keeps the last ten in `stats.schedmiss.N.*`."""
 
     timestamp: int
-    """Milliseconds since the Epoch."""
+    """When the miss occurred, in milliseconds since the Epoch."""
     delay: float
-    """The length of the period, in milliseconds."""
+    """How long corosync went without being scheduled, in milliseconds."""

@@ -34,8 +34,8 @@ def parse_tie_breaker(enabled: bool, node: str | None) -> TieBreaker | tuple[int
         node: The value of `auto_tie_breaker_node`, or None if it is not set.
 
     Returns:
-        A mode, or node IDs in order of preference. The list stops at the first word that is not a positive
-        number. An empty list disables the tie breaker.
+        A `TieBreaker`, or a tuple of node IDs in order of preference. We read IDs from `node` until we reach
+        something that isn't a positive number. If that yields no IDs, the result is `TieBreaker.NONE`.
     """
     if not enabled:
         return TieBreaker.NONE
@@ -63,7 +63,7 @@ class Member:
     info: NodeInfo | None
     """The node's `getinfo` result; None without votequorum, or if votequorum does not know the node."""
     address: str = ""
-    """The first address in the node list, as configured; empty if there is none."""
+    """The member's first address, as written in the node list; empty if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class Device:
     votes: int
     """The number of votes that the device can cast."""
     casts_vote: bool
-    """Whether those votes currently count on this node."""
+    """Whether the device's votes currently count on this node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class ConfiguredNode:
 class Margin:
     """How many more simultaneous failures a partition can tolerate without losing quorum.
 
-    `str()` gives a summary such as "survives the loss of any one node, but not of two". For a partition
+    `str()` gives a summary such as "survives the loss of any one node, but not two". For a partition
     without quorum, `quorate` is False and the other fields have their default values.
     """
 
@@ -100,7 +100,7 @@ class Margin:
     nodes: int = 0
     """The number of node failures that the partition survives, regardless of which nodes fail."""
     fatal: tuple[int, ...] = ()
-    """One of the smallest sets of nodes whose failure causes a loss of quorum."""
+    """A set of nodes whose failure would cost the partition its quorum. The set is as small as possible."""
     alone: tuple[int, ...] = ()
     """The nodes that are single points of failure."""
     device: bool | None = None
@@ -120,7 +120,7 @@ class Margin:
             return "not quorate"
         text = self._describe_node_failures(names)
         if self.standby:
-            text += ", unless the quorum device then votes for others"
+            text += ", unless the quorum device switches its vote to the remaining nodes"
         if self.device is not None:
             verb = "survives" if self.device else "does not survive"
             text += f"; {verb} the loss of the quorum device"
@@ -136,9 +136,9 @@ class Margin:
             survived = f"{self.nodes} nodes"
             one_more = str(self.nodes + 1)
         if self.strict:
-            return f"survives the loss of any {survived}, but not of {one_more}"
+            return f"survives the loss of any {survived}, but not {one_more}"
         fatal = _join_names(self.fatal, names, "and")
-        return f"survives the loss of any {survived}, but not of {fatal} together"
+        return f"survives the loss of any {survived}, but not {fatal} at the same time"
 
 
 def _join_names(node_ids: tuple[int, ...], names: Mapping[int, str], conjunction: str) -> str:
@@ -153,15 +153,18 @@ class ClusterStatus:
     """A consistent snapshot of one node's partition."""
 
     quorum_type: QuorumType
-    """FREE for a daemon without a quorum provider, which always reports that it is quorate."""
+    """Whether a quorum provider is configured. Without one, the daemon always reports that it is quorate."""
     provider: str | None
     """The quorum provider, such as "corosync_votequorum"; None if there is none or cmap is unavailable."""
     node_id: int
     """The ID of the node that was queried; 0 if neither votequorum nor cmap provides it."""
     ring_id: RingId
     quorate: bool
-    """Whether the partition has quorum. The value is cross-checked between the quorum service, votequorum's
-    notifications and the QUORATE flag. It is False while a quorum decision is pending."""
+    """Whether the partition has quorum. This is False while a quorum decision is pending.
+
+    We compare the quorum service, votequorum's notifications and the QUORATE flag. If they disagree, we query
+    the daemon again.
+    """
     members: tuple[Member, ...]
     """The members, in corosync's order."""
     info: NodeInfo | None
@@ -174,15 +177,20 @@ class ClusterStatus:
     being_decided: bool = False
     """Whether a quorum decision is pending because nodes have left or joined since the last one."""
     rings_since: int = 0
-    """The number of memberships formed since the last quorum decision. More than 1 means that the nodes
-    cannot agree on a membership."""
+    """The number of memberships formed since the last quorum decision. A value greater than 1 means that
+    the nodes cannot agree on a membership."""
     undecided_for: float = 0.0
-    """Approximately how many seconds the decision has been pending. This is how long we have observed it
-    to be pending, or an estimate from `rings_since` if that is longer. The estimate assumes that each failed
-    membership took one consensus timeout."""
+    """Roughly how long the quorum decision has been pending, in seconds.
+
+    We may have connected after the wait began, so we also estimate the time from `rings_since`, and use the
+    estimate if it's longer than the time we measured. The estimate assumes that each failed attempt to form a
+    membership took one consensus timeout.
+    """
     next_node_id: int = 0
-    """If a reload of corosync.conf changed this node's ID, the new ID, which takes effect when corosync
-    restarts. Otherwise 0."""
+    """The ID that this node will have after corosync restarts.
+
+    This is 0 unless a reload of corosync.conf has changed the node's ID.
+    """
     quorate_before: bool = False
     """The result of the last quorum decision. Differs from `quorate` only while a decision is pending."""
 

@@ -25,7 +25,11 @@ class Lost:
     """
 
     error: CsError
-    """The reason: for example `Library` if the daemon is not running, or `Access` if permission is denied."""
+    """Why the watcher is disconnected.
+
+    For example, this is a `Library` error if the daemon isn't running, or an `Access` error if we don't have
+    permission to connect.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +79,7 @@ class DeviceChanged:
     node_id: int
     name: str
     flags: InfoFlags
-    """The node's flags, limited to `DEVICE_FLAGS`."""
+    """The node's flags, masked with `DEVICE_FLAGS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,8 +110,9 @@ class QuorumState(enum.Enum):
     - `QUORATE` is the only state in which a program may fence other nodes, take over their services or write
       to shared storage.
     - On `NOT_QUORATE`, stop everything that requires quorum, because another partition may have it.
-    - On `UNKNOWN`, do not fence, and stop soon. Once the other nodes detect that this node's corosync is
-      gone, they may fence this node. If you wait for corosync to restart, give up before that can happen.
+    - On `UNKNOWN`, don't fence other nodes. You should also stop everything that requires quorum soon,
+      because the other nodes may fence this node once they detect that its corosync daemon is gone. If you
+      wait for corosync to restart, give up before that can happen.
     """
 
     QUORATE = "quorate"
@@ -129,7 +134,8 @@ class QuorumView:
     state: QuorumState
     since: float
     """When the watcher last entered this state, in seconds on the event loop's clock (`time.monotonic` for
-    the blocking watcher). Even a brief interruption between two views resets this time."""
+    the blocking watcher). This is reset whenever the watcher leaves the state and returns to it, even if
+    that happened too quickly to show up in a view."""
     status: ClusterStatus | None
     """The complete status; None if the state is UNKNOWN."""
     changes: tuple[Change, ...]
@@ -138,8 +144,8 @@ class QuorumView:
     dropped: int
     """How many older changes were dropped from `changes` because too many had accumulated."""
     error: CsError | None
-    """Why the state is UNKNOWN, or None in any other state. During every failover, this is `BeingDecided` for
-    a few seconds."""
+    """Why the state is UNKNOWN, or None in any other state. Expect to see a `BeingDecided` error here for a
+    few seconds during every failover."""
     reported: ClusterStatus | None = None
     """The status as corosync reported it. Unlike `status`, it is also available while a quorum decision is
     pending, or if corosync has no quorum provider. None if corosync did not respond."""
@@ -148,9 +154,9 @@ class QuorumView:
     is suspended. Anything that happened after this time may be missing from the view."""
 
     def __bool__(self) -> bool:
-        # The result must stay True, because existing programs write `if view and not view.state`.
+        # Views have to be truthy, because existing programs write `if view and not view.state`.
         warnings.warn(
-            "a QuorumView is always true, even without quorum; test `view.state` or `view is not None`",
+            "a QuorumView is always truthy, even without quorum; test `view.state` or `view is not None`",
             RuntimeWarning,
             stacklevel=2,
         )
