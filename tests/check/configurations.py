@@ -1,4 +1,4 @@
-"""corosync.conf files for the tests of `check`, and the command."""
+"""Helpers that build corosync.conf files and run `votequorum-ipc check` on them."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from votequorum_ipc.cli.app import app
 
 
 def run(*arguments: str | Path) -> Result:
-    """`votequorum-ipc check` with these arguments."""
+    """Run `votequorum-ipc check` with the given arguments."""
     return CliRunner().invoke(app, ["check", *map(str, arguments)], prog_name="votequorum-ipc")
 
 
 def conf(nodes: int, *quorum: str) -> str:
-    """A corosync.conf with this many nodes, and these lines in its quorum section."""
+    """Return the text of a corosync.conf. Any extra arguments become lines in its quorum section."""
     listed = "".join(
         f"    node {{\n        nodeid: {at}\n        ring0_addr: 10.0.0.{at}\n    }}\n"
         for at in range(1, nodes + 1)
@@ -26,19 +26,18 @@ def conf(nodes: int, *quorum: str) -> str:
 
 
 def write(directory: Path, text: str, name: str = "corosync.conf") -> Path:
-    """Write the text to a file."""
     file = directory / name
     file.write_text(text)
     return file
 
 
 def with_totem(text: str, *lines: str) -> str:
-    """The file with more lines in its totem section."""
+    """Add lines to the totem section of a corosync.conf, and return the new text."""
     return text.replace("version: 2", "\n".join(["version: 2", *lines]))
 
 
 def interface(link: int, *lines: str) -> tuple[str, ...]:
-    """The lines of an interface section."""
+    """Return the lines of an interface section, for use with `with_totem`."""
     return ("interface {", f"linknumber: {link}", *lines, "}")
 
 

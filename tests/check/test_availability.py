@@ -1,4 +1,4 @@
-"""The probability of quorum: formulas that can be checked by hand."""
+"""Test the availability estimate against formulas that are simple enough to verify by hand."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def availability(config, probabilities, **options):
 
 
 def at_most(down: int, of: int) -> float:
-    """The probability that at most this many of `of` nodes are down."""
+    """Return the probability that no more than `down` nodes are down, in a cluster of size `of`."""
     return sum(comb(of, count) * DOWN**count * (1 - DOWN) ** (of - count) for count in range(down + 1))
 
 
@@ -52,7 +52,7 @@ def test_a_tie_breaker_adds_the_half_with_its_node() -> None:
 
 
 def model_says(config: ClusterConfig, down: dict[int, float]) -> float:
-    """The probability of quorum, from every set of crashed nodes in the model."""
+    """Compute the probability of quorum by simulating every possible combination of crashes."""
     total = 0.0
     for up in product((False, True), repeat=len(config.nodes)):
         lost = [nodeid for nodeid, is_up in zip(config.nodeids, up, strict=True) if not is_up]
@@ -137,7 +137,7 @@ def test_an_invalid_probability_is_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("arguments", [["--down", "site=0.1"], ["--down", "node7=0.1"], ["--site", "1,2,3"]])
-def test_an_unknown_component_is_wrong_usage(arguments: list[str], tmp_path: Path) -> None:
+def test_an_unknown_component_is_a_usage_error(arguments: list[str], tmp_path: Path) -> None:
     assert run("--no-remedies", *arguments, write(tmp_path, conf(3))).exit_code == 64
 
 

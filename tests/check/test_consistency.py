@@ -1,4 +1,4 @@
-"""`check --together`: differences between the files of one cluster's nodes."""
+"""Tests for `check --together`, which compares the configuration files of a cluster's nodes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_files_that_agree_are_checked_as_one(tmp_path: Path) -> None:
     other = write(tmp_path, conf(4), "c")
     good, bad = run("--together", *same), run("--together", *same, other)
     assert (good.exit_code, bad.exit_code) == (0, 2)
-    assert "survives any one failure" in good.stdout
+    assert "survives any single failure" in good.stdout
     assert "the whole cluster stops" in bad.stdout
     assert bad.stdout.splitlines()[-1] == "exit status 2: the files differ in node 4, quorum"
 
@@ -83,7 +83,7 @@ def test_a_real_cluster_stops_while_only_some_members_know_a_running_node(
     real.wait_agreed()
     before = memberships_formed(real[2])
     real[4].start()
-    # A node that joins normally causes one membership change. Here they never end.
+    # A joining node normally causes a single membership change. In this cluster, the changes never stop.
     eventually(lambda: memberships_formed(real[2]) >= before + 8, within=120, otherwise=real.describe)
     for nodeid in (2, 3):
         real[nodeid].discard()

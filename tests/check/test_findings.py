@@ -1,4 +1,7 @@
-"""The check finds everything that corosync's manual warns of, and notices when a rule is changed."""
+"""Test that the checker finds the problems that corosync's manual warns about.
+
+We also break votequorum's rules on purpose, and verify that the report changes.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,7 @@ def test_expected_votes_beyond_the_nodes_leave_the_cluster_stuck() -> None:
     assert outcome(ClusterConfig.of(3, expected_votes=7), "stuck") is Reachability.HAPPENS
 
 
-# -- a changed rule is noticed ------------------------------------------------------------------------------
+# Mutation tests
 
 Change = Callable[[pytest.MonkeyPatch], None]
 
@@ -172,7 +175,7 @@ MUTATIONS: dict[str, tuple[Change, ClusterConfig, DeviceKind | None]] = {
 
 
 BOUNDS = Bounds(faults=2, states=200)
-"""A changed rule may lead to endlessly many states."""
+"""We have to limit the search, because a mutated rule can make the state space infinite."""
 
 
 def summary(config: ClusterConfig, device: DeviceKind | None) -> list[object]:

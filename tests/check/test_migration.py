@@ -1,4 +1,7 @@
-"""`check --from`. tests/against_corosync/test_check_migration.py carries out the plans on real nodes."""
+"""Tests for `check --from`.
+
+See tests/against_corosync/test_check_migration.py for tests that carry out the plans on real nodes.
+"""
 
 from __future__ import annotations
 
@@ -145,11 +148,11 @@ def test_spelling_out_a_default_needs_no_steps(text):
 
 
 def test_a_temporary_link_avoids_the_ports_of_both_files():
-    assert "and mcastport 5407 " in plan(THREE, port(THREE, 5406)).steps[0].text
+    assert "and mcastport 5407;" in plan(THREE, port(THREE, 5406)).steps[0].text
 
 
 def quorum_in_the_model(old, new):
-    """Whether the model is quorate after each reload and each start."""
+    """Add nodes to a simulated cluster one by one, recording whether it is quorate after each step."""
     model = Cluster(old)
     model.up(*old.nodeids)
     quorate = []

@@ -1,4 +1,4 @@
-"""A verdict claims only what was searched."""
+"""Test that a verdict never claims more than the search actually covered."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_untried_orders_leave_memory_undecided(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_four_nodes_are_also_split_into_more_than_two_parts() -> None:
-    """Two-way splits alone do not find this story."""
+    """The search would miss this counterexample if it only tried two-way splits."""
     successors = Successors(HealthyCluster(ClusterConfig.of(4, wait_for_all=True)))
     assert Search(successors, [FLAPPING], Bounds()).run().found
 

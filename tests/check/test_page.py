@@ -1,4 +1,4 @@
-"""`check --html`."""
+"""Tests for `check --html`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from votequorum_ipc.cluster import ClusterConfig
 
 
 class Page(HTMLParser):
-    """Checks that elements are closed in order, and collects them with their attributes."""
+    """An HTML parser that checks that tags are properly nested, and records each element's attributes."""
 
     def __init__(self, html):
         super().__init__()
@@ -78,7 +78,7 @@ def test_a_page_about_several_files_is_a_usage_error(tmp_path):
 def test_the_report_is_printed_even_if_the_page_cannot_be_written(tmp_path):
     result = run("--html", tmp_path / "missing" / "page.html", write(tmp_path, conf(3)))
     assert result.exit_code == 1
-    assert result.stdout.startswith("survives any one failure")
+    assert result.stdout.startswith("survives any single failure")
     assert result.stderr.endswith("page.html: No such file or directory\n")
 
 

@@ -1,4 +1,4 @@
-"""The changes that `check` suggests."""
+"""Tests for the remedies that `check` suggests."""
 
 from __future__ import annotations
 
@@ -22,4 +22,4 @@ def test_a_device_gets_the_vote_that_it_needs_if_nothing_else_keeps_it_from_star
         conf(3, "device {", "model: net", "net {", "port: 5403", *net, "}", "}")
     ).cluster
     [bad] = with_remedies(check(config, device=device_kind(config)), seconds=5).bad
-    assert ("set votes: 1 in the device section" in [one.text for one in bad.remedies]) is helps
+    assert ("set the quorum device's votes to 1" in [one.text for one in bad.remedies]) is helps

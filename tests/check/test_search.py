@@ -1,4 +1,4 @@
-"""The search: its shortcuts lose nothing, and the model alone confirms what it finds or rules out."""
+"""Test that the search's optimizations don't hide any states, and that the model confirms its results."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None]] = {
 }
 
 View = frozenset[tuple[tuple[int, ...], tuple[int, ...]]]
-"""The state as administrators see it: members and quorate nodes of each partition."""
+"""The part of a state that an administrator can see: each partition's members and quorate nodes."""
 
 
 NOTHING = Property("nothing", "no search ends before it has seen everything", lambda _: None)
@@ -81,7 +81,7 @@ def renamed(view: View, names: dict[int, int]) -> View:
 
 
 def renamings(successors: Successors) -> Iterator[dict[int, int]]:
-    """The renamings for which the search treats two states as one."""
+    """Yield each permutation of the node ids that only swaps interchangeable nodes."""
     nodeids = successors.cluster.nodeids
     groups = successors.symmetry.interchangeable_when_down(nodeids)
     for order in permutations(nodeids):
@@ -100,7 +100,7 @@ LONGEST = {
     "tie breaker, odd",
     "a list breaks ties",
 }
-"""These take as long as all others together."""
+"""These configurations take as long to search as all the others combined."""
 
 some_of_them = pytest.mark.parametrize(
     "name",
@@ -119,7 +119,7 @@ def test_symmetry_and_reduced_states_reach_the_same_as_a_search_without_them(nam
 @pytest.mark.parametrize("walks", [2, pytest.param(15, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("name", CONFIGS)
 def test_walks_through_the_search_are_walks_of_the_model(name: str, walks: int) -> None:
-    """The model is driven from the start, without snapshots, and must agree at each step."""
+    """Replay random paths in the full model, without snapshots, and check that every step matches."""
     whole = HealthyCluster(*CONFIGS[name])
     successors, chance = Successors(whole), random.Random(name)
     for _ in range(walks):

@@ -1,4 +1,4 @@
-"""`check --suggest`: every suggestion survives the wanted failures, and the best comes first."""
+"""Tests for `check --suggest`. Suggestions must survive the requested failures, and be ranked best first."""
 
 from __future__ import annotations
 
@@ -30,12 +30,15 @@ WANTED = {
 
 @functools.cache
 def found(wanted: Requirement) -> list[Suggestion]:
-    """The suggestions, each with a bounded check."""
+    """Return the suggestions for a requirement, using a short time limit to keep the tests fast."""
     return suggestions(wanted, seconds=0.1)
 
 
 def survives(suggestion: Suggestion, lost: tuple[int, ...]) -> bool:
-    """Whether the model is quorate after a crash, if the device votes for every remaining node."""
+    """Crash the nodes in `lost`, and return whether the simulated cluster is still quorate.
+
+    If there is a quorum device, it votes for all of the remaining nodes.
+    """
     cluster = started(suggestion.config)
     for crash in ((), lost):
         cluster.kill(*crash)
@@ -75,7 +78,7 @@ def test_two_equal_sites_need_something_at_a_third() -> None:
 def test_the_suggestion_says_how_many_nodes_may_fail_without_the_device() -> None:
     device = next(one for one in found(WANTED["one of two sites"]) if one.name == "quorum device, ffsplit")
     assert device.without_device == 1
-    assert "while the device is down, any one node may fail" in device.costs
+    assert "while the device is down, the cluster can survive one node failure" in device.costs
 
 
 def test_if_no_option_helps_more_nodes_do() -> None:
@@ -113,7 +116,7 @@ def test_invalid_sites_are_refused(sites: tuple[tuple[int, ...], ...]) -> None:
 
 def test_the_command_prints_suggestions_for_the_nodes_of_a_file(tmp_path: Path) -> None:
     result = run("--suggest", "any-node", "--seconds", "0.1", write(tmp_path, conf(2)))
-    assert "Goal: 2 nodes that survive the loss of any one node" in result.stdout
+    assert "Goal: a cluster of 2 nodes that survives the loss of any one node" in result.stdout
     assert "1. quorum device, ffsplit\n   - needs a machine for corosync-qnetd" in result.stdout
     assert "     quorum {\n         provider: corosync_votequorum\n" in result.stdout
 
@@ -139,5 +142,5 @@ def test_the_json_has_the_nodes_to_add_and_the_verdicts() -> None:
         ["--nodes", "4"],
     ],
 )
-def test_a_wish_without_nodes_is_wrong_usage(arguments: list[str]) -> None:
+def test_invalid_suggest_options_are_usage_errors(arguments: list[str]) -> None:
     assert run(*arguments).exit_code == 64

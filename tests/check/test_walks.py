@@ -1,4 +1,7 @@
-"""Long walks do not meet what the check rules out; `make model-check` walks further."""
+"""Test that random walks never hit a problem that the checker has ruled out.
+
+These walks are short. `make model-check` runs much longer ones.
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,11 @@
-"""Long random walks, far beyond the depth of a search: what "cannot happen" rules out never happens.
+"""Test the checker's "cannot happen" verdicts with random walks that go far deeper than its search.
 
   python -m tests.check.walks [--steps N] [--vqsim-steps N] [--seed S]
 
-A walk does not use the check. It drives the cluster model as a user would, or corosync-vqsim, which runs
-corosync's own code. Nodes crash and start, the network regroups, time passes, and any member of a ring may
-speak first. `make model-check` runs it; the tests take a few steps.
+A walk is independent of the checker. It drives either the cluster model or corosync-vqsim, which runs
+corosync's own code. At each step, a node crashes or starts, the network changes, or time passes. Any member
+of a ring may be the first to send its state. `make model-check` runs this script, while the test suite only
+runs short walks.
 """
 
 from __future__ import annotations
@@ -32,16 +33,16 @@ SAFE: dict[str, ClusterConfig] = {
 
 Groups = list[list[int]]
 
-_PATIENCE = 50
-"""How often two quorate sides are checked again: on a busy machine the last reports may be late."""
+_MAX_RECHECKS = 50
+"""How many times we recheck an apparent split brain. On a busy machine, vqsim's output can be delayed."""
 
 
 class SplitBrainError(AssertionError):
-    """Something happened that cannot happen."""
+    """A walk reached a split brain that the checker had ruled out."""
 
 
 def any_groups(chance: random.Random, nodeids: Iterable[int]) -> Groups:
-    """Random groups of the nodes; sometimes all nodes are in one."""
+    """Divide the nodes into one or more random groups."""
     most = chance.choice((1, 1, 2, 2, 3, 4))
     groups: Groups = [[] for _ in range(most)]
     for nodeid in nodeids:
@@ -56,7 +57,7 @@ def must_not_be_two(groups: Collection[Collection[int]], quorate: set[int], stor
 
 
 def walk_in_model(config: ClusterConfig, steps: int, seed: int | str) -> None:
-    """`steps` random steps in the model."""
+    """Take a random walk through the model, checking for a split brain after each step."""
     chance, cluster, story = random.Random(seed), Cluster(config), list[str]()
     for _ in range(steps):
         nodeid = chance.choice(config.nodeids)
@@ -64,7 +65,7 @@ def walk_in_model(config: ClusterConfig, steps: int, seed: int | str) -> None:
         for members in map(tuple, map(sorted, groups)):
             cluster.speaks_first[members] = chance.randrange(len(members))
         steps_of: dict[str, Callable[[], object]] = {
-            f"{nodeid} crashes": lambda: cluster.kill(nodeid),  # noqa: B023 - called at once
+            f"{nodeid} crashes": lambda: cluster.kill(nodeid),  # noqa: B023 - called immediately
             f"{nodeid} starts": lambda: cluster.up(nodeid),  # noqa: B023
             "all start": lambda: cluster.up(*config.nodeids),
             f"network {groups}": lambda: cluster.partition(*groups),  # noqa: B023
@@ -78,7 +79,7 @@ def walk_in_model(config: ClusterConfig, steps: int, seed: int | str) -> None:
 
 
 def walk_in_vqsim(config: ClusterConfig, steps: int, seed: int | str) -> None:
-    """`steps` random steps in corosync-vqsim."""
+    """Take a random walk in corosync-vqsim, checking for a split brain after each step."""
     chance, story = random.Random(seed), list[str]()
     with Vqsim(config) as vqsim:
         for _ in range(steps):
@@ -90,8 +91,9 @@ def walk_in_vqsim(config: ClusterConfig, steps: int, seed: int | str) -> None:
             else:
                 vqsim.move(chance.randrange(3), nodeid)
             story.append(f"{nodeid}: {dict(vqsim.where)}")
-            # its nodes decide once before they have heard the others, and again afterwards
-            any(vqsim.read_until(lambda: not _two(vqsim)) for _ in range(_PATIENCE))
+            # vqsim's nodes report their quorum state once before they hear from the other nodes, and again
+            # afterwards. Wait for the second report.
+            any(vqsim.read_until(lambda: not _two(vqsim)) for _ in range(_MAX_RECHECKS))
             must_not_be_two(_sides(vqsim), _quorate(vqsim), story)
 
 
@@ -109,7 +111,6 @@ def _quorate(vqsim: Vqsim) -> set[int]:
 
 
 def main() -> int:
-    """Run the program."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--steps", type=int, default=5000)
     parser.add_argument("--vqsim-steps", type=int, default=300)

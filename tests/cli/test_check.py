@@ -1,4 +1,4 @@
-"""`votequorum-ipc check`: its output and its exit codes."""
+"""Tests for the output and the exit status of `votequorum-ipc check`."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_options_of_corosync_qdevice_are_not_taken_for_misspellings(tmp_path: Pa
     ("lines", "reason"),
     [
         (("votes: 1", "net {", "algorithm: ffsplit", "}"), "net.host is not set"),
-        (("net {", "host: q", "}"), "ffsplit needs votes: 1"),
+        (("net {", "host: q", "}"), "ffsplit requires 'votes: 1'"),
         (("votes: 1", "net {", "host: q", "algorithm: FFSPLIT", "}"), "net.algorithm must be ffsplit"),
         (("votes: 1", "net {", "host: q", "tie_breaker: first", "}"), "net.tie_breaker must be"),
     ],
@@ -77,14 +77,14 @@ def test_a_device_that_does_not_start_never_votes(
     file = write(tmp_path, conf(2, "device {", "model: net", *lines, "}"))
     report = shown(run("--no-remedies", "--json", file))
     assert report["device"] == "none"
-    assert f"corosync-qdevice does not start: {reason}" in report["warnings"][0]
+    assert f"corosync-qdevice would fail to start: {reason}" in report["warnings"][0]
 
 
 def test_the_first_line_is_the_answer(tmp_path: Path) -> None:
     good = run("--no-remedies", write(tmp_path, conf(3))).stdout
     bad = run("--no-remedies", write(tmp_path, conf(2, "two_node: 1"))).stdout
-    assert good.startswith("survives any one failure; split brain cannot happen\n")
-    assert bad.startswith("survives any one failure; split brain possible: see below\n")
+    assert good.startswith("survives any single failure; split brain cannot happen\n")
+    assert bad.startswith("survives any single failure; split brain possible: see below\n")
 
 
 def test_quorum_is_shown_as_corosync_keeps_it(tmp_path: Path) -> None:
@@ -191,7 +191,7 @@ def test_a_counterexample_is_followed_by_the_estimate(option: str, prefix: str, 
     ("text", "options", "last_line"),
     [
         (conf(2, "two_node: 1"), (), "exit status 2: split brain possible"),
-        (conf(2), (), "exit status 2: does not survive every single failure"),
+        (conf(2), (), "exit status 2: has a single point of failure"),
         (conf(3, "two_node: 1"), ("--accept", "split brain"), "exit status 3: not settled: flapping"),
         (conf(3), (), "no search was needed"),
     ],
@@ -281,7 +281,7 @@ def test_suggestions_for_a_number_of_nodes_name_these_as_json() -> None:
 
 
 def test_help_lists_every_option_once() -> None:
-    # click writes "--help" without "-h" if another test has used this command by itself.
+    # Skip --help, because click lists it with or without -h depending on which tests ran earlier.
     listed = re.findall(r"^  (--(?!help)[\w-]+)", run("--help").stdout, re.MULTILINE)
     options = [max(param.opts, key=len) for param in command.params if isinstance(param, click.Option)]
     assert sorted(listed) == sorted(options)

@@ -9,10 +9,13 @@ Example::
     for verdict in report.verdicts:
         print(verdict.name, verdict.outcome, verdict.text)
 
-Start reading at `checker`, which combines three sources of results into a `Report`: `proofs` (vote counting),
-`failures` (simultaneous failures) and `search` (state space exploration). The search uses `successors` to
-enumerate events, `states` for symmetry reduction and `partitions` to query the model. `scenario` replays
-counterexamples. The quorum rules themselves are only implemented in `votequorum_ipc.cluster`.
+If you want to read the code, start with the `checker` module. It builds a `Report` from the results of three
+other modules: `proofs` counts votes, `failures` analyzes simultaneous failures, and `search` explores the
+state space. The search uses `successors` to enumerate events, `states` for symmetry reduction and
+`partitions` to query the model. `scenario` replays counterexamples.
+
+This package doesn't implement any quorum rules itself. It gets them from the model of votequorum in
+`votequorum_ipc.cluster`.
 
 See docs/checking.md for what is and is not checked.
 """

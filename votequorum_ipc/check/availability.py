@@ -1,10 +1,14 @@
-"""Estimate the availability of quorum from the failure probabilities of nodes, sites, links and the device.
+"""Estimate how much of the time a cluster is quorate, given how likely each of its components is to be down.
 
-A *situation* records which nodes are running and connected after simultaneous failures in a healthy cluster.
-We merge situations that differ only in interchangeable nodes. We build up the probability distribution of the
-situations one *area* at a time. An area is a site, or a single node if there are no sites. If the
-distribution grows too large, we replace it with a random sample. The result is then only an estimate, and we
-report its standard error.
+The components are nodes, sites, links and the quorum device. We start from a healthy cluster and assume that
+all failures happen at the same time. The result of these failures is called a *situation*: it records which
+nodes are still running, and which of them are connected. If two situations are identical except that
+interchangeable nodes have swapped places, we treat them as the same situation.
+
+To compute the probability of each situation, we divide the cluster into *areas* and add one area at a time.
+Each site is an area. If there are no sites, each node is an area. Whenever the number of situations gets too
+large, we continue with a random sample of them. In that case the result is approximate, so we also report its
+standard error.
 """
 
 from __future__ import annotations
@@ -27,7 +31,7 @@ from .networks import normalize
 MINUTES_PER_YEAR: Final = 365.25 * 24 * 60
 
 _MAX_SITUATIONS: Final = 40_000
-"""If the distribution has more situations than this, we replace it with a random sample.
+"""The maximum size of the probability distribution. Beyond this size, we switch to random sampling.
 
 If only nodes can fail, it takes more than 15 nodes to reach this limit.
 """
@@ -41,11 +45,11 @@ _Situation = tuple[_Counts, ...]
 """The nodes in the main partition, followed by those in each isolated partition."""
 
 _AreaOutcome = tuple[_Counts, bool, float]
-"""One possible outcome for an area: its running nodes, whether it is isolated, and the probability."""
+"""A (running node counts, is isolated, probability) tuple that describes one possible state of an area."""
 
 
 def unavailability(mtbf: float, mttr: float) -> float:
-    """Return the probability of being down, given mean time between failures and mean time to repair."""
+    """Convert a mean time between failures and a mean time to repair into a probability of being down."""
     return mttr / (mtbf + mttr)
 
 
@@ -75,7 +79,7 @@ class FailureProbabilities:
 
 @dataclass(frozen=True)
 class Availability:
-    """The availability of quorum.
+    """How much of the time a cluster is quorate.
 
     Attributes:
         probability: The probability that exactly one partition is quorate.
@@ -113,14 +117,14 @@ class Estimate:
     Args:
         config: The cluster's configuration.
         probabilities: The probability that each component is down.
-        device: How the quorum device votes, same as in `check`.
+        device: How the quorum device votes. See `check` for details.
         sites: The node ids at each site.
 
     Attributes:
         availability: The result.
 
     Raises:
-        ValueError: If there are sites, but they do not contain every node exactly once.
+        ValueError: If `sites` is given but does not list every node exactly once.
     """
 
     def __init__(
@@ -172,7 +176,7 @@ class Estimate:
         return Availability(quorum, split_brain, error=sqrt(samplings * variance / _SAMPLE_SIZE))
 
     def _area_outcomes(self, number: int, probabilities: FailureProbabilities) -> list[_AreaOutcome]:
-        """Return the outcomes for one area that have a nonzero probability."""
+        """Return the possible outcomes for one area. Outcomes with zero probability are left out."""
         link_down = probabilities.links.get(number, probabilities.link)
         site_down = 0.0
         if self._has_sites:
@@ -187,7 +191,7 @@ class Estimate:
     def _running_nodes(
         self, nodeids: Sequence[int], probabilities: FailureProbabilities
     ) -> dict[_Counts, float]:
-        """Return the probability distribution of the running nodes among `nodeids`."""
+        """Compute a probability distribution that says how many of `nodeids` are running in each class."""
         distribution = {(0,) * len(self._classes): 1.0}
         for nodeid in nodeids:
             down = probabilities.nodes.get(nodeid, probabilities.node)
@@ -200,7 +204,7 @@ class Estimate:
         return distribution
 
     def _count_quorate_uncached(self, situation: _Situation, device_fails: bool) -> int:
-        # Nodes of a class are interchangeable, so any assignment of node ids gives the same result.
+        # Nodes in the same class are interchangeable, so it doesn't matter which of them we pick.
         unassigned = [iter(members) for members in self._classes]
         groups = []
         for counts in situation:
@@ -212,7 +216,12 @@ class Estimate:
 
 
 def _combine(areas: Iterable[list[_AreaOutcome]], class_count: int) -> tuple[dict[_Situation, float], int]:
-    """Return the distribution of situations, and the number of times that it had to be sampled."""
+    """Combine the outcomes of the individual areas into a probability distribution for the whole cluster.
+
+    Returns:
+        A (distribution, samplings) pair. `samplings` counts how many times the distribution grew too large
+        and had to be replaced with a random sample.
+    """
     distribution: dict[_Situation, float] = {((0,) * class_count,): 1.0}
     samplings = 0
     rng = random.Random(0)

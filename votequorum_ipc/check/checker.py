@@ -42,7 +42,7 @@ _MAX_NODES_FOR_ORDERING: Final = 16
 """We only try failures in different orders if the cluster has at most this many nodes."""
 
 _KNOWN_SCENARIO_FAULTS: Final = 2
-"""The number of faults in each known scenario."""
+"""Every scenario in the `known_scenarios` module involves this many faults."""
 
 _MAX_COLD_START_SETS: Final = 4
 """The maximum number of node sets listed in the cold start verdict."""
@@ -69,13 +69,13 @@ def check(
         bounds: Limits for the search. By default there are none.
         properties: Custom properties to check in addition to the built-in ones.
         operator: Whether an operator may set expected votes and cancel wait_for_all at any time.
-        processes: Has no effect. It only exists for backward compatibility.
+        processes: Ignored. This parameter is kept for backward compatibility.
         progress: Called periodically during the search.
         absent: The ids of nodes on which corosync never starts.
 
     Raises:
         ConfigurationError: If the configuration does not enable votequorum, or votequorum rejects it.
-        ValueError: If a custom property has the name of a built-in one.
+        ValueError: If a custom property has the same name as a built-in property.
     """
     started = time.monotonic()
     bounds = bounds or Bounds()
@@ -92,7 +92,8 @@ def check(
     isolations = analysis.isolations()
     cold_start = tuple(analysis.cold_start())
 
-    # The proofs and known scenarios assume that there is no operator, so we skip them if there is one.
+    # The proofs and the known scenarios don't account for commands that an operator might run. If such
+    # commands are allowed, we have to rely on the search alone.
     decided = {} if operator else _decide_without_search(cluster, bounds)
     if bounds.seconds is not None:
         elapsed = time.monotonic() - started
@@ -217,8 +218,8 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
 def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) -> Verdict | None:
     """Report whether a single failure causes loss of quorum.
 
-    A one-node cluster obviously can't survive the loss of its node, so we don't report that. Such a cluster
-    only gets a verdict if it loses quorum when the quorum device fails.
+    A one-node cluster obviously can't survive the loss of its node, so we don't report that. For a one-node
+    cluster, we return None unless a failure of the quorum device would cause loss of quorum.
     """
     fatal = [failure for failure in failures if failure.is_fatal and failure.size == 1]
     if len(config.nodes) == 1:
@@ -228,7 +229,7 @@ def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) 
 
     meaning = "quorum is lost when one node or the quorum device fails, or when one node is isolated"
     if not fatal:
-        text = "every single failure was checked"
+        text = "all single-failure scenarios were checked"
         return Verdict(ONE_FAILURE, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)
     text = f"single points of failure: {', '.join(map(str, fatal))}"
     return Verdict(ONE_FAILURE, meaning, Reachability.HAPPENS, text, is_bad=True, stories=(fatal[0].story,))
@@ -237,10 +238,10 @@ def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) 
 def _cold_start_verdict(
     config: ClusterConfig, minimal_sets: Sequence[tuple[int, ...]], analysis: FailureAnalysis
 ) -> Verdict:
-    meaning = "after a power cut, the cluster can gain quorum before all nodes are up"
+    meaning = "after a power outage, the cluster can become quorate before all nodes are up"
     if list(minimal_sets) == [tuple(sorted(config.nodeids))]:
         outcome = Reachability.CANNOT_HAPPEN
-        text = "all nodes are required: if one stays down, the others do not gain quorum"
+        text = "all nodes are required: if any node stays down, the others cannot become quorate"
     elif minimal_sets:
         outcome = Reachability.HAPPENS
         listed = []
@@ -248,36 +249,38 @@ def _cold_start_verdict(
             listed.append(
                 format_nodeids(nodeids) + equivalent_sets_suffix(analysis.count_equivalent(nodeids))
             )
-        text = f"minimal sets of nodes: {'; '.join(listed)}"
+        text = f"smallest sets of nodes that can become quorate: {'; '.join(listed)}"
     elif analysis.is_limited:
         outcome = Reachability.UNSETTLED
-        text = "one or two nodes are not enough, and there are too many larger sets to check"
+        text = "no set of one or two nodes can become quorate, and there are too many larger sets to check"
     else:
-        # The cases above are only informational, but a cluster that can never gain quorum is a problem.
-        meaning = "after a power cut, some set of nodes can gain quorum"
-        text = "no set of nodes gains quorum"
+        # The cases above are just informational. This case is more serious, because the cluster would never
+        # recover from a power outage.
+        meaning = "the cluster can regain quorum after a power outage"
+        text = "no set of nodes can become quorate"
         return Verdict(COLD_START, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)
     return Verdict(COLD_START, meaning, outcome, text, is_bad=False)
 
 
 def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdict:
-    """Report whether quorum depends on the history of failures, not just on the remaining nodes."""
+    """Report whether quorum depends on the history of failures, and not just on which nodes remain."""
     meaning = "the outcome of several failures depends on their order or timing"
     rules = cluster.rules
     node_count = len(cluster.nodeids)
     uses_history = rules.config.last_man_standing or rules.auto_tie_breaker or rules.two_node
     if node_count < 3 or not uses_history:
-        text = "quorum depends only on the votes that are present"
+        text = "quorum depends only on the current vote count"
         return Verdict(MEMORY, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=False)
 
     omitted = []
     if node_count > _MAX_NODES_FOR_ORDERING:
-        text = "no orders were checked"
+        text = "no failure sequences were checked"
         omitted.append(f"the order of failures in clusters of more than {_MAX_NODES_FOR_ORDERING} nodes")
     elif stories := analysis.order_dependent_stories():
-        simultaneous, sequential = (format_nodeids(sorted(story[-1].quorate)) or "none" for story in stories)
+        simultaneous, sequential = (_name_quorate_nodes(story) for story in stories)
         text = (
-            f"quorate nodes: {simultaneous} after simultaneous failures, {sequential} after sequential ones"
+            f"simultaneous failures leave {simultaneous} quorate, "
+            f"but sequential failures leave {sequential} quorate"
         )
         return Verdict(MEMORY, meaning, Reachability.HAPPENS, text, is_bad=False, stories=stories)
     else:
@@ -285,7 +288,17 @@ def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdi
         if node_count > MAX_ORDERED_FAILURES + 1:
             omitted.append(f"failures of more than {MAX_ORDERED_FAILURES} nodes")
         if rules.config.last_man_standing:
-            omitted.append("sequences in which the last_man_standing window expires after only some failures")
+            omitted.append(
+                "sequences in which the last_man_standing window expires between some failures "
+                "but not between others"
+            )
 
     outcome = Reachability.NOT_WITHIN if omitted else Reachability.CANNOT_HAPPEN
     return Verdict(MEMORY, meaning, outcome, text, is_bad=False, not_looked_at=tuple(omitted))
+
+
+def _name_quorate_nodes(story: Story) -> str:
+    quorate = story[-1].quorate
+    if not quorate:
+        return "no nodes"
+    return f"{{{format_nodeids(sorted(quorate))}}}"

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final
 
 from ..cluster.corosync_conf import CorosyncConf
@@ -20,14 +21,15 @@ _CANNOT_COMMUNICATE: Final = "nodes with different values cannot communicate"
 
 _CONSEQUENCES: Final = {
     r"totem\.(transport|ip_version|crypto_cipher|crypto_hash)": _CANNOT_COMMUNICATE,
-    r"totem\.(key|keyfile)": "the nodes cannot communicate unless their keys are identical",
+    r"totem\.(key|keyfile)": "the nodes cannot communicate unless they use the same encryption key",
     r"totem\.interface\.\d+\.(mcastaddr|mcastport|broadcast|knet_transport)": (
         "nodes with different values cannot communicate on this link"
     ),
     r"totem\.cluster_name": (
-        "a quorum device treats the nodes as separate clusters, and with udp they cannot communicate"
+        "a quorum device treats the nodes as separate clusters; "
+        "if the transport is udp, the nodes also cannot communicate"
     ),
-    r"totem\.config_version": "a node exits when it joins nodes that have a higher version",
+    r"totem\.config_version": "a node exits if it joins a cluster that has a higher config_version",
     r"totem\.(token\w*|consensus|join|merge|hold|downcheck|fail_recv_const)": (
         "the nodes detect failures at different times, and may not agree on a membership"
     ),
@@ -73,12 +75,12 @@ def differences(files: Mapping[str, CorosyncConf]) -> list[Difference]:
 def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
     """Yield the membership, votes, addresses and quorum from each file, whether or not they differ."""
     node_lists = {name: {node.nodeid: node for node in conf.cluster.nodes} for name, conf in files.items()}
-    nodeids = sorted({nodeid for nodes in node_lists.values() for nodeid in nodes})
+    nodeids = sorted(set(chain.from_iterable(node_lists.values())))
     for nodeid in nodeids:
         yield Difference(
             f"node {nodeid}",
             {name: "listed" if nodeid in nodes else "missing" for name, nodes in node_lists.items()},
-            f"while node {nodeid} is running, the nodes cannot agree on a membership, "
+            f"as long as node {nodeid} is running, the nodes cannot agree on a membership, "
             "so the whole cluster stops",
         )
     for nodeid in nodeids:
@@ -91,12 +93,13 @@ def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
         yield Difference(
             f"votes of node {nodeid}",
             votes,
-            "each node takes its own votes and the expected votes from its own file",
+            "each node uses its local file to determine its vote count and the expected votes",
         )
         yield Difference(
             f"addresses of node {nodeid}",
             addresses,
-            f"nodes that have a wrong address cannot reach node {nodeid} on that link",
+            f"if a node's file has the wrong address for node {nodeid}, "
+            f"it cannot reach node {nodeid} on that link",
         )
     quorums = {}
     for name, conf in files.items():
@@ -105,7 +108,8 @@ def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
     yield Difference(
         "quorum",
         quorums,
-        "connected nodes use the highest value, but two separate partitions can both be quorate",
+        "the nodes use the highest value while they are connected, "
+        "but separate partitions may use different values and both be quorate",
     )
 
 

@@ -46,7 +46,7 @@ def _describe_votes(config: ClusterConfig, rules: Rules) -> Iterator[str]:
         yield f"{pluralize(len(votes), 'node')} with unequal votes ({per_node})."
     if rules.has_device:
         device_votes = pluralize(rules.device_votes or 0, "vote")
-        yield f"A quorum device with {device_votes}, counted on the nodes that it votes for."
+        yield f"A quorum device with {device_votes}. Only the nodes that the device votes for get its votes."
     quorum, expected = HealthyCluster(config).quorum_and_expected_votes()
     yield f"Expected votes {expected}: quorum is {pluralize(quorum, 'vote')}."
 
@@ -68,8 +68,9 @@ def _describe_options(config: ClusterConfig, rules: Rules) -> Iterator[str]:
             yield f"Of the last two nodes, only {tie_breaker} stays quorate on its own."
     if rules.expected_votes_tracking:
         yield (
-            "expected_votes_tracking: the highest expected votes ever seen are used. corosync 3.1.7 fails to "
-            "store this value, so the check assumes that a node loses it on restart."
+            "expected_votes_tracking: votequorum uses the highest expected_votes value that it has ever "
+            "seen. corosync 3.1.7 fails to save the value, so the check assumes that it is lost when a node "
+            "restarts."
         )
 
 
@@ -84,14 +85,15 @@ def _warnings(config: ClusterConfig, rules: Rules) -> Iterator[str]:
     if rules.config.last_man_standing and not rules.wait_for_all:
         yield (
             "last_man_standing without wait_for_all lets failed nodes form a second cluster when they "
-            "restart; votequorum(5) requires wait_for_all here."
+            "restart; votequorum(5) says to enable both options together."
         )
 
 
 def _describe_tie_breaker(rules: Rules) -> str:
     if rules.tie_breaker is TieBreaker.LIST:
-        return f"the one with the first node of the list {' '.join(map(str, rules.tie_breaker_nodes))}"
-    return f"the one with the {rules.tie_breaker.name.lower()} node id"
+        nodeids = ", ".join(map(str, rules.tie_breaker_nodes))
+        return f"the side with the earliest node in the tie breaker list ({nodeids})"
+    return f"the side with the {rules.tie_breaker.name.lower()} node id"
 
 
 def describe_ignored(config: ClusterConfig) -> list[str]:
@@ -106,7 +108,7 @@ def describe_ignored(config: ClusterConfig) -> list[str]:
     if config.expected_votes and config.expected_votes < total and not rules.expected_votes_tracking:
         ignored.append(
             f"expected_votes {config.expected_votes} is less than the {total} votes in the node list, so it "
-            "only applies until more votes have been seen"
+            f"stops applying as soon as the vote count exceeds {config.expected_votes}"
         )
     if rules.config.last_man_standing and any(node.votes > 1 for node in config.nodes):
         ignored.append("last_man_standing is disabled at run time because a node has more than one vote")
@@ -124,7 +126,7 @@ def describe_device(kind: DeviceKind | None, config: ClusterConfig) -> list[str]
     if device.special_nodes:
         winner = f"the half with node {device.special_nodes[0]}"
         if kind is DeviceKind.FFSPLIT and device.keeps_active:
-            winner = f"the half that already has its vote, or else {winner}"
+            winner = f"the half that it was already voting for, or else {winner}"
         sentences.append(f"In a tie, it votes for {winner}.")
     return sentences
 
@@ -147,9 +149,12 @@ def format_nodeids(nodeids: Sequence[int]) -> str:
 
 
 def equivalent_sets_suffix(count: int) -> str:
-    """Return a suffix such as " (same for 2 others)" for a node set that stands for `count` sets in all."""
+    """Return a suffix such as " (and 2 equivalent sets)", to be appended to a set of nodes.
+
+    `count` is the total number of equivalent sets, including the set that is being shown.
+    """
     if count < 2:
         return ""
     if count > _MAX_EXACT_COUNT:
-        return " (same for over a million others)"
-    return f" (same for {pluralize(count - 1, 'other')})"
+        return " (and over a million equivalent sets)"
+    return f" (and {pluralize(count - 1, 'equivalent set')})"

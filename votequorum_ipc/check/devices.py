@@ -31,13 +31,20 @@ class DeviceKind(enum.StrEnum):
     NONE = "none"
     """A device is configured, but it is not running or never votes."""
     FFSPLIT = "ffsplit"
-    """qnetd's ffsplit: votes for a partition with more than half of the nodes, or for one of two halves."""
+    """qnetd's ffsplit algorithm, which votes for the partition that has more than half of the nodes.
+
+    If the largest partition has exactly half of the nodes, that is enough too. In an even split, only one of
+    the two halves gets the vote.
+    """
     LMS = "lms"
-    """qnetd's last man standing: votes for the largest partition."""
+    """qnetd's last-man-standing algorithm, which votes for the largest partition."""
     EXCLUSIVE = "exclusive"
-    """Votes for at most one partition. It may choose any partition, and change its choice at any time."""
+    """A device that votes for at most one partition. It may pick any partition, and switch at any time."""
     CARELESS = "careless"
-    """Decides for each node independently, so it may vote for several partitions."""
+    """A device that grants or denies its vote to each node separately, so it may vote for several partitions.
+
+    This models the worst possible device.
+    """
 
 
 @dataclass(frozen=True)
@@ -133,7 +140,8 @@ class DeviceModel:
             yield from self.choices(groups, works, voted_for)
 
     def _ffsplit(self, groups: Groups, voted_for: frozenset[int]) -> Iterator[frozenset[int]]:
-        # The candidates are either one majority or up to two halves.
+        # A partition needs at least half of the nodes to qualify. If two partitions qualify, the cluster has
+        # split evenly and we need to break the tie.
         candidates = [group for group in groups if 2 * len(group) >= len(self.nodeids)]
         if not candidates:
             yield frozenset()
@@ -171,14 +179,15 @@ class DeviceModel:
         chosen = retained | (self._lms_winners(groups) & changed_nodes)
         yield chosen
         if just_started := chosen.difference(*old_groups):
-            # The device may reject a node that has just started while other nodes have the vote.
+            # If other nodes already have the vote, the device may refuse to vote for a newly started node.
             yield chosen - just_started
 
     def _lms_winners(self, groups: Groups) -> frozenset[int]:
-        """Return the largest partition or, in a tie, the partition that contains the tie breaker.
+        """Return the nodes that the lms algorithm votes for.
 
-        If the tie breaker is configured as a node id, then only that node gets the vote in a tie. The rest
-        of its partition does not.
+        These are normally the members of the largest partition. In a tie, the partition that contains the tie
+        breaker wins. But if the tie breaker is configured as a specific node id, then only that node gets the
+        vote, and the rest of its partition does not.
         """
         max_size = max(map(len, groups))
         largest = [group for group in groups if len(group) == max_size]

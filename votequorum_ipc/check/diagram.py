@@ -25,7 +25,7 @@ _CHARACTER_WIDTH: Final = 7.5
 _MAX_COLUMNS: Final = 8
 
 _MAX_NODES: Final = 32
-"""The maximum number of nodes drawn per frame. If there are more, the caption gives the total."""
+"""We draw at most this many nodes in one `Frame`. If we leave nodes out, the caption shows the full count."""
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,10 @@ class Node:
 
 @dataclass
 class Frame:
-    """A partition, or the nodes that are down. `status` has the same values as for a node."""
+    """A box that is drawn around the members of a partition, or around all the nodes that are down.
+
+    `status` is "quorate", "inquorate" or "down".
+    """
 
     caption: str
     status: str

@@ -38,7 +38,7 @@ class Leave(_NodesEvent):
 
 @dataclass(frozen=True)
 class Start(Event):
-    """A node starts and joins the partition whose members are `others`."""
+    """A node starts and joins the nodes in `others`. If `others` is empty, the node starts alone."""
 
     nodeid: int
     others: Group
@@ -46,12 +46,15 @@ class Start(Event):
     def __str__(self) -> str:
         if self.others:
             return f"node {self.nodeid} starts and joins {_name_nodes(self.others)}"
-        return f"node {self.nodeid} starts and reaches no other node"
+        return f"node {self.nodeid} starts but cannot reach any other node"
 
 
 @dataclass(frozen=True)
 class Network(Event):
-    """The running nodes regroup into these partitions. `heals` is true if no connection is lost."""
+    """The network changes, and the running nodes form the partitions in `groups`.
+
+    `heals` is True if the change only merges partitions and doesn't split any.
+    """
 
     groups: tuple[Group, ...]
     heals: bool

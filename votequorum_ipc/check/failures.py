@@ -23,12 +23,15 @@ from .partitions import Side
 from .scenario import Story, StoryStep, expire_windows, observe
 
 _MAX_NODE_SETS: Final = 4096
-"""If a cluster has more distinct node sets than this, only the small ones are examined."""
+"""The maximum number of subsets of nodes that we examine, counting equivalent subsets only once.
+
+If a cluster has more subsets than this, we only examine the subsets with up to `_MAX_SMALL_SET` nodes.
+"""
 
 _MAX_SMALL_SET: Final = 2
 
 MAX_ORDERED_FAILURES: Final = 3
-"""The maximum number of node failures that are tried in every order."""
+"""When we test whether the order of failures matters, we crash at most this many nodes."""
 
 
 @dataclass(frozen=True)
@@ -46,11 +49,11 @@ class Failure:
     alike: int
     """The number of equivalent node sets, including this one."""
     story: Story
-    """The failure as a scenario."""
+    """The steps that lead from a healthy cluster to this outcome."""
 
     @property
     def is_fatal(self) -> bool:
-        """Whether no node stays quorate."""
+        """True if the whole cluster loses quorum."""
         return not self.goes_on
 
     @property
@@ -120,7 +123,10 @@ class FailureAnalysis:
         return sorted(failures, key=_report_order)
 
     def isolations(self) -> list[Failure]:
-        """Return the outcomes of isolating one node from the network."""
+        """Isolate each node from the network in turn, and return the outcomes.
+
+        If several nodes are interchangeable, we only try one of them.
+        """
         if len(self._nodeids) < 2:
             return []
         return [self._failure((members[0],), isolated=True) for members in self._classes]
@@ -140,7 +146,7 @@ class FailureAnalysis:
         return sorted(fatal, key=_report_order)
 
     def cold_start(self) -> list[tuple[int, ...]]:
-        """Return the minimal sets of nodes that gain quorum after a power cut."""
+        """Return the minimal sets of nodes that can become quorate after a power outage."""
         minimal: list[tuple[int, ...]] = []
         for nodeids in self._node_sets():
             if not nodeids or any(self._includes(nodeids, smaller) for smaller in minimal):
@@ -150,10 +156,11 @@ class FailureAnalysis:
         return minimal
 
     def order_dependent_stories(self) -> tuple[Story, ...]:
-        """Find a set of nodes whose failure has a different outcome depending on order or timing.
+        """Look for nodes that leave the cluster in a different state depending on when each of them fails.
 
         Returns:
-            The simultaneous and the sequential scenario, or an empty tuple if there is no such set.
+            Two scenarios with different outcomes. The nodes fail simultaneously in the first scenario, and
+            one after another in the second. If there are no such nodes, the result is an empty tuple.
         """
         max_size = min(MAX_ORDERED_FAILURES, len(self._nodeids) - 1)
         for nodeids in sorted(distinct_subsets(self._classes, max_size)):
@@ -166,7 +173,7 @@ class FailureAnalysis:
         return ()
 
     def count_equivalent(self, nodeids: tuple[int, ...]) -> int:
-        """Return the number of node sets that are equivalent to `nodeids`, including itself."""
+        """Return the number of node sets that are equivalent to `nodeids`, counting `nodeids` itself."""
         count = 1
         for members in self._classes:
             count *= comb(len(members), len(set(members).intersection(nodeids)))
@@ -238,7 +245,7 @@ def _report_order(failure: Failure) -> tuple[int, bool, tuple[int, ...]]:
 
 
 def validate_sites(nodeids: Sequence[int], sites: Sequence[Sequence[int]]) -> None:
-    """Raise `ValueError` if there are sites, but they do not contain every node exactly once."""
+    """Raise `ValueError` unless `sites` is empty or lists every node exactly once."""
     if not sites:
         return
     assigned = list(chain.from_iterable(sites))

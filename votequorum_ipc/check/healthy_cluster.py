@@ -28,7 +28,7 @@ class Outcome(NamedTuple):
 
 
 class HealthyCluster:
-    """A cluster whose nodes are all up and connected.
+    """A cluster before any failure has happened. All of its running nodes are connected.
 
     Args:
         config: The cluster's configuration.
@@ -81,12 +81,15 @@ class HealthyCluster:
         return self._outcome(groups, device_works=device_works, cold_start=False)
 
     def can_cold_start(self, nodeids: tuple[int, ...]) -> bool:
-        """Return whether these nodes gain quorum after a power cut if all other nodes stay down."""
+        """Return whether `nodeids` can become quorate after a power outage if all other nodes stay down."""
         outcome = self._outcome((nodeids,), device_works=True, cold_start=True)
         return outcome.quorate.issuperset(nodeids)
 
     def is_quorate_with(self, votes: int, *, device_vote: bool) -> bool:
-        """Return whether a partition with this many node votes is quorate, ignoring wait_for_all."""
+        """Return whether a partition is quorate if its members have a total of `votes` votes.
+
+        This ignores wait_for_all.
+        """
         state = self._new_state(self.nodeids[:1], self.rules.initial_expected_votes(0), device_vote)
         state.db.change(state.db.us, votes=votes)
         recalculate_quorum(state)
@@ -125,8 +128,9 @@ class HealthyCluster:
             for group in groups:
                 quorate |= self._quorate_nodes(group, voted_for, cold_start)
             outcomes.append(Outcome(frozenset(quorate), voted_for))
-        # A generic device may vote however it likes, so we assume that it makes the best choice. If
-        # corosync-qnetd has several choices, timing decides between them, so we assume the worst one.
+        # A generic device is free to vote however it likes, so we assume that it keeps as many nodes quorate
+        # as it can. With corosync-qnetd, several outcomes are only possible if there is a race, so we assume
+        # the worst case.
         if self.device is not None and not self.device.is_qnetd:
             return max(outcomes, key=lambda outcome: len(outcome.quorate))
         return min(outcomes, key=lambda outcome: len(outcome.quorate))
@@ -158,7 +162,8 @@ class HealthyCluster:
                 ClusterNode(nodeid, NodeState.MEMBER, self._votes[nodeid], expected) for nodeid in members
             ]
         else:
-            # Only the sum of the votes matters. A single entry is much faster to build in a large cluster.
+            # Only the sum of the votes matters, so we pretend that one node holds all of them. In a large
+            # cluster, this is much faster than creating a `ClusterNode` for every member.
             total_votes = sum(self._votes[nodeid] for nodeid in members)
             nodes = [ClusterNode(members[0], NodeState.MEMBER, total_votes, expected)]
         nodes[0].flags = NodeFlags.QDEVICE_CAST_VOTE if device_vote else 0

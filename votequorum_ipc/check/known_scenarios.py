@@ -1,8 +1,8 @@
 """Counterexamples from small clusters, scaled up to clusters that are too large to search.
 
-A search of four nodes shows how each option can lead to a split brain or to flapping. The same scenarios
-work in a large cluster if single nodes are replaced by groups of nodes. We run each scenario in the model,
-and only report it if it has the expected effect.
+By searching a four-node cluster, we can see how each option leads to a split brain or to flapping. The same
+scenarios work in a large cluster if we replace individual nodes with groups of nodes. We run each scenario in
+the model, and only report it if the problem actually occurs.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ class _Scenario:
     Attributes:
         splits: The partitions after each split.
         wait_for_windows: Whether the last_man_standing windows expire after each split.
-        first_sender: The index of the member of the first partition that sends its state first after each
-            split. If None, we use the default order.
+        first_sender: Selects the node that sends its state before the others do after a split. This is an
+            index into the first partition. If None, we use the default order.
     """
 
     splits: tuple[Groups, ...]
@@ -43,7 +43,8 @@ def try_known_scenarios(
     """Run the known scenarios, stopping early if they take longer than `seconds`.
 
     Returns:
-        A description and a counterexample for each property that was observed, by property name.
+        A dict that maps property names to (description, counterexample) pairs. It only contains the
+        properties for which we found a counterexample.
     """
     found: dict[str, tuple[str, Story]] = {}
     deadline = inf if seconds is None else time.monotonic() + seconds
@@ -82,7 +83,11 @@ def _evaluate(prop: Property, before: Situation, after: Situation) -> str | None
 
 
 def _scenarios(healthy: HealthyCluster) -> Iterator[_Scenario]:
-    """Yield the scenarios that apply to a cluster. They may have no effect if nodes have unequal votes."""
+    """Yield the scenarios that are worth trying for this cluster.
+
+    The scenarios are designed for nodes with equal votes. If the votes differ, they might not trigger a
+    problem.
+    """
     nodeids = healthy.nodeids
     rules = healthy.rules
     if healthy.device is not None or len(nodeids) < len(healthy.config.nodes):
@@ -91,8 +96,8 @@ def _scenarios(healthy: HealthyCluster) -> Iterator[_Scenario]:
     majority_split = (nodeids[:majority], nodeids[majority:])
 
     if rules.tie_breaker in (TieBreaker.LOWEST, TieBreaker.HIGHEST):
-        # Isolate the tie breaker, so that the other nodes choose a new one. Then split the cluster into
-        # halves that contain one tie breaker each.
+        # Isolate the tie breaker, so that the other nodes choose a new one. Then split the cluster in half,
+        # with the old tie breaker on one side and the new tie breaker on the other.
         first, second, *rest = sorted(nodeids, reverse=rules.tie_breaker is TieBreaker.HIGHEST)
         moved = len(nodeids) // 2 - 1
         isolation = normalize([(first,), (second, *rest)])
@@ -103,5 +108,6 @@ def _scenarios(healthy: HealthyCluster) -> Iterator[_Scenario]:
         remaining = majority // 2 + 1
         yield _Scenario((majority_split, (nodeids[:remaining], nodeids[remaining:])), wait_for_windows=True)
     if rules.wait_for_all:
-        # An isolated node starts waiting for all nodes, and passes that status on to a majority.
+        # When a node is isolated, it sets its wait_for_all_status flag. When it then joins a majority, the
+        # flag spreads to the other members.
         yield _Scenario(((nodeids[:1], nodeids[1:]), majority_split), first_sender=1)

@@ -1,9 +1,9 @@
 """Plan changes to the links of a running knet cluster.
 
 corosync cannot change the addresses, port or protocol of an existing link, so such a link must be removed and
-added again. The nodes must stay connected through another link in the meantime. If neither the old nor the
-new file has a suitable link, we add a temporary link. The temporary link reuses addresses that are known to
-work, but on a different port.
+added again. The nodes must stay connected through another link in the meantime. If we can't find a suitable
+link in either the old or the new configuration, we add a temporary link. It uses the same addresses as an
+existing link, because we know that those work, but it has a different port.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from .settings import DEFAULT_PORT, canonical_address, effective_settings, link_
 
 _MAX_LINKS: Final = 8
 
-_RELOAD: Final = "and run corosync-cfgtool -R"
-_WAIT: Final = "wait until corosync-cfgtool -s shows every link as connected on every node"
+_APPLY: Final = "make this change on all nodes and run 'corosync-cfgtool -R'"
+_WAIT: Final = "wait until 'corosync-cfgtool -s' shows every link as connected on every node"
 
 
 def moved_links(old: NodeConfig, new: NodeConfig) -> set[int]:
@@ -101,18 +101,18 @@ class LinkChanges:
         return [
             self._add_step(temporary),
             _remove_step(self._old_ports),
-            f"add {_name_links(self._new_ports)} from the new file on all nodes, {_RELOAD}; {_WAIT}",
+            f"add {_name_links(self._new_ports)} from the new file; {_APPLY}; {_WAIT}",
         ]
 
     def _add_step(self, links: str) -> str:
         if not self._has_names:
-            # corosync does not start with several links unless every node has a name.
-            return f"set each node's name to its host name, add {links} on all nodes, {_RELOAD}; {_WAIT}"
-        return f"add {links} on all nodes, {_RELOAD}; {_WAIT}"
+            # If there is more than one link, corosync refuses to start unless every node has a name.
+            return f"set each node's name to its host name and add {links}; {_APPLY}; {_WAIT}"
+        return f"add {links}; {_APPLY}; {_WAIT}"
 
 
 def _remove_step(links: Collection[int]) -> str:
-    text = f"remove {_name_links(links)} on all nodes, {_RELOAD} (a link cannot be modified in place)"
+    text = f"remove {_name_links(links)} (a link cannot be modified in place); {_APPLY}"
     if 0 in links:
         text += "; without ring0_addr, each node's name must be its host name"
     return text

@@ -35,7 +35,7 @@ from .settings import Method, differing_keys, effective_settings, link_numbers, 
 
 NO_QUORUM: Final = -1
 
-_RELOAD: Final = "and run corosync-cfgtool -R on a running node"
+_RELOAD: Final = "then run 'corosync-cfgtool -R' on a running node"
 _WAIT_FOR_ALL: Final = "quorum.wait_for_all"
 
 
@@ -56,10 +56,10 @@ class Step:
         if not self.is_quorate:
             return "no quorum"
         if self.survives == 0:
-            return "quorate; survives no further failure"
+            return "quorate; cannot survive another failure"
         if self.survives == 1:
-            return "quorate; survives any one further failure"
-        return f"quorate; survives any {self.survives} further failures"
+            return "quorate; can survive one more failure"
+        return f"quorate; can survive {self.survives} more failures"
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,8 @@ class Plan:
     """A migration plan.
 
     Attributes:
-        steps: The steps in order. Empty if nothing changes apart from the keys in `not_checked`.
+        steps: The steps, in order. This is empty if there are no changes, or if all of the changed keys are
+            in `not_checked`.
         not_checked: The changed keys that we don't know how to apply to a running cluster.
     """
 
@@ -139,12 +140,13 @@ class _Planner:
         if not self._is_knet:
             if len(self._moved_nodes) > 1 or link_numbers(self._old) != link_numbers(self._new):
                 return (
-                    "udp and udpu support only one link, so it cannot be replaced while corosync is running"
+                    "the link cannot be replaced while corosync is running, "
+                    "because udp and udpu don't support a second link"
                 )
         elif self._links and not self._successors:
-            return "the links change, and the two files have no machine in common"
+            return "the links differ, and none of the current nodes appears in the new file"
         elif self._links.steps() is None:
-            return "all links change, and no link number is free for a temporary link"
+            return "every link must be replaced, but there is no unused link number for a temporary one"
         return None
 
     def _full_stop(self, reason: str) -> Plan:
@@ -187,7 +189,7 @@ class _Planner:
             pending = self._add_nodes(pending)
 
     def _stays(self, nodeid: int) -> bool:
-        """Return whether a node of the old file keeps running while others are added and removed."""
+        """Return whether an existing node can keep running while we add and remove other nodes."""
         successor = self._successors.get(nodeid)
         if successor is None or successor.nodeid != nodeid:
             return False
@@ -232,7 +234,10 @@ class _Planner:
         )
 
     def _add_reload(self, targets: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
-        """Add a step that reloads the current configuration, and say how it differs from the new file."""
+        """Add a step that installs and reloads the current configuration.
+
+        If this is only an intermediate configuration, the step's text lists how it differs from the new file.
+        """
         exceptions = self._differences_from_new_file()
         self._has_new_file = not exceptions
         file = "the new file"
@@ -244,7 +249,7 @@ class _Planner:
         differences = []
         if set(self._current.nodes) != set(self._new.nodes):
             differences.append(f"with nodes {format_nodeids(sorted(self._current.nodeids))}")
-            # These ids are in the new file too, but with different entries.
+            # Find the node ids that also appear in the new file, but whose entries we haven't updated yet.
             outdated = set(self._current.nodes).difference(self._new.nodes)
             if reused := sorted({node.nodeid for node in outdated}.intersection(self._new.nodeids)):
                 differences.append(f"with the old entry for node {', '.join(map(str, reused))}")

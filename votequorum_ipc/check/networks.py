@@ -21,7 +21,7 @@ NodeClasses = tuple[Group, ...]
 """Groups of interchangeable nodes."""
 
 Regrouping = tuple[Groups, bool]
-"""The new partitions, and whether the change only restores connections."""
+"""A (new partitions, heals) pair. `heals` is True if partitions were merged and none were split."""
 
 
 @lru_cache(4096)

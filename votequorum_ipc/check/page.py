@@ -34,8 +34,10 @@ def page(
         report: The result of the check.
         warnings: Likely mistakes in the configuration file.
         estimate: The availability estimate to show and plot, if any.
-        sections: Additional lists to append, by heading. Empty lists are omitted.
-        accepted: The names of the properties that the user has chosen to accept.
+        sections: Extra sections for the end of the page. Each key is a heading, and its value is a list of
+            bullet points. Empty sections are omitted.
+        accepted: The property names that the user passed to `--accept`. The page marks their verdicts as
+            accepted.
     """
     environment = jinja2.Environment(
         loader=jinja2.PackageLoader("votequorum_ipc.check"),

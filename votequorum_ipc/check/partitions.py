@@ -1,7 +1,8 @@
-"""Run the model to compute how a single partition changes, and cache the results.
+"""A cache for the state transitions of individual partitions.
 
-The result of a membership change depends only on the states of the members. A search evaluates millions of
-membership changes, but only thousands of them are distinct, so caching them avoids most calls to the model.
+To find out how a partition reacts to a membership change, we have to run the model. However, the result
+depends only on the states of the members. A search evaluates millions of membership changes, but there are
+typically only a few thousand different ones, so the cache avoids most calls to the model.
 
 Partitions and nodes are interned, so they can be compared and hashed by identity.
 """
@@ -33,7 +34,10 @@ VotedFor = frozenset[int] | None
 
 @dataclass(frozen=True)
 class Side:
-    """A network partition, as shown in reports. All fields are tuples of node ids."""
+    """A group of nodes that can reach each other, such as one side of a network split.
+
+    All fields are tuples of node ids.
+    """
 
     members: tuple[int, ...]
     """The nodes in the partition."""

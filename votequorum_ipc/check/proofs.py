@@ -1,4 +1,4 @@
-"""Rule out properties by counting votes, which makes a search unnecessary.
+"""Use vote counting to prove that a problem cannot occur, so that we don't have to search for it.
 
 The numbers come from the model: to find out whether a partition is quorate, we run the model with a single
 node that holds all of the partition's votes. The reasoning for each property is:
@@ -7,11 +7,12 @@ node that holds all of the partition's votes. The reasoning for each property is
   allow_downscale or an operator lowers them. A partition therefore needs a minimum number of votes, which is
   lower if it has the device's vote. If two partitions would together need more votes than exist, only one of
   them can be quorate.
-- *Stuck.* A node's expected votes never exceed the votes of all nodes and the device, or `expected_votes` if
-  that is higher. If the full cluster is quorate at that maximum, it is quorate at any lower value.
-- *Flapping.* Likewise, if a majority is quorate at that maximum, it is always quorate. However, wait_for_all
-  can still block a majority. If that option is enabled, the proof only holds when it takes every node to form
-  a majority.
+- *Stuck.* A node's expected votes have an upper bound. This is either the configured `expected_votes`, or the
+  total votes of the nodes and the device, whichever is higher. If the full cluster is quorate when the
+  expected votes are at this upper bound, then it is also quorate when they are lower.
+- *Flapping.* Likewise, if a majority is quorate at the upper bound, it is always quorate. However,
+  wait_for_all can still block a majority. If that option is enabled, the proof only holds if a majority has
+  to include every node.
 """
 
 from __future__ import annotations
@@ -26,11 +27,15 @@ from .healthy_cluster import HealthyCluster
 from .properties import FLAPPING, SPLIT_BRAIN, STUCK
 
 _EXCLUSIVE_DEVICES: Final = (DeviceKind.FFSPLIT, DeviceKind.EXCLUSIVE)
-"""The devices that never vote for two partitions."""
+"""The kinds of quorum device that never vote for two partitions at the same time."""
 
 
 def ruled_out(cluster: HealthyCluster) -> dict[str, str]:
-    """Return the built-in properties that we can rule out, as a mapping from name to reason."""
+    """Try to prove that each of the built-in problems is impossible.
+
+    Returns:
+        A dict with an entry for each successful proof. It maps the property's name to an explanation.
+    """
     total = sum(node.votes for node in cluster.config.nodes)
     if not _assumptions_hold(cluster, total):
         return {}
@@ -64,7 +69,7 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
     if 2 * without_device <= total:
         return None
     if cluster.device is None or cluster.device.kind is DeviceKind.NONE:
-        return f"a partition needs {without_device} of {total} votes, which only one partition can have"
+        return f"a partition needs {without_device} of {total} votes, so at most one can be quorate"
 
     with_device = _minimum_votes(cluster, total, device_vote=True)
     if 2 * with_device > total:
@@ -76,15 +81,16 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
         return None
     return (
         f"a partition needs {without_device} of {total} votes, or {with_device} with the device's vote, "
-        "which only one partition gets"
+        "and the device only votes for one partition at a time"
     )
 
 
 def _rule_out_stuck(cluster: HealthyCluster) -> str | None:
-    # Only corosync-qnetd is guaranteed to vote for a fully connected cluster.
+    # corosync-qnetd always casts its vote when all nodes are connected. We can't assume that of other
+    # devices.
     device_vote = cluster.device is not None and cluster.device.is_qnetd
     if cluster.state_after_start(cluster.nodeids, device_vote=device_vote).quorate:
-        return "the full cluster has enough votes for the highest possible quorum"
+        return "the full cluster has enough votes even when the quorum is at its maximum"
     return None
 
 
@@ -94,14 +100,17 @@ def _rule_out_flapping(cluster: HealthyCluster, total: int) -> str | None:
     if quorum > majority or not cluster.is_quorate_with(majority, device_vote=False):
         return None
     if not cluster.rules.wait_for_all:
-        return f"quorum never exceeds {majority} votes, which every majority has"
+        return f"a majority has at least {majority} votes, and the quorum is never higher than that"
     if majority > total - min(node.votes for node in cluster.config.nodes):
         return "the only majority is the full cluster"
     return None
 
 
 def _minimum_votes(cluster: HealthyCluster, total: int, *, device_vote: bool) -> int:
-    """Return how many node votes a partition needs to be quorate, or `total + 1` if it can never be."""
+    """Return how many votes a partition needs from its members in order to be quorate.
+
+    If even `total` votes are not enough, return `total + 1`.
+    """
 
     def is_quorate(votes: int) -> bool:
         return cluster.is_quorate_with(votes, device_vote=device_vote)

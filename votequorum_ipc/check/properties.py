@@ -32,15 +32,17 @@ class Situation:
 
     @classmethod
     def of(cls, whole: HealthyCluster, state: State) -> Situation:
-        """Create a situation from a state of the search."""
-        up = {nodeid for partition in state.parts for nodeid in partition.members}
+        """Convert the search's internal `State` into a `Situation`."""
+        up: set[int] = set()
+        for partition in state.parts:
+            up.update(partition.members)
         down = tuple([nodeid for nodeid in whole.nodeids if nodeid not in up])
         timers_run = any(partition.timers for partition in state.parts)
         return cls(whole.config, whole.rules, state.parts, down, timers_run, state.device_works)
 
     @classmethod
     def told(cls, whole: HealthyCluster, step: StoryStep) -> Situation:
-        """Create a situation from a step of a scenario, assuming a working device and no running timers."""
+        """Convert a scenario step into a `Situation`, assuming a working device and no running timers."""
         return cls(whole.config, whole.rules, step.sides, step.down, timers_run=False, device_works=True)
 
     @property
@@ -74,7 +76,7 @@ class Property:
     is_bad: bool = True
     """False for an informational property, which does not affect the exit code."""
     concerns: Callable[[Situation, Side], bool] | None = None
-    """Has no effect. It only exists for backward compatibility."""
+    """Ignored. This field is kept for backward compatibility."""
 
 
 def _find_split_brain(situation: Situation) -> str | None:
@@ -113,7 +115,7 @@ def _find_flapping(before: Situation, after: Situation) -> str | None:
         lost = previously_quorate.intersection(partition.members).difference(partition.quorate)
         if lost:
             return (
-                f"quorum is lost on {{{format_nodeids(sorted(lost))}}}, although partition "
+                f"quorum is lost on {{{format_nodeids(sorted(lost))}}}, even though partition "
                 f"{{{format_nodeids(partition.members)}}} has a majority"
             )
     return None
@@ -129,15 +131,18 @@ def _is_majority(situation: Situation, partition: Side) -> bool:
 SPLIT_BRAIN = Property("split brain", "two partitions are quorate at the same time", _find_split_brain)
 STUCK = Property(
     "stuck",
-    "the cluster stays without quorum although all nodes are up and connected",
+    "the cluster remains inquorate even though all nodes are up and connected",
     _find_stuck_cluster,
 )
 FLAPPING = Property(
     "flapping",
-    "nodes lose quorum although they are in a majority both before and after a change",
+    "nodes lose quorum even though they are part of a majority both before and after a change",
     look=lambda _: None,
     look_at_change=_find_flapping,
 )
 
 BUILT_IN = (SPLIT_BRAIN, STUCK, FLAPPING)
-"""The built-in properties that may require a search: split brain, stuck and flapping."""
+"""The built-in properties that may require a search.
+
+They are named "split brain", "stuck" and "flapping".
+"""

@@ -33,7 +33,10 @@ def device_kind(config: ClusterConfig) -> DeviceKind | None:
 
 
 def startup_error(config: ClusterConfig) -> str | None:
-    """Return why corosync-qdevice fails to start, or None if it starts or is not configured."""
+    """Return an error message if corosync-qdevice would fail to start with this configuration.
+
+    Return None if it would start, or if the configuration doesn't use corosync-qdevice.
+    """
     net = _net_settings(config)
     if not net:
         return None
@@ -91,9 +94,9 @@ def _ffsplit_error(net: dict[str, str], config: ClusterConfig) -> str | None:
     if net.get("algorithm", "ffsplit") != "ffsplit":
         return None
     if config.device is None or config.device.votes != 1:
-        return "ffsplit needs votes: 1 in the device section"
+        return "ffsplit requires 'votes: 1' in the device section"
     if any(node.votes != 1 for node in config.nodes):
-        return "ffsplit needs every node to have exactly one vote"
+        return "ffsplit requires every node to have exactly one vote"
     return None
 
 

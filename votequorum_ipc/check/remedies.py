@@ -98,7 +98,7 @@ def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]
     if config.device is not None and startup_error(config):
         one_vote = replace(config, device=replace(config.device, votes=1))
         if not startup_error(one_vote):
-            yield "set votes: 1 in the device section", one_vote
+            yield "set the quorum device's votes to 1", one_vote
     yield "remove expected_votes", replace(config, expected_votes=None)
     yield "set wait_for_all: 1", replace(config, wait_for_all=True)
     for feature in FEATURES:

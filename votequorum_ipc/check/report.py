@@ -27,10 +27,10 @@ BUILT_IN_NAMES: Final = (*(prop.name for prop in BUILT_IN), ONE_FAILURE, COLD_ST
 """The names of all built-in verdicts, which custom properties must not use."""
 
 _PROBLEM_SUMMARIES: Final = {
-    ONE_FAILURE: "does not survive every single failure",
-    STUCK.name: "can stay without quorum with all nodes up",
+    ONE_FAILURE: "has a single point of failure",
+    STUCK.name: "can remain inquorate even when all nodes are up",
     FLAPPING.name: "a majority can lose quorum",
-    COLD_START: "cannot start after a power cut",
+    COLD_START: "cannot start after a power outage",
 }
 
 
@@ -40,11 +40,11 @@ class Reachability(enum.StrEnum):
     CANNOT_HAPPEN = "cannot happen"
     """Ruled out by a proof or by an exhaustive search."""
     HAPPENS = "happens"
-    """An example was found."""
+    """The check found a scenario that leads to such a state."""
     NOT_WITHIN = "not found"
-    """No example was found, but the search did not cover every state."""
+    """The search found no such scenario, but it did not cover every state."""
     UNSETTLED = "not settled"
-    """The search was stopped before it reached a result."""
+    """The result is inconclusive, because the search was stopped too early."""
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class Remedy:
 
     Attributes:
         text: A description of the change.
-        still_bad: The names of the problems that the configuration has after the change.
+        still_bad: The names of the problems that would still exist after making the change.
     """
 
     text: str
@@ -80,7 +80,11 @@ class Verdict:
     is_bad: bool
     """True if the property is a problem, False if it is informational."""
     stories: tuple[Story, ...] = ()
-    """The counterexample, if one was found, followed by any scenarios to compare it with."""
+    """The scenarios that demonstrate the outcome, or an empty tuple if none were found.
+
+    There is normally just one counterexample. The "memory" verdict has two scenarios, which show the same
+    failures leading to different results.
+    """
     not_looked_at: tuple[str, ...] = ()
     """The cases that the search did not cover. Empty if the outcome is `HAPPENS` or `CANNOT_HAPPEN`."""
     remedies: tuple[Remedy, ...] = ()
@@ -98,7 +102,7 @@ class Verdict:
 
 
 def is_problem(verdict: Verdict) -> bool:
-    """Return whether the verdict reports a bad state that is reachable."""
+    """Return whether this verdict means that the check found a problem."""
     return verdict.is_bad and verdict.outcome is Reachability.HAPPENS
 
 
@@ -110,12 +114,18 @@ def summarize_problem(name: str) -> str:
 # The values of `Stopped` are part of the API, so the wording for reports is kept separately.
 _STOP_REASONS: Final = {
     Stopped.COMPLETE: "search complete",
-    Stopped.SETTLED: "search stopped with a counterexample for every remaining property",
+    Stopped.SETTLED: "search stopped after finding a counterexample for every property it was checking",
     Stopped.ENOUGH: "search stopped early because a counterexample was found",
     Stopped.FAULTS: "search complete within the fault limit",
     Stopped.STATES: "state limit reached",
     Stopped.TIME: "time limit reached",
     Stopped.INTERRUPTED: "search interrupted",
+}
+
+
+_REACH_DESCRIPTIONS: Final = {
+    Reach.ANY_NETWORK: "all network changes",
+    Reach.BY_TWO: "two-way splits, merges, and moves of one node between partitions",
 }
 
 
@@ -137,14 +147,17 @@ class Effort:
     stopped: Stopped
     """Why the search stopped."""
     faults: int | None
-    """If the search stopped early, it still covered every scenario with up to this many faults.
+    """How far the search got before it stopped. It covered every scenario with this many faults or fewer.
 
-    None if the search ran to completion, or if it stopped before it had covered all single faults.
+    This is None if the search ran to completion, or if it didn't even cover all single-fault scenarios.
     """
     reach: Reach
-    """Which network changes were considered."""
+    """The kinds of network change that the search covered."""
     windows_in_order: bool
-    """False if all running last_man_standing windows were assumed to expire together."""
+    """Whether the search tracked the order in which the nodes' last_man_standing windows expire.
+
+    For larger clusters, the search saves time by assuming that all windows expire at the same moment.
+    """
     symmetry: bool
     """Whether states were merged by symmetry reduction."""
 
@@ -155,7 +168,7 @@ class Effort:
         if self.faults is not None:
             text += f" (faults: up to {self.faults})"
         text += f": {self.states} states, {self.changes} transitions, {self.seconds:.1f} s"
-        text += f"; covered: {self.reach}"
+        text += f"; covered: {_REACH_DESCRIPTIONS[self.reach]}"
         if not self.windows_in_order:
             text += "; last_man_standing windows expire together"
         return text
@@ -180,7 +193,7 @@ class Report:
     fatal_sets: tuple[Failure, ...]
     """The minimal sets of failures that leave no node quorate."""
     cold_start: tuple[tuple[int, ...], ...]
-    """The minimal sets of nodes that gain quorum after a power cut."""
+    """The minimal sets of nodes that can become quorate after a power outage."""
     verdicts: tuple[Verdict, ...]
     """The result for each property."""
     effort: Effort
@@ -212,7 +225,7 @@ class Report:
             return "a single node"
         if is_fragile:
             return summarize_problem(ONE_FAILURE)
-        return "survives any one failure"
+        return "survives any single failure"
 
     def verdicts_on(self, name: str, outcome: Reachability | None = None) -> list[Verdict]:
         """Return the verdicts for the property `name`, optionally filtered by outcome."""
@@ -223,7 +236,7 @@ class Report:
 
     @property
     def bad(self) -> tuple[Verdict, ...]:
-        """The verdicts for problems that can happen."""
+        """The verdicts for the problems that were found."""
         return tuple(filter(is_problem, self.verdicts))
 
     @property
@@ -239,14 +252,14 @@ class Report:
 
     @property
     def exit_code(self) -> int:
-        """0 if no problem can happen, 2 if one can, and 3 if the result is inconclusive.
+        """0 if all problems were ruled out, 2 if a problem was found, and 3 if the result is inconclusive.
 
         If the caller limited the number of faults, 0 means that no problem was found within that limit.
         """
         return self.exit_code_accepting(())
 
     def exit_code_accepting(self, names: Collection[str]) -> int:
-        """Like `exit_code`, but don't let the properties in `names` affect the result."""
+        """Like `exit_code`, but ignore the properties that are listed in `names`."""
         if any(verdict.name not in names for verdict in self.bad):
             return EXIT_PROBLEM
         if any(verdict.name not in names for verdict in self.inconclusive):

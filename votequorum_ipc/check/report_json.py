@@ -8,22 +8,46 @@ All keys are always present. Values that do not apply are null.
   settings that votequorum ignores, likely mistakes, and what was not checked.
 - `before_upgrade`: the changes required before an upgrade beyond corosync 3.1.10, or an empty string.
 - `device`: the assumed behavior of the quorum device.
-- `failures`: simultaneous failures. `nodes` and `device` are the failed components, and `cut_off` is true if
-  the nodes are isolated rather than down. `goes_on` lists the nodes that stay quorate. `alike` is the number
-  of equivalent node sets.
-- `fatal_sets`: the minimal sets of failures that cause loss of quorum, in the same format.
-- `cold_start`: the minimal sets of nodes that gain quorum after a power cut.
-- `verdicts`: for each property, its `name`, `meaning`, `outcome` (CANNOT_HAPPEN, HAPPENS, NOT_WITHIN for "not
-  found", or UNSETTLED), `text`, `bad`, `not_looked_at`, `stories` and `remedies`. A story is a
-  counterexample, given as a list of steps. Each step has an `event`, the `partitions` with their `members`
-  and `quorate` nodes, and the nodes that are `down`. Each remedy has a `text` and lists the properties that
-  are `still_bad`.
-- `effort`: search statistics: the numbers of `states` and `changes` (transitions), the duration in `seconds`,
-  why the search `stopped`, the number of `faults` that it covered completely, the `network` changes that it
-  considered, `windows_in_order` and `symmetry`.
-- `running`: with `--running`, the output of `status --json`.
-- `availability`: with `--down`, the `probability` of quorum, the probability of a `split_brain`, their
-  standard `error`, the availability in `nines`, and the downtime in `minutes_a_year`.
+- `failures`: a list of simultaneous failures and their outcomes. Each entry has these keys:
+
+  - `nodes`: the nodes that fail.
+  - `device`: whether the quorum device fails.
+  - `cut_off`: true if the nodes are isolated from the network, or false if they crash.
+  - `goes_on`: the nodes that stay quorate.
+  - `alike`: the number of equivalent sets of nodes, including this set.
+
+- `fatal_sets`: the minimal sets of failures that cause loss of quorum, in the same format as `failures`.
+- `cold_start`: the minimal sets of nodes that can become quorate after a power outage.
+- `verdicts`: a list with one entry per property. Each entry has these keys:
+
+  - `name`, `meaning`: the property's name and definition.
+  - `outcome`: CANNOT_HAPPEN, HAPPENS, NOT_WITHIN (shown as "not found" in the report) or UNSETTLED.
+  - `text`: an explanation of the outcome.
+  - `bad`: true if the property describes a problem, or false if it is informational.
+  - `not_looked_at`: the cases that the search did not cover.
+  - `stories`: the counterexamples. Each counterexample is a list of steps. A step contains an `event`, the
+    resulting `partitions` with their `members` and `quorate` nodes, and the nodes that are `down`.
+  - `remedies`: configuration changes that prevent the problem. In each remedy, `text` describes the change
+    and `still_bad` lists the problems that would remain.
+
+- `effort`: statistics about the search, with these keys:
+
+  - `states`, `changes`: the number of states and the number of transitions.
+  - `seconds`: how long the search took.
+  - `stopped`: why the search stopped.
+  - `faults`: if the search stopped early, it covered every scenario with this many faults or fewer.
+  - `network`: the kinds of network change that the search covered.
+  - `windows_in_order`: whether the search tracked the order in which last_man_standing windows expire.
+  - `symmetry`: whether equivalent states were merged by symmetry reduction.
+
+- `running`: the output of `status --json`, if you passed `--running`.
+- `availability`: the availability estimate, if you passed `--down`. It has these keys:
+
+  - `probability`: the probability that exactly one partition is quorate.
+  - `split_brain`: the probability that several partitions are quorate.
+  - `error`: the standard error of both probabilities.
+  - `nines`: the availability as a number of nines, such as 3 for 0.999.
+  - `minutes_a_year`: the expected downtime, in minutes per year.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""A scenario is a sequence of events, with the cluster's state after each event. The API calls it a story.
+"""Record, describe and replay scenarios.
+
+A scenario is a sequence of events, together with the state of the cluster after each event. It is represented
+by the `Story` type.
 
 We replay every counterexample from the search in the full model, without caching or symmetry reduction, and
 require the same result. That way, a bug in the search can't make us report a problem that doesn't exist.
@@ -9,7 +12,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from itertools import product
+from itertools import chain, product
 from typing import Final
 
 from ..cluster import Cluster, ClusterConfig
@@ -42,7 +45,7 @@ class StoryStep:
 
     @classmethod
     def of(cls, event: Event | None, sides: Iterable[Side], config: ClusterConfig) -> StoryStep:
-        """Create a step in which all nodes outside of `sides` are down."""
+        """Create a step. Any node that isn't listed in `sides` is considered to be down."""
         sides = tuple(sides)
         down = set(config.nodeids)
         for side in sides:
@@ -52,7 +55,7 @@ class StoryStep:
     @property
     def quorate(self) -> frozenset[int]:
         """The quorate nodes of all partitions."""
-        return frozenset(nodeid for side in self.sides for nodeid in side.quorate)
+        return frozenset(chain.from_iterable(side.quorate for side in self.sides))
 
     @property
     def text(self) -> str:
@@ -63,8 +66,8 @@ class StoryStep:
             return "all nodes are down"
         if not self.down:
             return "all nodes are up"
-        running = " ".join(str(nodeid) for side in self.sides for nodeid in side.members)
-        return f"nodes {running} have started"
+        running = chain.from_iterable(side.members for side in self.sides)
+        return f"nodes {' '.join(map(str, running))} have started"
 
 
 Story = tuple[StoryStep, ...]
@@ -76,7 +79,7 @@ class SearchDisagreesError(AssertionError):
 
 
 def story_from_path(config: ClusterConfig, path: Iterable[tuple[Event | None, State]]) -> Story:
-    """Convert a path that the search found into a scenario."""
+    """Convert the result of `Search.path_to` into a `Story`."""
     steps = []
     for event, state in path:
         sides = [
@@ -145,7 +148,7 @@ def replay(config: ClusterConfig, story: Story) -> Iterator[tuple[StoryStep, Clu
 
 
 def depends_on_message_order(config: ClusterConfig, story: Story) -> bool:
-    """Return whether the scenario's result depends on which ring members send their state first."""
+    """Return whether the scenario's result depends on the order in which the nodes send their state."""
     cluster = Cluster(config)
     for step in story:
         results = list(_possible_results(cluster, step))
@@ -156,7 +159,10 @@ def depends_on_message_order(config: ClusterConfig, story: Story) -> bool:
 
 
 def collapse_starts(story: Story) -> Story:
-    """If a scenario begins with several nodes starting, merge those steps into its initial step."""
+    """Shorten a scenario for display.
+
+    If the first few events just start one node after another, we merge them into a single initial step.
+    """
     starts = 0
     for step in story[1:]:
         if not isinstance(step.event, Start) or len(step.sides) != 1:
@@ -176,7 +182,7 @@ def describe_state(step: StoryStep) -> str:
         elif side.quorate:
             status = f"quorate only on {format_nodeids(side.quorate)}"
         elif side.waiting_for_all:
-            status = "not quorate, waiting for all"
+            status = "not quorate, waiting for all nodes"
         else:
             status = "not quorate"
         parts.append(f"{{{format_nodeids(side.members)}}} {status}")
@@ -190,7 +196,11 @@ def _quorate_nodes(cluster: Cluster) -> frozenset[int]:
 
 
 def _possible_results(cluster: Cluster, step: StoryStep) -> Iterator[Cluster]:
-    """For each message order, yield a copy of the cluster after `step`. The usual order comes first."""
+    """Yield the possible results of applying `step` to a copy of `cluster`.
+
+    Any member of a ring might be the first to send its state, so we yield one result for each possibility.
+    The first result uses the model's default order.
+    """
     rings = [side.members for side in step.sides]
     first_senders = []
     for members in rings:
@@ -221,7 +231,8 @@ def _apply(cluster: Cluster, step: StoryStep) -> None:
         cluster.disks[nodeid].tracked_expected_votes = 0
     cluster.up(*starting)
     if cluster.rules.has_device:
-        poll_devices(cluster, frozenset(nodeid for side in step.sides for nodeid in side.voted_for))
+        voted_for = frozenset(chain.from_iterable(side.voted_for for side in step.sides))
+        poll_devices(cluster, voted_for)
 
 
 def _window_deadlines(cluster: Cluster) -> dict[int, int]:

@@ -1,9 +1,9 @@
 """Explore the reachable states of a cluster with Dijkstra's algorithm.
 
 States are ordered by the number of faults needed to reach them, and then by the number of events. As a
-result, counterexamples contain as few faults as possible. And if the search times out, it has still covered
-every scenario with up to some number of faults. The search stops once it has a counterexample for every
-property.
+result, counterexamples contain as few faults as possible. It also means that a search is useful even if it
+times out: if it was working on scenarios with three faults, for example, then it has already covered all
+scenarios with two. The search stops once it has a counterexample for every property.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ _PROGRESS_INTERVAL: Final = 0.2
 """Seconds between progress reports."""
 
 _FAULT_COST: Final = 1 << 32
-"""The cost of a fault. An event costs only 1, so we can recover both counts from a path's total cost."""
+"""The amount that each fault adds to the cost of a path.
+
+Each event adds 1, so `divmod(cost, _FAULT_COST)` gives the number of faults and the number of events.
+"""
 
 # Once we have a counterexample for one property, we limit the effort that we spend on the others. We stop
 # after expanding _EXTRA_STATES + _EXTRA_FACTOR * N states, where N is the number of states that it took to
@@ -45,7 +48,7 @@ class Stopped(enum.StrEnum):
     SETTLED = "everything was found that was looked for"
     """A counterexample was found for every property."""
     ENOUGH = "something was found, and the rest was looked for as well"
-    """A counterexample was found, and a limited search for the other properties found none."""
+    """The search found a counterexample, and gave up on the other properties after a limited effort."""
     FAULTS = "all states within the bound on faults were looked at"
     """Every state within `Bounds.faults` was examined."""
     STATES = "the bound on states was reached"
@@ -53,7 +56,7 @@ class Stopped(enum.StrEnum):
     TIME = "the time was up"
     """The search reached `Bounds.seconds`."""
     INTERRUPTED = "it was interrupted"
-    """The search received a `KeyboardInterrupt`."""
+    """The user interrupted the search, for example by pressing Ctrl-C."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +100,10 @@ class Visit:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A state or transition that has a property, and the cost of the path to it."""
+    """A counterexample that the search has found.
+
+    `visit` is the last step of the counterexample, and `cost` is the cost of the path that leads to it.
+    """
 
     visit: Visit
     detail: str
@@ -112,7 +118,8 @@ class Search:
     """A search for states and transitions that have any of the given properties.
 
     Attributes:
-        found: The cheapest finding for each property, by name.
+        found: Maps each property name to the best counterexample so far. We prefer counterexamples with fewer
+            faults, and then those with fewer events.
         changes: The number of transitions examined.
         split_brain_states: The number of split-brain states. The search does not continue past them.
     """
@@ -157,7 +164,10 @@ class Search:
 
     @property
     def settled_faults(self) -> int | None:
-        """A partial search has covered every scenario with up to this many faults. See `Effort.faults`."""
+        """The largest N such that the search has covered every scenario with up to N faults.
+
+        This is None if the search ran to completion, or if it didn't even cover all single-fault scenarios.
+        """
         if self.stopped in (Stopped.COMPLETE, Stopped.SETTLED):
             return None
         if self.stopped is Stopped.FAULTS:
@@ -206,8 +216,8 @@ class Search:
 
     def _reason_to_stop(self, next_cost: int) -> Stopped | None:
         if self.found.keys() == self._properties.keys():
-            # We have a counterexample for every property. If a shorter one could still exist, we keep
-            # searching for a limited number of states.
+            # We have a counterexample for every property. If there might still be a shorter
+            # counterexample, we explore a limited number of additional states before we stop.
             is_optimal = next_cost >= max(finding.cost for finding in self.found.values())
             if is_optimal or self._expanded > 2 * self._expanded_at_last_finding:
                 return Stopped.SETTLED

@@ -129,7 +129,7 @@ _LINK_KEY: Final = re.compile(r"totem\.interface\.(\d+)\..+")
 
 
 def method_for(key: str) -> Method | None:
-    """Return how a change to `key` can be applied, or None if that is unknown."""
+    """Return the method for changing `key` in a running cluster, or None if we don't know of a method."""
     if key in _TOTEM_DEFAULTS or key in _NONZERO_TOTEM_DEFAULTS:
         return Method.RELOAD
     for pattern, method in _METHODS.items():
@@ -165,7 +165,9 @@ def differing_keys(confs: Sequence[CorosyncConf]) -> list[str]:
     When we compare a link's settings, we ignore any files that don't have that link.
     """
     files = [(effective_settings(conf), link_numbers(conf.cluster)) for conf in confs]
-    all_keys = {key for settings, _ in files for key in settings}
+    all_keys: set[str] = set()
+    for settings, _ in files:
+        all_keys.update(settings)
     if _has_one_address_family(confs):
         all_keys.discard("totem.ip_version")
 
@@ -182,7 +184,10 @@ def differing_keys(confs: Sequence[CorosyncConf]) -> list[str]:
 
 def link_numbers(config: ClusterConfig) -> set[int]:
     """Return the numbers of the links for which the node list has addresses."""
-    return {link for node in config.nodes for link in node.links}
+    links: set[int] = set()
+    for node in config.nodes:
+        links.update(node.links)
+    return links
 
 
 def canonical_address(address: str) -> str:
@@ -194,7 +199,10 @@ def canonical_address(address: str) -> str:
 
 
 def _has_one_address_family(confs: Sequence[CorosyncConf]) -> bool:
-    """Return whether the addresses are all IPv4 or all IPv6 literals. If so, ip_version has no effect."""
+    """Return whether all node addresses are literal IP addresses of the same family.
+
+    If they are, the ip_version setting has no effect.
+    """
     versions = set()
     for conf in confs:
         for node in conf.cluster.nodes:

@@ -4,9 +4,9 @@ Two nodes are interchangeable if they have the same votes and no rule depends on
 partition describes its members without their ids, and states that consist of the same shapes are equivalent.
 
 With any quorum option enabled, the order in which the members of a ring send their messages can affect the
-result. Strictly speaking, no two nodes are interchangeable in that case, so we search small clusters without
-symmetry reduction. Larger clusters would have too many states, so we reduce them anyway, which means that the
-search is not exhaustive (see `Symmetry.is_exact`).
+result. Strictly speaking, no two nodes are interchangeable in that case, so we turn off symmetry reduction if
+the cluster is small. A larger cluster has too many states for that, so we apply the reduction anyway. The
+search is then no longer exhaustive (see `Symmetry.is_exact`).
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ _MAX_UNREDUCED_NODES: Final = 4
 """If message order matters, we disable symmetry reduction for clusters with up to this many nodes."""
 
 _MAX_UNREDUCED_NODES_WITH_TIE_BREAKER: Final = 6
-"""If ties are broken by the lowest or highest node id, we disable symmetry reduction up to this many nodes.
+"""Like `_MAX_UNREDUCED_NODES`, but for clusters that break ties by the lowest or highest node id.
 
-Any node can become the tie breaker in such a cluster, depending on which other nodes are present.
+In such a cluster, any node can become the tie breaker, depending on which other nodes are present.
 """
 
 Identity = tuple[tuple[object, ...], bool]
@@ -45,8 +45,8 @@ class Symmetry:
 
     Args:
         partitions: Provides the configuration and the rules.
-        special_nodes: Additional nodes to treat as unique, although votequorum's own rules don't single them
-            out. An example is the quorum device's tie breaker.
+        special_nodes: Extra nodes to treat as unique, such as the quorum device's tie breaker. You don't need
+            to list the nodes that are special to votequorum itself.
         enabled: If False, no two nodes are interchangeable.
 
     Attributes:
@@ -89,7 +89,7 @@ class Symmetry:
         return tuple(map(tuple, classes.values()))
 
     def interchangeable_when_down(self, nodeids: Iterable[int]) -> list[tuple[int, ...]]:
-        """Group stopped nodes into classes of interchangeable nodes."""
+        """Like `interchangeable`, but for nodes that are down."""
         classes: dict[object, list[int]] = {}
         for nodeid in nodeids:
             classes.setdefault(self._class_of[nodeid], []).append(nodeid)
@@ -119,7 +119,8 @@ def _classify_nodes(
     rules = partitions.rules
     unique = special_nodes.union(rules.tie_breaker_nodes)
     if rules.tie_breaker is TieBreaker.LIST:
-        # last_man_standing checks for the lowest node id even if a list of nodes breaks ties.
+        # Even when the tie breaker is configured as a list, last_man_standing still looks at the lowest
+        # node id.
         compares_ids = rules.config.last_man_standing
     else:
         compares_ids = rules.tie_breaker is not TieBreaker.NONE

@@ -31,7 +31,7 @@ MAX_SMALL_CLUSTER: Final = 6
 """If a cluster has at most this many nodes, we try every network change and every combination of crashes."""
 
 _MAX_SIMULTANEOUS_CRASHES: Final = 2
-"""In clusters larger than `MAX_SMALL_CLUSTER`, at most this many nodes of a partition crash together."""
+"""In clusters larger than `MAX_SMALL_CLUSTER`, we crash at most this many nodes of a partition at a time."""
 
 _MAX_NODES_WITH_ORDERED_WINDOWS: Final = 4
 """If a cluster has more nodes than this, we assume that all last_man_standing windows expire together."""
@@ -50,10 +50,12 @@ class Move(NamedTuple):
 
 
 class Reach(enum.StrEnum):
-    """The network changes that a search covers."""
+    """Specifies which kinds of network change a search explores."""
 
     ANY_NETWORK = "any change of the network"
+    """The running nodes can be regrouped in any way."""
     BY_TWO = "partitions that split or merge two at a time, and single nodes that move"
+    """A partition can split in two, partitions can merge, and one node can move to another partition."""
 
 
 class Successors:
@@ -68,8 +70,9 @@ class Successors:
 
     def __init__(self, cluster: HealthyCluster, *, operator: bool = False, reduce: bool = True) -> None:
         if operator and cluster.rules.tie_breaker is not TieBreaker.NONE:
-            # An operator's command recalculates quorum without a membership change. The tie breaker then
-            # reads the previous membership. Reduced states don't record that, so we need complete states.
+            # When an operator runs a command, votequorum recalculates quorum even though the membership
+            # hasn't changed, and the tie breaker logic looks at the previous membership. Reduced states don't
+            # include the previous membership, so we have to use complete states.
             reduce = False
         self.cluster = cluster
         self.device = cluster.device
@@ -128,7 +131,7 @@ class Successors:
         if self.cluster.rules.config.last_man_standing and not self.windows_in_order:
             omitted.append("last_man_standing windows that expire at different times")
         if not self.symmetry.is_exact:
-            omitted.append("states that differ only in the message order of interchangeable nodes")
+            omitted.append("states that differ only in the order in which equivalent nodes send messages")
         return omitted
 
     # Nodes
@@ -194,7 +197,8 @@ class Successors:
         Nodes in different partitions can only share a class if each of them is alone in its partition.
         """
         if self.symmetry.is_trivial:
-            return tuple((nodeid,) for partition in state.parts for nodeid in partition.members)
+            running = chain.from_iterable(partition.members for partition in state.parts)
+            return tuple((nodeid,) for nodeid in running)
         classes: list[Group] = []
         isolated_by_shape: dict[int, Group] = {}
         for partition in state.parts:
@@ -240,7 +244,7 @@ class Successors:
 
 
 class _Transitions:
-    """Computes the states that result from changes to one state."""
+    """Computes the successors of a single state."""
 
     def __init__(self, successors: Successors, state: State) -> None:
         self.state = state
@@ -248,7 +252,8 @@ class _Transitions:
         self._cache = successors.partitions
         self._device = successors.device
         self._windows_in_order = successors.windows_in_order
-        self._nodes = {node.nodeid: node for partition in state.parts for node in partition.nodes}
+        nodes = chain.from_iterable(partition.nodes for partition in state.parts)
+        self._nodes = {node.nodeid: node for node in nodes}
 
     @cached_property
     def voted_for(self) -> frozenset[int]:
@@ -284,7 +289,7 @@ class _Transitions:
         return self.new_state(partitions, self.state.device_works)
 
     def new_state(self, partitions: Sequence[Partition], device_works: bool) -> State:
-        """Create a state with normalized timer ranks."""
+        """Create a `State`, renumbering the running timers so that the next one to expire is number 0."""
         return State(
             self._cache.renumber_timers(tuple(partitions), in_order=self._windows_in_order), device_works
         )

@@ -1,9 +1,9 @@
 """Suggest configurations that survive a given kind of failure.
 
 The candidates are the usual choices: plain majority voting, two_node, a quorum device, or additional nodes. A
-candidate qualifies if it keeps quorum in each of the requested failures, both when the nodes crash and when
-they are isolated. We then run the full check on each candidate that qualifies. We rank the suggestions by
-how many problems they still have, and then by cost.
+candidate qualifies if it keeps quorum in all of the requested failure scenarios, whether the affected nodes
+crash or become isolated. We then run the full check on each candidate that qualifies. We rank the suggestions
+by how many problems they still have, and then by cost.
 """
 
 from __future__ import annotations
@@ -40,10 +40,15 @@ class Goal(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Requirement:
-    """A goal for a particular set of nodes. Each of the `sites` is a group of nodes that fail together.
+    """Describes the user's cluster and the failures that it must survive.
+
+    Attributes:
+        goal: The kind of failure to survive.
+        nodeids: The nodes that the cluster already has.
+        sites: The node ids at each site. When a site fails, all of its nodes fail together.
 
     Raises:
-        ValueError: If there are too few nodes or sites, or a node is not at exactly one site.
+        ValueError: If there are too few nodes or sites, or a node does not belong to exactly one site.
     """
 
     goal: Goal
@@ -66,13 +71,13 @@ class Requirement:
         return list(combinations(self.nodeids, count))
 
     def __str__(self) -> str:
-        nodes = f"{len(self.nodeids)} nodes"
+        cluster = f"a cluster of {len(self.nodeids)} nodes"
         if self.goal is Goal.SITE:
             sites = " | ".join(" ".join(map(str, site)) for site in self.sites)
-            return f"{nodes} at {len(self.sites)} sites ({sites}) that survive the loss of any one site"
+            return f"{cluster} at {len(self.sites)} sites ({sites}) that survives the loss of any one site"
         if self.goal is Goal.ANY_NODE:
-            return f"{nodes} that survive the loss of any one node"
-        return f"{nodes} that survive the simultaneous loss of any two nodes"
+            return f"{cluster} that survives the loss of any one node"
+        return f"{cluster} that survives the simultaneous loss of any two nodes"
 
 
 @dataclass
@@ -80,10 +85,11 @@ class Suggestion:
     """A candidate configuration.
 
     Attributes:
-        name: A short name. It appears in the JSON output.
+        name: A short name that identifies the suggestion in the output.
         config: The suggested configuration.
-        price: A relative cost, used to rank configurations that are equally safe. Enabling an option costs
-            about 1, and adding a machine about 10.
+        price: A rough measure of how expensive the configuration is to set up, which we use to rank
+            configurations that are equally safe. Enabling an option costs about 1, and adding a machine costs
+            about 10.
         prerequisites: A description of what the configuration requires.
         device: The algorithm of the quorum device, if there is one.
         nodeids_to_add: The nodes that the cluster does not have yet.
@@ -119,7 +125,7 @@ class Suggestion:
             costs.append(_describe_device_outage(tolerated))
         node_count = len(self.config.nodes)
         needed = min(map(len, self.report.cold_start), default=node_count)
-        costs.append(f"after a power cut, {needed} of {node_count} nodes must start to gain quorum")
+        costs.append(f"after a power outage, quorum requires {needed} of the {node_count} nodes to be up")
         return costs
 
 
@@ -127,10 +133,10 @@ def _describe_device_outage(tolerated: int) -> str:
     if tolerated < 0:
         return "quorum is lost if the device fails"
     if tolerated == 0:
-        return "while the device is down, no node may fail"
+        return "while the device is down, the cluster cannot survive a node failure"
     if tolerated == 1:
-        return "while the device is down, any one node may fail"
-    return f"while the device is down, any {tolerated} nodes may fail"
+        return "while the device is down, the cluster can survive one node failure"
+    return f"while the device is down, the cluster can survive {tolerated} node failures"
 
 
 def suggestions(
@@ -197,7 +203,7 @@ def _with_existing_nodes(requirement: Requirement) -> Iterator[Suggestion]:
     needs_qnetd = f"needs a machine for corosync-qnetd {location}"
     yield Suggestion("votes alone", plain, 0, "needs no additional machines")
     if node_count == 2:
-        needs_fencing = "needs working fencing: both nodes stay quorate if they lose contact"
+        needs_fencing = "requires reliable fencing, because both nodes stay quorate if they lose contact"
         yield Suggestion("two_node", replace(plain, two_node=True), 1, needs_fencing)
     if node_count % 2 == 0:
         config = replace(plain, device=DeviceConfig(votes=1))
@@ -219,7 +225,10 @@ def _with_added_nodes(requirement: Requirement, count: int) -> Suggestion:
 
 
 def _meets(requirement: Requirement, candidate: Suggestion) -> bool:
-    """Return whether a candidate keeps quorum, both when the nodes crash and when they are isolated."""
+    """Return whether a suggested configuration keeps quorum in every failure scenario of `requirement`.
+
+    We try each scenario twice: once with the affected nodes crashing, and once with them being isolated.
+    """
     nodeids = candidate.config.nodeids
     sites = requirement.sites
     if sites and candidate.nodeids_to_add:
@@ -235,7 +244,10 @@ def _meets(requirement: Requirement, candidate: Suggestion) -> bool:
 
 
 def _rank(suggestion: Suggestion) -> tuple[int, int, int]:
-    """Sort by the number of problems, then by the number of undecided properties, then by price."""
+    """Return a sort key that puts the best suggestions first.
+
+    We prefer fewer problems, then fewer inconclusive verdicts, and finally a lower `price`.
+    """
     undecided = 0
     for verdict in suggestion.report.verdicts:
         if verdict.is_bad and verdict.outcome in (Reachability.NOT_WITHIN, Reachability.UNSETTLED):

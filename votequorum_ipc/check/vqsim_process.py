@@ -33,7 +33,7 @@ _START_SCRIPT: Final = (
 
 
 def why_unavailable() -> str:
-    """Return the reason why vqsim cannot run on this machine, or an empty string if it can."""
+    """Check whether vqsim can run on this machine. Return an error message if not, or "" if it can."""
     for program in ("corosync-vqsim", "unshare", "stdbuf"):
         if shutil.which(program) is None:
             return f"{program} is not installed"
@@ -61,7 +61,7 @@ def vqsim_command(config: ClusterConfig, directory: Path) -> list[str]:
 def run_vqsim(config: ClusterConfig, commands: Iterable[str], idle_time: float) -> str:
     """Run commands in vqsim and return its output.
 
-    Each command counts as finished once vqsim has printed nothing for `idle_time` seconds.
+    We assume that a command has finished once vqsim has been silent for `idle_time` seconds.
     """
     with tempfile.TemporaryDirectory(prefix="vqsim-") as directory:
         log = Path(directory, "log")

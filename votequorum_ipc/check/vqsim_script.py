@@ -1,8 +1,8 @@
 """Translate a scenario into commands for `corosync-vqsim`.
 
 vqsim identifies partitions by number. Nodes that crash simultaneously are first moved to a separate
-partition, so that the other nodes lose them in a single membership change. vqsim's quorum device stops
-polling when its node joins a new ring, so we turn the device off and on again after every step.
+partition, so that the remaining nodes see them all leave in a single membership change. vqsim's quorum device
+stops polling when its node joins a new ring, so we turn the device off and on again after every step.
 """
 
 from __future__ import annotations
@@ -62,7 +62,10 @@ class _Translator:
             yield _WAIT_FOR_WINDOW
         yield from self._stop_nodes(self._running(step.down))
         yield from self._regroup(step.sides)
-        yield from self._set_votes({nodeid for side in step.sides for nodeid in side.voted_for})
+        voted_for: set[int] = set()
+        for side in step.sides:
+            voted_for.update(side.voted_for)
+        yield from self._set_votes(voted_for)
 
     def _running(self, nodeids: tuple[int, ...]) -> list[int]:
         return [nodeid for nodeid in nodeids if nodeid in self._partition_of]

@@ -37,7 +37,7 @@ from .usage import validate_options, validate_property_names
     "old_file",
     type=click.Path(readable=False, path_type=Path),
     metavar="OLD",
-    help="List the steps that take a running cluster from the configuration in OLD to the one in FILE.",
+    help="List the steps to migrate a running cluster from the configuration in OLD to the one in FILE.",
 )
 @click.option(
     "--device",
@@ -50,7 +50,7 @@ from .usage import validate_options, validate_property_names
     type=parse_release,
     metavar="VERSION",
     default="3.1.7",
-    help="Parse the files as this corosync version would, such as 3.1.10 or main. Default: 3.1.7.",
+    help="The corosync version whose parser to emulate, such as '3.1.10' or 'main'. Default: 3.1.7.",
 )
 @click.option(
     "--operator", is_flag=True, help="Assume that an operator may set expected votes and cancel wait_for_all."
@@ -101,9 +101,9 @@ from .usage import validate_options, validate_property_names
     type=parse_down,
     multiple=True,
     metavar="[COMPONENT=]P",
-    help="Estimate availability, assuming that each node and the device is down with probability P. "
-    "P can also be MTBF/MTTR, such as 2000h/4h. COMPONENT is node, nodeN, site, siteN, link, linkN or "
-    "device. Can be repeated.",
+    help="Estimate availability. P is the probability that a component is down, or an MTBF/MTTR pair such as "
+    "'2000h/4h'. COMPONENT is node, nodeN, site, siteN, link, linkN or device. Without COMPONENT, P applies "
+    "to every node and to the quorum device. Can be repeated.",
 )
 @click.option(
     "--site",
@@ -131,8 +131,8 @@ def command(**parameters: Any) -> None:
     The report shows which failures cause a loss of quorum or a split brain. If you pass several FILES, they
     are compared side by side.
 
-    Exit status: 0 if no problem can happen, 2 if a problem can happen, 3 if the check is inconclusive, 1 if
-    the configuration is invalid or unreadable, 64 for a usage error.
+    Exit status: 0 if all problems were ruled out, 2 if a problem was found, 3 if the check is inconclusive, 1
+    if the configuration is invalid or unreadable, 64 for a usage error.
     """
     options = Options(**parameters)
     validate_options(options)

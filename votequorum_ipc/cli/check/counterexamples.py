@@ -46,7 +46,7 @@ def print_counterexample(results: Sequence[Result], options: Options) -> None:
 
 
 def confirm_all(reports: Iterable[Report]) -> bool:
-    """Run all counterexamples in corosync-vqsim. Return False if it contradicts any of them."""
+    """Run all counterexamples in corosync-vqsim. Return False if vqsim ever contradicts the model."""
     agrees = True
     for report in reports:
         for verdict in report.verdicts:
@@ -89,8 +89,8 @@ def confirm(config: ClusterConfig, name: str, story: Story) -> bool:
         click.echo(f"{name}: not confirmed: the result depends on message order, which differed in vqsim")
         return True
     click.echo(
-        f"{name}: corosync-vqsim DISAGREES: the quorate nodes are {{{format_nodeids(sorted(outcome))}}}, "
-        f"expected {{{format_nodeids(sorted(expected))}}}"
+        f"{name}: corosync-vqsim disagrees with the model: expected quorate nodes "
+        f"{{{format_nodeids(sorted(expected))}}}, got {{{format_nodeids(sorted(outcome))}}}"
     )
     return False
 

@@ -67,7 +67,8 @@ def load_property(spec: str) -> Property:
 
 def _require_votequorum(source: Source) -> Source:
     if not source.conf.cluster.provider:
-        # The warnings report the missing provider, along with likely causes such as an unclosed section.
+        # The parser has already generated a warning about the missing provider, and its other warnings often
+        # reveal the cause (an unclosed section, for example). So we print all of them as errors.
         _reject(source.name, source.conf.warnings)
     try:
         validated_rules(source.conf.cluster)

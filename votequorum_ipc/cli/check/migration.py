@@ -1,4 +1,4 @@
-"""`check --from`: print the steps from one corosync.conf to another."""
+"""`check --from`: print the steps for migrating a running cluster to a new corosync.conf."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def report_migration(old_file: Path, options: Options) -> int:
         click.echo(f"      {step.state}")
     for key in plan.not_checked:
         click.echo(f"not checked: {printable(key)}")
-    click.echo(f"the new file: {summary}")
+    click.echo(f"new configuration: {summary}")
     print_exit_reason(status, reason)
     return status
 
@@ -74,7 +74,9 @@ def _headline(plan: Plan) -> str:
     if not plan.keeps_quorum:
         return "the cluster loses quorum during the change"
     if plan.not_checked:
-        return "the plan is incomplete: it is unknown how a running cluster can apply some of the changes"
+        return (
+            "the plan is incomplete: there is no known way to apply some of the changes to a running cluster"
+        )
     if not plan.steps:
         return "nothing changes: both files have the same effective settings"
     return "the cluster keeps quorum during the change"

@@ -92,7 +92,7 @@ class SectionedCommand(click.Command):
 def parse_site(text: str) -> tuple[int, ...]:
     """Parse the value of `--site`, such as "1,2"."""
     if not re.fullmatch(r"[1-9]\d*(,[1-9]\d*)*", text):
-        raise click.BadParameter(f"expected a list of node ids such as 1,2, got {text!r}")
+        raise click.BadParameter(f"expected a list of node ids such as '1,2', got {text!r}")
     return tuple(sorted({int(nodeid) for nodeid in text.split(",")}))
 
 
@@ -101,7 +101,7 @@ def parse_release(text: str) -> Release:
     try:
         return release(text)
     except ValueError:
-        raise click.BadParameter(f"expected a version such as 3.1.9 or 'main', got {text!r}") from None
+        raise click.BadParameter(f"expected a version such as '3.1.9' or 'main', got {text!r}") from None
 
 
 def parse_down(text: str) -> Down:
@@ -113,8 +113,8 @@ def parse_down(text: str) -> Down:
         if probability is not None and not is_numbered_device:
             return Down(match["component"], number, probability)
     raise click.BadParameter(
-        "expected a probability such as 0.01 or MTBF/MTTR such as 2000h/4h, optionally prefixed with "
-        f"node=, nodeN=, site=, siteN=, link=, linkN= or device=; got {text!r}"
+        f"expected a probability (such as '0.01') or an MTBF/MTTR pair (such as '2000h/4h'), got {text!r}; "
+        "the optional prefix must be node=, nodeN=, site=, siteN=, link=, linkN= or device="
     )
 
 

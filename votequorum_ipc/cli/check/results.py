@@ -42,14 +42,14 @@ class Result:
         conf = self.source.conf
         warnings = list(conf.warnings)
         if error := startup_error(conf.cluster):
-            warnings.append(f"corosync-qdevice does not start: {error}")
+            warnings.append(f"corosync-qdevice would fail to start: {error}")
         if self.source.status is not None:
             warnings.extend(runtime_changes(conf.cluster, self.source.status))
         return warnings
 
     @property
     def not_checked(self) -> list[str]:
-        """Anything that affects this particular cluster, but that the model doesn't cover."""
+        """Descriptions of the settings in this configuration that the model doesn't cover."""
         conf = self.source.conf
         return [*conf.not_looked_at, *unchecked_device_settings(conf.cluster)]
 
@@ -79,7 +79,7 @@ class Result:
 def check_all(
     sources: Sequence[Source], properties: Sequence[Property], options: Options, *, find_remedies: bool
 ) -> list[Report]:
-    """Check each configuration in turn. Each one gets an equal share of the time that is still left."""
+    """Check each configuration in turn. Each one gets an equal share of the remaining time."""
     deadline = time.monotonic() + options.seconds
     reports = []
     for index, source in enumerate(sources):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from ..._util.printing import pluralize
 from ...cluster import ClusterConfig, effective_rules
 from ...cluster.corosync_conf import CorosyncConf, running_conf
 from ...cmap import Cmap
@@ -40,13 +41,13 @@ def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[st
     for member in status.members:
         if member.info is not None and member.info.node_votes != configured_votes.get(member.node_id):
             yield (
-                f"the votes of node {member.node_id} are currently {member.info.node_votes}; "
+                f"node {member.node_id} currently has {pluralize(member.info.node_votes, 'vote')}; "
                 f"the check uses the configured value ({configured_votes.get(member.node_id, 'none')})"
             )
     if status.info is None:
         return
 
-    # Work out which values expected votes can have in normal operation. If the current value is outside
+    # In normal operation, the expected votes stay within a certain range. If the current value is outside
     # that range, an operator must have changed it.
     rules = effective_rules(config)
     minimum = rules.initial_expected_votes(0)

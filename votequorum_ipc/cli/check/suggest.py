@@ -63,7 +63,7 @@ def _exit_status(found: Sequence[Suggestion]) -> tuple[int, str]:
     if EXIT_INCONCLUSIVE in statuses:
         return EXIT_INCONCLUSIVE, "no suggestion could be fully verified"
     if found:
-        return EXIT_PROBLEM, "every suggestion has a problem"
+        return EXIT_PROBLEM, "none of the suggested configurations passes the check"
     return EXIT_PROBLEM, "no suitable configuration was found"
 
 

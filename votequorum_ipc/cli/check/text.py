@@ -83,8 +83,10 @@ def _comparison_table(results: Sequence[Result]) -> Table:
     for result in results:
         table.add_column(printable(result.source.name))
     reports = [result.report for result in results]
-    names = dict.fromkeys(verdict.name for report in reports for verdict in report.verdicts)
-    for name in names:
+    names: list[str] = []
+    for report in reports:
+        names.extend(verdict.name for verdict in report.verdicts)
+    for name in dict.fromkeys(names):
         table.add_row(name, *(_answer(report, name) for report in reports))
 
     fewest_failures = []
@@ -92,7 +94,7 @@ def _comparison_table(results: Sequence[Result]) -> Table:
     for report in reports:
         fewest_failures.append(min((failure.size for failure in report.fatal_sets), default=0))
         fewest_nodes.append(min(map(len, report.cold_start), default=0))
-    table.add_row("failures that end quorum", *map(str, fewest_failures))
+    table.add_row("failures needed to lose quorum", *map(str, fewest_failures))
     table.add_row("nodes needed to start", *map(str, fewest_nodes))
     return table
 
@@ -136,7 +138,7 @@ def _failure_table(report: Report) -> Iterator[_Renderable]:
         fatal_sets.append(f"{failure}{equivalent_sets_suffix(failure.alike)}")
     if len(report.fatal_sets) > _MAX_FATAL_SETS:
         fatal_sets.append("...")
-    yield f"  Smallest sets of failures that end quorum: {'; '.join(fatal_sets)}"
+    yield f"  Smallest sets of failures that cause loss of quorum: {'; '.join(fatal_sets)}"
     yield ""
 
 
