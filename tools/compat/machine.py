@@ -42,7 +42,7 @@ mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t devtmpfs dev /dev
 mkdir -p /dev/shm /dev/pts
-for memory in /dev/shm /tmp /run; do mount -t tmpfs tmpfs $memory; result
+for memory in /dev/shm /tmp /run; do mount -t tmpfs tmpfs $memory; done
 mount -t devpts devpts /dev/pts
 ln -sf /proc/self/fd /dev/fd
 ip link set lo up

@@ -36,7 +36,7 @@ mkfifo /tmp/commands
 votequorum-ipc serve --immediate </tmp/commands >/tmp/served &
 serve=$!
 exec 3>/tmp/commands
-until grep -q 'quorate ' /tmp/served; do sleep 0.1; result
+until grep -q 'quorate ' /tmp/served; do sleep 0.1; done
 votequorum-ipc status
 kill $serve
 systemd-analyze verify /usr/lib/systemd/system/votequorum-exporter.service
