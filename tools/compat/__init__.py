@@ -1,1 +1,1 @@
-"""`make compat`: the tests on other releases, Pythons and architectures."""
+"""Runs the tests on other Debian releases, Python versions and architectures, for `make compat`."""

@@ -1,4 +1,4 @@
-"""Run the matrix: `python -m tools.compat [CELL ...] [--corosync PREFIX]`, which `make compat` does."""
+"""Run the tests on the platforms of the compatibility matrix. Used by `make compat`."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from .results import Outcome, Versions
 REPORT = "report.xml"
 
 _PROGRESS = re.compile(rb"\[ *(\d+)%\]")
-_LOOK_INTERVAL = 15.0
-"""Seconds between two lines of progress."""
+_PROGRESS_INTERVAL = 15.0
+"""How often to check the progress of the tests, in seconds."""
 
 _WRAPPER = """#!/bin/sh
-# The corosync of another release, on the host's files that tests and daemon share.
+# Run corosync from a chroot, with the host directories that it shares with the tests mounted inside.
 root={root}
 exec unshare --mount --propagation private sh -c '
     root=$1; shift
@@ -44,19 +44,19 @@ class Place:
     """Where the tests of a cell run."""
 
     checkout: Path
-    """A copy of this checkout, which may change meanwhile."""
+    """A copy of the checkout, so that you can keep editing the original while the tests run."""
     seen_as: Path
-    """The copy's path for the tests."""
+    """The path at which the tests see the copy."""
     python: str
     environment: dict[str, str]
     enter: Callable[[list[str]], list[str]] = list
-    """What a command is wrapped in."""
+    """Wraps a command line so that it runs in this environment."""
     console: bool = False
-    """Whether the report comes out through the log, as no file does."""
+    """Whether to extract the report from the console log, because an emulated machine can't share files."""
 
 
 class Matrix:
-    """One run of cells, one after another."""
+    """Runs cells one at a time."""
 
     def __init__(self, directory: Path, prefix: Path | None, workers: int, pytest_args: list[str]) -> None:
         self.directory = directory
@@ -65,7 +65,7 @@ class Matrix:
         self._pytest_args = pytest_args
 
     def run(self, cell: Cell) -> Outcome:
-        """Try one cell; a failure in preparing it is an outcome as well."""
+        """Run one cell. If the setup fails, report the error in the outcome instead of raising it."""
         log = self.directory / f"{cell.name}.log"
         log.unlink(missing_ok=True)
         started = time.monotonic()
@@ -77,10 +77,10 @@ class Matrix:
             outcome = Outcome(cell, problem=str(error))
         seconds = time.monotonic() - started
         outcome = replace(outcome, seconds=seconds, commit=commit)
-        if not self._pytest_args:  # they may have left tests out
+        if not self._pytest_args:  # Extra arguments may have deselected some tests.
             results.store(self.directory, outcome)
-        said = "good" if outcome.good else outcome.problem or f"{len(outcome.unexplained)} tests failed"
-        print(f"{cell.name}: {said}, after {seconds / 60:.1f} minutes; log: {log}", flush=True)
+        summary = "passed" if outcome.good else outcome.problem or f"{len(outcome.unexplained)} tests failed"
+        print(f"{cell.name}: {summary}, after {seconds / 60:.1f} minutes; log: {log}", flush=True)
         for test in outcome.failures:
             print(f"{cell.name}: failed: {test}", flush=True)
         return outcome
@@ -112,7 +112,7 @@ class Matrix:
 
     def _from_prefix(self, cell: Cell, log: Path) -> Outcome:
         if self._prefix is None:
-            return Outcome(cell, problem="no corosync was named: --corosync PREFIX, or COROSYNC=PREFIX")
+            return Outcome(cell, problem="this cell requires --corosync PREFIX or COROSYNC=PREFIX")
         described = subprocess.run(
             [str(self._prefix / "sbin/corosync"), "-v"],
             env=os.environ | {"LD_LIBRARY_PATH": str(self._prefix / "lib")},
@@ -131,9 +131,9 @@ class Matrix:
         return self.tried(cell, place, log, replace(_versions(chroot.run), python=_python_here()))
 
     def _here(self, cell: Cell, environment: dict[str, str]) -> Place:
-        """This machine, with its Python."""
+        """Prepare to run the tests directly on this machine, with the current Python."""
         checkout = self._checkout(cell)
-        # Without a corosync nearly every test of these cells is skipped.
+        # Fail if corosync is missing. Otherwise, nearly every test in these cells would be skipped.
         environment = {"PYTHONPATH": str(checkout), "REQUIRE_COROSYNC": "1", **environment}
         return Place(checkout, checkout, sys.executable, environment)
 
@@ -148,7 +148,7 @@ class Matrix:
         packages = self.directory / f"packages-{minor}-{cell.arch}"
         left_out = site_packages.install(packages, minor, cell.arch)
         if left_out:
-            print(f"{cell.name}: without {', '.join(left_out)}: no wheel for it", flush=True)
+            print(f"{cell.name}: skipping packages that have no wheel: {', '.join(left_out)}", flush=True)
         chroot.import_from("/packages", minor)
         if cell.emulator and not cell.kernel:
             chroot.lend("nsenter")
@@ -171,15 +171,15 @@ class Matrix:
         return self.tried(cell, Place(checkout, seen_as, "python3", {}, boot, console=True), log, versions)
 
     def tried(self, cell: Cell, place: Place, log: Path, versions: Versions) -> Outcome:
-        """Run the tests of a cell, then those that failed by themselves."""
-        # corosync has real-time priority, and an emulated one leaves little of a processor to anybody else.
+        """Run a cell's tests, then retry the failed tests one at a time."""
+        # corosync runs with real-time priority. Under emulation, it leaves little CPU time for other workers.
         workers = 1 if cell.emulator else self._workers
         together = self._pytest(cell, place, log, workers, cell.paths)
         if together is None:
-            return Outcome(cell, versions, problem="pytest ended without a report: see the cell's log")
+            return Outcome(cell, versions, problem="pytest exited without a report; see the cell's log")
         alone = None
         if together.failed and workers > 1:
-            print(f"{cell.name}: {len(together.failed)} failed, and run again alone", flush=True)
+            print(f"{cell.name}: retrying {len(together.failed)} failed tests one at a time", flush=True)
             alone = self._pytest(cell, place, log, 1, together.failed)
         passed_alone = [test for test in together.failed if alone and test in alone.passed]
         failures = [test for test in together.failed if test not in passed_alone]
@@ -204,9 +204,9 @@ class Matrix:
         return results.read(report) if report.exists() else None
 
     def _follow(self, argv: list[str], log: Path, place: Place) -> None:
-        """Run the tests of a cell beside their log; how far they are is printed meanwhile."""
+        """Run pytest with its output redirected to the log, and print the progress periodically."""
         shown = b""
-        # What it names here is a program for the tests, and a directory for `main`.
+        # We use COROSYNC for an installation prefix, but the tests would take it for an executable.
         inherited = {name: value for name, value in os.environ.items() if name != "COROSYNC"}
         with log.open("ab") as output:
             process = subprocess.Popen(
@@ -220,7 +220,7 @@ class Matrix:
             try:
                 while process.poll() is None:
                     try:
-                        process.wait(_LOOK_INTERVAL)
+                        process.wait(_PROGRESS_INTERVAL)
                     except subprocess.TimeoutExpired:
                         percents = _PROGRESS.findall(log.read_bytes()) or [b"0"]
                         if percents[-1] != shown:
@@ -264,14 +264,14 @@ def main() -> None:
     parser.add_argument("cells", nargs="*", metavar="CELL", help=f"one of {', '.join(c.name for c in CELLS)}")
     parser.add_argument("--corosync", type=Path, default=os.environ.get("COROSYNC"), metavar="PREFIX")
     parser.add_argument("--directory", type=Path, default=ROOT / ".compat", help="where the chroots are kept")
-    parser.add_argument("--out", type=Path, help="where the table goes; printed where left out")
-    parser.add_argument("--workers", type=int, default=4, help="tests side by side; 4 if left out")
+    parser.add_argument("--out", type=Path, help="write the page to this file instead of stdout")
+    parser.add_argument("--workers", type=int, default=4, help="number of parallel test workers (default: 4)")
     parser.add_argument(
         "--pytest",
         action="append",
         default=[],
         metavar="ARG",
-        help="one more for pytest; nothing is stored then",
+        help="pass an extra argument to pytest; the results are not saved",
     )
     arguments = parser.parse_args()
     try:
@@ -279,7 +279,9 @@ def main() -> None:
     except ValueError as error:
         parser.error(str(error))
     if any(arguments.directory.resolve().is_relative_to(place) for place in ("/tmp", "/run")):
-        parser.error("--directory must not be below /tmp or /run: hosts of the tests have their own there")
+        parser.error(
+            "--directory must not be under /tmp or /run, because the tests mount over those directories"
+        )
     arguments.directory.mkdir(parents=True, exist_ok=True)
     prefix = Path(arguments.corosync) if arguments.corosync else None
     matrix = Matrix(arguments.directory.resolve(), prefix, arguments.workers, arguments.pytest)

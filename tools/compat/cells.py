@@ -1,8 +1,9 @@
 """The compatibility matrix. Each cell is a platform and the tests that run on it.
 
-Cells for other users and Pythons run on this machine. Cells for other releases run in a chroot, or, if its
-Python is too old, test this machine's client against the chroot's daemon. Emulated processors are about
-twenty times slower, so they run only the tests that depend on the processor.
+Cells that only change the user or the Python version run directly on this machine. Cells for other Debian
+releases run in a chroot. If a release's Python is too old, only corosync runs in the chroot, and the tests
+run on this machine. Emulation is about twenty times slower, so emulated cells only run the tests that depend
+on the architecture.
 """
 
 from __future__ import annotations
@@ -13,14 +14,14 @@ from dataclasses import dataclass, field
 
 
 class Way(enum.Enum):
-    """Who runs the tests, and against which corosync."""
+    """Which Python runs the tests, and which corosync they run against."""
 
     CLONE = "a fresh copy on this machine"
     INSIDE = "the chroot's Python and corosync"
     DAEMON_ONLY = "this machine's Python, the chroot's corosync"
     PREFIX = "this machine's Python, corosync from a directory"
-    REFUSAL = "the chroot's Python: refuses, and says why"
-    PACKAGE = "no tests: the Debian package is built or installed there"
+    REFUSAL = "the chroot's Python, which the library must reject"
+    PACKAGE = "no tests; the chroot is used to build or install the Debian package"
 
 
 class User(enum.Enum):
@@ -44,9 +45,9 @@ PROCESSOR = (
     "tests/ipc/test_connection.py",
     "tests/wire/test_layouts.py",
 )
-"""What depends on byte order, word size, the C library and the memory model.
+"""The tests that depend on byte order, word size, the C library or the memory model.
 
-Tests that start programs of ours are left out: an emulated Python takes half a minute for its imports.
+We skip tests that start a new Python process, because imports take half a minute under emulation.
 """
 
 BOOTED = (
@@ -63,7 +64,7 @@ BOOTED = (
     "tests/ring/test_buffer.py::test_a_reader_stores_nothing_into_the_chunks_that_it_reads",
     "tests/against_corosync/test_protocol.py",
 )
-"""The same where a whole machine is emulated, some fifty times slower: one test or two of each kind."""
+"""A smaller version of `PROCESSOR` for full-system emulation, which is about fifty times slower."""
 
 DAEMON = (
     "tests/real",
@@ -77,7 +78,7 @@ DAEMON = (
     "tests/node/test_watch.py",
     "tests/cli/test_status.py",
 )
-"""What a daemon of another version could answer differently."""
+"""The tests whose results could depend on the corosync version."""
 
 REFUSED = ("tests/ring/test_platform.py",)
 
@@ -91,27 +92,27 @@ class Cell:
     way: Way
     paths: tuple[str, ...]
     suite: str = ""
-    """The Debian release of the chroot; empty for a cell without one."""
+    """The Debian release to install in the chroot. Empty if the cell doesn't use a chroot."""
     arch: str = "amd64"
-    """Debian's name of the architecture."""
+    """Debian's name for the architecture."""
     emulator: str = ""
-    """The binfmt entry that runs its programs here; empty where the processor does."""
+    """The name of the emulator's binfmt_misc entry. Empty if the cell's programs run natively."""
     kernel: str = ""
-    """Debian's package of the kernel that its tests boot; empty where they run under this machine's."""
+    """The Debian kernel package to boot. Empty if the tests run on the host's kernel."""
     note: str = ""
-    """What its row in the table does not say."""
+    """A note about this cell, shown below the table."""
     packages: tuple[str, ...] = ()
-    """The Debian packages of the chroot; empty for what the tests of the cell need."""
+    """The Debian packages to install in the chroot. If empty, we install whatever the cell's tests need."""
     unreleased: bool = False
-    """Packages change every day, so that a mirror may be behind its own expiry date."""
+    """Whether the suite is still in development. If so, we accept an expired package index."""
     explained: Mapping[str, str] = field(default_factory=dict)
-    """Why tests fail there, by the beginning of their ids; none of them is a defect of this package."""
+    """Maps test id prefixes to the reasons for known failures, none of which are bugs in our code."""
     user: User = User.ROOT
     conda_python: str = ""
     """The version of Python to install from conda-forge; empty for the system's Python."""
 
     def explanation(self, test: str) -> str:
-        """Why a test fails there; empty where nobody knows."""
+        """Return the known reason why a test fails in this cell, or an empty string."""
         return next((why for start, why in self.explained.items() if test.startswith(start)), "")
 
 
@@ -133,7 +134,7 @@ CELLS = (
         Way.DAEMON_ONLY,
         DAEMON,
         "bullseye",
-        note="Its Python 3.9 is too old, so a newer Python is tested against its corosync.",
+        note="Debian 11 ships Python 3.9, which is too old, so we test its corosync with a newer Python.",
     ),
     Cell("debian-12", "Debian 12", Way.INSIDE, EVERYTHING, "bookworm"),
     Cell(
@@ -142,7 +143,9 @@ CELLS = (
         Way.INSIDE,
         EVERYTHING,
         "trixie",
-        explained={"tests/cli/test_trace.py::test_wireshark_": "Wireshark 4.4 runs no Lua scripts as root."},
+        explained={
+            "tests/cli/test_trace.py::test_wireshark_": "Wireshark 4.4 doesn't run Lua scripts as root."
+        },
     ),
     Cell(
         "debian-sid",
@@ -157,7 +160,7 @@ CELLS = (
         "corosync main",
         Way.PREFIX,
         DAEMON,
-        note="Pass the installation prefix of a build of corosync and libqb as `COROSYNC=PREFIX`.",
+        note="Build and install corosync and libqb, then pass the installation prefix as `COROSYNC=PREFIX`.",
     ),
     Cell(
         "arm64",
@@ -169,8 +172,8 @@ CELLS = (
         "qemu-aarch64",
         explained={
             "tests/ring/test_semaphore.py::test_a_post_wakes_a_waiter": (
-                "it waits until /proc names the futex system call of an arm64 process. Under qemu-user the "
-                "number there is the host's."
+                "The test waits for arm64's futex system call number to appear in /proc, but under qemu-user "
+                "/proc shows the host's number."
             )
         },
     ),
@@ -192,15 +195,18 @@ CELLS = (
         REFUSED,
         "bookworm",
         "i386",
-        note="32-bit processes are unsupported. The tests check that they get a clear error.",
+        note="32-bit processes are unsupported. The tests check that the library raises a clear error.",
     ),
 )
 
 
 def named(names: list[str]) -> list[Cell]:
-    """The cells of these names; all of them for no name. Raises `ValueError` for a name that is unknown."""
+    """Return the cells with the given names, or all cells if `names` is empty.
+
+    Raises `ValueError` if a name is unknown.
+    """
     unknown = set(names) - {cell.name for cell in CELLS}
     if unknown:
         known = ", ".join(cell.name for cell in CELLS)
-        raise ValueError(f"no such cell: {', '.join(sorted(unknown))}; there are {known}")
+        raise ValueError(f"no such cell: {', '.join(sorted(unknown))}; choose from {known}")
     return [cell for cell in CELLS if not names or cell.name in names]

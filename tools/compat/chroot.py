@@ -1,9 +1,8 @@
-"""A Debian release in a directory: made once, kept for the next run, entered in its own namespaces.
+"""Creates and enters Debian chroots, which are cached between runs.
 
-mmdebstrap creates the directory, from the mirror that this machine's apt uses. A command runs in a
-private mount namespace whose root is that directory. (pivot_root does that; inside a plain chroot the tests
-could not make mount namespaces themselves.) Python packages come from a directory that this machine fills, so
-nothing inside needs a network.
+mmdebstrap creates each chroot, using the same mirror as the host's apt. Commands run in a private mount
+namespace. We enter the chroot with pivot_root, because the tests couldn't create their own mount namespaces
+after a plain chroot call. The host provides the Python packages, so nothing in the chroot needs a network.
 """
 
 from __future__ import annotations
@@ -20,10 +19,10 @@ from .cells import EVERYTHING, Cell
 ROOT = Path(__file__).resolve().parents[2]
 
 PACKAGES = ("corosync", "iproute2", "libcmap-dev", "libquorum-dev", "libvotequorum-dev", "procps", "python3")
-"""What a daemon, and the tests that depend on a processor, need."""
+"""The packages needed to run corosync and the architecture-specific tests."""
 
 _COMPLETE = ".complete"
-"""A file in a chroot that was made to its end; it lists the packages that were asked for."""
+"""A marker file that we write once a chroot is complete. It lists the requested packages."""
 
 _SOURCES = Path("/etc/apt")
 _MIRROR = re.compile(r"^(?:URIs:|deb(?: \[[^]]*\])?) *(\S+/debian/?)(?:\s|$)", re.MULTILINE)
@@ -47,7 +46,10 @@ exec {command}
 
 
 def packages(cell: Cell) -> list[str]:
-    """The Debian packages of a cell: a cell that runs all tests has what `make test` installs."""
+    """Return the Debian packages that a cell needs.
+
+    A cell that runs all tests gets the same packages that `make test` installs.
+    """
     if cell.packages:
         return sorted(cell.packages)
     if cell.paths != EVERYTHING:
@@ -58,27 +60,30 @@ def packages(cell: Cell) -> list[str]:
 
 
 class CannotMake(Exception):
-    """A chroot cannot be made here; the text says why."""
+    """A test environment could not be set up on this machine."""
 
 
 def mirror() -> str:
-    """The Debian mirror that this machine's apt uses. Raises `CannotMake` where none is configured."""
+    """Return the Debian mirror that the host's apt uses, or raise `CannotMake` if there is none."""
     for file in sorted([_SOURCES / "sources.list", *(_SOURCES / "sources.list.d").glob("*")]):
         found = _MIRROR.search(file.read_text()) if file.is_file() else None
         if found:
             return found[1]
-    raise CannotMake("apt has no Debian mirror configured, or this is no Debian")
+    raise CannotMake("no Debian mirror found in apt's sources; is this a Debian system?")
 
 
 class Chroot:
-    """The directory of one cell."""
+    """The chroot for one cell."""
 
     def __init__(self, cell: Cell, directory: Path) -> None:
         self.cell = cell
         self.path = directory / f"{cell.name}.root"
 
     def make(self, log: Path) -> None:
-        """Make it, unless an earlier run has, with the packages wanted now. Raises `CannotMake`."""
+        """Create the chroot, unless an earlier run has created it with the same packages.
+
+        Raises `CannotMake` on failure.
+        """
         wanted = ",".join(packages(self.cell))
         mark = self.path / _COMPLETE
         if mark.exists() and mark.read_text() == wanted:
@@ -90,7 +95,7 @@ class Chroot:
         if self.path.exists():
             shutil.rmtree(self.path)
         command = ["mmdebstrap", "--variant=minbase", f"--architectures={self.cell.arch}"]
-        command += ["--dpkgopt=force-unsafe-io"]  # what a crash spoils is made again
+        command += ["--dpkgopt=force-unsafe-io"]  # After a crash, we recreate the chroot anyway.
         if self.cell.unreleased:
             command += ['--aptopt=Acquire::Check-Valid-Until "false"']
         command += [f"--include={wanted}", self.cell.suite, str(self.path)]
@@ -99,9 +104,9 @@ class Chroot:
             done = subprocess.run(command, stdout=output, stderr=subprocess.STDOUT, check=False)
         if done.returncode:
             raise CannotMake(f"mmdebstrap failed: see {log}")
-        # Some releases' corosync packages leave this directory to the init script.
+        # Some releases' corosync packages rely on the init script to create this directory.
         (self.path / "var/lib/corosync").mkdir(exist_ok=True)
-        # The installer of a system writes this file; no package does.
+        # This file is normally written by the Debian installer, so no package provides it.
         (self.path / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
         mark.write_text(wanted)
 
@@ -111,25 +116,25 @@ class Chroot:
             return
         entry = Path("/usr/lib/binfmt.d") / f"{name}.conf"
         if not entry.exists():
-            raise CannotMake(f"qemu-user-static, which brings {name}, is not installed")
+            raise CannotMake(f"qemu-user-static, which provides {name}, is not installed")
         if not (_BINFMT / "register").exists():
             subprocess.run(["mount", "-t", "binfmt_misc", "binfmt_misc", str(_BINFMT)], check=True)
         (_BINFMT / "register").write_text(entry.read_text())
 
     def import_from(self, directory: str, python: str) -> None:
-        """Let the chroot's Python, of a version such as "3.13", find packages in a directory of the chroot.
+        """Add a directory inside the chroot to Python's import path. `python` is a version such as "3.13".
 
-        Some tests set PYTHONPATH for the processes that they start, so that cannot say it.
+        We use a .pth file because some tests override PYTHONPATH for their subprocesses.
         """
         local = self.path / f"usr/local/lib/python{python}/dist-packages"
         local.mkdir(parents=True, exist_ok=True)
         (local / "compat.pth").write_text(f"{directory}\n")
 
     def lend(self, program: str) -> None:
-        """Let the chroot's commands run this machine's own `program`, whatever processor they are for.
+        """Copy a host program and its libraries into the chroot, so that it runs without emulation.
 
-        qemu-user has threads of its own, and Linux moves no process with threads into a mount namespace, so
-        an emulated nsenter fails.
+        We need this for nsenter. qemu-user starts its own threads, and Linux doesn't let a multithreaded
+        process join a mount namespace, so an emulated nsenter always fails.
         """
         there = Path("opt/lent")
         (self.path / there).mkdir(parents=True, exist_ok=True)
@@ -148,7 +153,10 @@ class Chroot:
         command.chmod(0o755)
 
     def command(self, argv: Sequence[str], binds: dict[Path, str] | None = None) -> list[str]:
-        """`argv` so wrapped that it runs inside; `binds` are directories of this machine and their places."""
+        """Return a command line that runs `argv` in the chroot.
+
+        `binds` maps host directories to their mount points in the chroot.
+        """
         script = _ENTER.format(
             root=shlex.quote(str(self.path)),
             binds=mount_below(self.path, binds or {}),
@@ -159,12 +167,12 @@ class Chroot:
     def run(
         self, argv: Sequence[str], binds: dict[Path, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command inside to its end."""
+        """Run a command in the chroot, and wait for it to exit."""
         return subprocess.run(self.command(argv, binds), capture_output=True, text=True, check=False)
 
 
 def mount_below(root: Path, binds: Mapping[Path, str]) -> str:
-    """Lines of a shell script that put directories of this machine at their places below `root`."""
+    """Return shell commands that bind-mount host directories under `root`."""
     lines = []
     for source, place in binds.items():
         there = shlex.quote(str(root / place.lstrip("/")))
@@ -173,7 +181,7 @@ def mount_below(root: Path, binds: Mapping[Path, str]) -> str:
 
 
 def export(checkout: Path) -> None:
-    """Copy what git tracks of this checkout, as it is now."""
+    """Copy all files that git tracks to `checkout`, including any uncommitted changes."""
     if checkout.exists():
         shutil.rmtree(checkout)
     checkout.mkdir(parents=True)

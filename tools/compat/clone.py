@@ -1,4 +1,4 @@
-"""Cells that follow the README on this machine: a fresh copy of the checkout, set up by `make`."""
+"""Sets up a fresh copy of the checkout on this machine, using the `make` commands from the README."""
 
 from __future__ import annotations
 

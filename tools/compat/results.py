@@ -19,7 +19,7 @@ from .cells import CELLS, EVERYTHING, Cell
 
 @dataclass(frozen=True)
 class Versions:
-    """What a cell ran with; a text is empty where it does not apply."""
+    """The software versions that a cell tested. A version is empty if it is unknown."""
 
     corosync: str = ""
     libqb: str = ""
@@ -28,26 +28,26 @@ class Versions:
 
 @dataclass(frozen=True)
 class Outcome:
-    """What came of one cell."""
+    """The result of running one cell."""
 
     cell: Cell
     versions: Versions = field(default_factory=Versions)
     passed: int = 0
-    """Tests that passed beside others."""
+    """The number of tests that passed on the first attempt."""
     alone: tuple[str, ...] = ()
-    """Tests that failed beside others and passed alone."""
+    """The tests that failed in the parallel run, but passed when they were retried alone."""
     skipped: int = 0
     failures: tuple[str, ...] = ()
     """The tests that failed both times, or could not be run."""
     problem: str = ""
-    """Why the cell could not be run; empty where it was."""
+    """Why the cell could not be run. Empty if it ran."""
     seconds: float = 0.0
     commit: str = ""
     """The commit that was tested."""
 
     @property
     def good(self) -> bool:
-        """Whether tests ran, and each that failed twice is explained."""
+        """Whether at least one test passed and every failure has a known explanation."""
         return not self.problem and not self.unexplained and self.passed > 0
 
     @property
@@ -57,7 +57,7 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Report:
-    """What pytest reported: the ids of the tests that passed and failed, as its command line takes them."""
+    """The results of a pytest run. Tests are identified by their node ids."""
 
     passed: tuple[str, ...] = ()
     skipped: int = 0
@@ -65,9 +65,9 @@ class Report:
 
 
 def read(file: Path) -> Report:
-    """Read a JUnit report of pytest, of the family xunit1.
+    """Read a JUnit report that pytest wrote in the xunit1 format.
 
-    Raises `OSError` or `ParseError` where there is none.
+    Raises `OSError` if the file is missing, or `ParseError` if it is malformed.
     """
     passed, failed = [], []
     skipped = 0
@@ -79,21 +79,21 @@ def read(file: Path) -> Report:
             skipped += 1
         else:
             passed.append(name)
-    # A test that passes and whose fixture then fails is reported twice.
+    # If a test passes but its teardown fails, pytest reports the test twice.
     return Report(
         tuple(name for name in passed if name not in set(failed)), skipped, tuple(dict.fromkeys(failed))
     )
 
 
 def store(directory: Path, outcome: Outcome) -> None:
-    """Keep an outcome for later tables, in place of the cell's last one."""
+    """Save an outcome, replacing the previous outcome of the same cell."""
     values: dict[str, Any] = asdict(outcome)
     values["cell"] = outcome.cell.name
     (directory / f"{outcome.cell.name}.json").write_text(json.dumps(values, indent=1) + "\n")
 
 
 def stored(directory: Path) -> list[Outcome]:
-    """The last outcome of each cell, in the order of the matrix; a cell that never ran is left out."""
+    """Return the latest outcome of each cell that has been run, in the order of `CELLS`."""
     outcomes = []
     for cell in CELLS:
         file = directory / f"{cell.name}.json"
@@ -109,9 +109,9 @@ def stored(directory: Path) -> list[Outcome]:
 
 _HEAD = """# Compatibility
 
-This page lists the platforms on which the tests have run, and the commit that they ran on. The library
-requires 64-bit Linux and Python 3.11 or newer. `make compat CELLS=NAME`, as root on Debian 12, runs one row
-and updates this page.
+This page lists the platforms that we test on, and which commit was last tested on each platform. The library
+requires 64-bit Linux and Python 3.11 or newer. To test one platform and update this page, run
+`make compat CELLS=NAME` as root on Debian 12.
 
 | name | platform | user | Python | corosync, libqb | tests | passed | on retry | skipped | failed | commit |
 |---|---|---|---|---|---|--:|--:|--:|--:|---|
@@ -155,5 +155,5 @@ def _notes(outcome: Outcome) -> list[str]:
     if outcome.problem and outcome.commit:
         notes.append(f"The run failed: {outcome.problem}")
     for test in outcome.failures:
-        notes.append(f"`{test}` failed: {cell.explanation(test) or 'cause unknown.'}")
+        notes.append(f"`{test}` failed. {cell.explanation(test) or 'The cause is unknown.'}")
     return [f"- `{cell.name}`: {note}" for note in notes]

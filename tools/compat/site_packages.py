@@ -1,8 +1,8 @@
-"""The Python packages that the tests need, in a directory that a cell can import from.
+"""Installs the tests' Python dependencies into a directory that a cell can import from.
 
-Strategy: pyproject.toml says what is wanted. This machine's pip installs it for another Python version and
-processor, from wheels alone, so nothing is built or fetched inside a cell. A package without one is left
-out, and the tests that use it are skipped.
+We read the requirements from pyproject.toml, and let the host's pip install them for the cell's Python
+version and architecture. Only wheels are used, so nothing is built or downloaded inside a cell. If a package
+has no suitable wheel, we leave it out, and the tests that need it are skipped.
 """
 
 from __future__ import annotations
@@ -22,19 +22,23 @@ import sys
 from {module} import {function}
 sys.exit({function}())
 """
-"""A command. pip would name this machine's Python in it, and does not add to a directory of commands."""
+"""The template for our console scripts.
+
+We can't let pip write them. It would put the host's Python in the shebang line, and it won't add files to an
+existing `bin` directory.
+"""
 
 _EXTRAS = ("cli", "exporter", "live", "fuzz", "test")
 _TOOLS = ("pip",)
-"""What a virtual environment brings and a chroot of Debian lacks; the test of the wheel installs with it."""
+"""Tools that a virtual environment has but a Debian chroot lacks. The wheel test needs pip."""
 _NAME = re.compile(r"[A-Za-z0-9._-]+")
 _MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "s390x": "s390x", "i386": "i686"}
-"""Debian's name of an architecture, and that of Python's wheels."""
+"""Maps Debian's architecture names to the names used in wheel tags."""
 _PLATFORMS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 
 
 def wanted(pyproject: Path) -> list[str]:
-    """What the package and its tests require, without the extras that name the package itself."""
+    """Return the requirements of the package and its tests, except references to the package itself."""
     project = tomllib.loads(pyproject.read_text())["project"]
     extras = project["optional-dependencies"]
     every = [*project["dependencies"], *(need for extra in _EXTRAS for need in extras.get(extra, ()))]
@@ -42,7 +46,7 @@ def wanted(pyproject: Path) -> list[str]:
 
 
 def name_of(requirement: str) -> str:
-    """The package that a requirement such as "trio>=0.27" is for."""
+    """Return the package name from a requirement such as "trio>=0.27"."""
     found = _NAME.match(requirement)
     return found[0] if found else requirement
 
@@ -50,9 +54,9 @@ def name_of(requirement: str) -> str:
 def install(directory: Path, python: str, arch: str) -> list[str]:
     """Fill `directory` for a Python version such as "3.13" and an architecture such as "amd64".
 
-    Gives the names of packages that were left out.
+    Return the names of the packages that were left out because they have no wheel.
 
-    Raises `CannotMake` with pip's last line.
+    Raises `CannotMake` if pip fails.
     """
     if directory.exists():
         shutil.rmtree(directory)
@@ -65,7 +69,7 @@ def install(directory: Path, python: str, arch: str) -> list[str]:
         kept = [need for need in requirements if name_of(need) not in left_out]
         if problem := _pip(target, kept):
             raise CannotMake(f"pip cannot install for Python {python}: {problem}")
-    # For its entry points: the package itself is imported from the checkout, which comes first.
+    # We only install our own package for its entry points. The tests import the code from the checkout.
     if problem := _run([f"--target={directory}", "--no-deps", str(ROOT)]):
         raise CannotMake(f"pip cannot build the package: {problem}")
     write_commands(ROOT / "pyproject.toml", directory / "bin")
@@ -73,7 +77,7 @@ def install(directory: Path, python: str, arch: str) -> list[str]:
 
 
 def write_commands(pyproject: Path, directory: Path) -> None:
-    """Write the package's commands, for the Python of whoever runs them."""
+    """Write the package's console scripts. They use the first `python3` on the PATH."""
     directory.mkdir(exist_ok=True)
     for name, entry in tomllib.loads(pyproject.read_text())["project"]["scripts"].items():
         module, function = entry.split(":")
@@ -83,7 +87,7 @@ def write_commands(pyproject: Path, directory: Path) -> None:
 
 
 def _target(directory: Path, python: str, arch: str) -> list[str]:
-    """The options of pip that name the directory, and the Python and processor that its wheels are for."""
+    """Return the pip options that select the target directory, Python version and architecture."""
     digits = python.replace(".", "")
     abis = (f"cp{digits}", "abi3", "none")
     platforms = [*(f"{name}_{_MACHINES[arch]}" for name in _PLATFORMS), "any"]
@@ -102,8 +106,8 @@ def _pip(target: Sequence[str], requirements: Sequence[str]) -> str:
 
 
 def _run(arguments: Sequence[str]) -> str:
-    """Run `pip install`; the last line of its complaint, empty where it had none."""
+    """Run `pip install`. Return the last line of its error output if it fails, or "" if it succeeds."""
     command = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    lines = done.stderr.strip().splitlines() or ["it failed without a word"]
+    lines = done.stderr.strip().splitlines() or ["pip printed no error message"]
     return lines[-1] if done.returncode else ""

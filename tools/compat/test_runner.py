@@ -1,4 +1,4 @@
-"""The runner of `make compat`: what it asks for, what it makes of a report, and what it writes down."""
+"""Tests for `make compat`: selecting cells, reading pytest's reports, and writing the results."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CELL = Cell(
     Way.INSIDE,
     ("tests",),
     "asuite",
-    explained={"tests/test_it.py::test_old[": "its corosync has no such call"},
+    explained={"tests/test_it.py::test_old[": "This corosync version lacks the call."},
 )
 
 SUITE = """
@@ -51,7 +51,7 @@ def test_every_path_of_a_cell_is_there() -> None:
 def test_no_name_means_all_cells_and_an_unknown_one_is_an_error() -> None:
     assert named([]) == list(CELLS)
     assert [cell.name for cell in named(["i386"])] == ["i386"]
-    with pytest.raises(ValueError, match="no such cell: vax; there are user"):
+    with pytest.raises(ValueError, match="no such cell: vax; choose from user"):
         named(["vax"])
 
 
@@ -98,8 +98,8 @@ def test_the_table_names_what_failed_and_what_could_not_be_run() -> None:
     ]
     text = table(outcomes)
     assert "| `a-cell` | A cell | root | 3.11.2 | 3.1.7, 2.0.6 | all | 5 | 0 | 1 | 0 | 0123abcd |" in text
-    assert "`tests/test_it.py::test_fails` failed: cause unknown" in text
-    assert "`tests/test_it.py::test_old[shm]` failed: its corosync has no such call" in text
+    assert "`tests/test_it.py::test_fails` failed. The cause is unknown." in text
+    assert "`tests/test_it.py::test_old[shm]` failed. This corosync version lacks the call." in text
     assert "| 2 | 1 | 0 | 0 |" in text
     assert "| Debian 11 | root |  |  | untested |" in text
     assert "mmdebstrap is not installed" in text
@@ -107,7 +107,7 @@ def test_the_table_names_what_failed_and_what_could_not_be_run() -> None:
 
 
 PYTEST = """#!/bin/sh
-# Stands in for Python and pytest: `slow` fails beside others, `broken` always.
+# A fake pytest. The test `slow` only fails in a parallel run, and `broken` always fails.
 for argument; do
     case $argument in
         --junitxml=*) report=${argument#*=} ;;
@@ -132,7 +132,7 @@ END
 
 @pytest.fixture
 def place(tmp_path: Path) -> Place:
-    """Where `PYTEST` runs."""
+    """A test environment that runs the fake pytest."""
     python = tmp_path / "python"
     python.write_text(PYTEST)
     python.chmod(0o755)
