@@ -1,4 +1,4 @@
-"""docs/checking.md shows what the command prints: each example is run again on the file in the document."""
+"""Run each example in docs/checking.md, and compare the output with the page."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/cli.md shows what the command prints: every example is reproduced on one sample cluster."""
+"""Run each example in docs/cli.md against a sample cluster, and compare the output with the page."""
 
 from __future__ import annotations
 
@@ -174,7 +174,7 @@ def test_a_fresh_cluster_accepts_the_changes_in_the_documented_order() -> None:
     ) as cluster:
         try:
             assert cluster.stdout
-            # The last node's line, once all nodes have met.
+            # Wait until the last node reports that all nodes have joined.
             assert any(re.match("node 3 .* members 1 2 3$", line) for line in cluster.stdout)
             for command, text in shown:
                 done = without_daemon(*command.split(), "--address", f"@{prefix}-{{service}}")
@@ -222,13 +222,13 @@ def test_the_variables_of_commands_are_the_documented_ones() -> None:
 
 
 def first_column(heading: str, page: str = JSON) -> set[str]:
-    """The first column of the table that begins with `heading`."""
+    """Return the first column of the table that begins with `heading`."""
     table = page[page.index(heading) :].partition("\n\n")[0]
     return set(re.findall(r"^\| `([^`]+)` \|", table, re.MULTILINE)) - {"event"}
 
 
 def paths(value: Any, prefix: str = "") -> Iterator[str]:
-    """The keys of a JSON value, as the reference writes them."""
+    """Yield the keys of a JSON value in the reference's notation, such as `members[].name`."""
     if isinstance(value, list):
         for item in value:
             yield from paths(item, f"{prefix}[]")

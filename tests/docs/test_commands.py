@@ -1,7 +1,7 @@
-"""Each command that a page shows exists: its program, subcommand, options, target, module and files.
+"""Check that the commands in the documentation use existing programs, options, targets, modules and files.
 
-Other tests run most commands of the pages and compare their output. This one only parses every
-command. So it also covers new pages and renamed options.
+Other tests run most of these commands and compare their output. Here we only parse the commands, but we parse
+all of them, so new pages and renamed options are covered too.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ NOT_CHECKED: Final = {
         (".", "echo", "grep", "printf", "source", "tail", "touch"), "it belongs to the shell or the system"
     ),
 }
-"""Programs that are not ours, and why their arguments are not checked."""
+"""Maps each third-party program to the reason why we don't check its arguments."""
 
 
 def commands(page: Path) -> Iterator[list[str]]:
-    """The words of each simple command on a page; in a script, only those of programs with a check."""
+    """Yield the arguments of each simple command on a page. In scripts, skip programs that we can't check."""
     for language, text in FENCE.findall(page.read_text()):
         if language == "sh":
             words = (words for line in text.splitlines() for words in _simple(line))
@@ -66,7 +66,7 @@ def _simple(line: str) -> Iterator[list[str]]:
 
 
 def votequorum_ipc_is_right(words: list[str]) -> str:
-    """What is wrong with these arguments; empty if nothing is."""
+    """Return a description of the problem with these arguments. The result is empty if they are valid."""
     current: click.Command = app
     while isinstance(current, click.Group) and words and not words[0].startswith("-"):
         found = current.get_command(click.Context(current), words[0])
@@ -76,7 +76,7 @@ def votequorum_ipc_is_right(words: list[str]) -> str:
     known = {
         option for parameter in current.params for option in (*parameter.opts, *parameter.secondary_opts)
     }
-    own = itertools.takewhile(lambda word: word != "--", words)  # what follows belongs to another command
+    own = itertools.takewhile(lambda word: word != "--", words)  # The rest is another command.
     given = {word.partition("=")[0] for word in own if re.match(r"--?[a-z]", word)}
     return " ".join(sorted(given - known - {"--help"}))
 

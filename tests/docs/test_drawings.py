@@ -1,4 +1,4 @@
-"""The drawings are current: tools/drawings.py and tools/sequences.py would not change them."""
+"""Check that the diagrams match what tools/drawings.py and tools/sequences.py generate."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.real.host import ROOT
 
 
 def _tool(name: str) -> ModuleType:
-    """A module of tools/, under the name that the others import it by."""
+    """Import a module from tools/, under the name that the other tools use for it."""
     spec = importlib.util.spec_from_file_location(name, ROOT / "tools" / f"{name}.py")
     assert spec is not None
     assert spec.loader is not None

@@ -1,4 +1,4 @@
-"""The programs of the reference to the embedded daemon run as printed."""
+"""Run the examples in docs/reference/api/daemon.md."""
 
 from __future__ import annotations
 

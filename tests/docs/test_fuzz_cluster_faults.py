@@ -1,4 +1,4 @@
-"""The programs of the guide to fuzzing an application against cluster faults do what the page says."""
+"""Check that the examples in docs/howto/fuzz-cluster-faults.md behave as the page describes."""
 
 from __future__ import annotations
 

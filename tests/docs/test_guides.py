@@ -1,4 +1,4 @@
-"""The guides for contributors name only files that exist."""
+"""Check that every file mentioned in the contributor guides exists."""
 
 import re
 

@@ -1,5 +1,6 @@
-"""The programs of the guides, as printed: without a daemon, and on a simulated cluster at corosync's own
-names.
+"""Run the examples in the how-to guides.
+
+We run them without a daemon, and against a simulated cluster that listens on corosync's default addresses.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ ENVIRONMENT = {
 
 
 def block(page: str, language: str = "python") -> str:
-    """The first program of a guide."""
+    """Return the first example in a guide."""
     found = re.search(rf"```{language}\n(.*?)```", (HOWTO / f"{page}.md").read_text(), re.DOTALL)
     assert found
     return found[1]
 
 
 def run(host: Host, *command: str) -> subprocess.CompletedProcess[str]:
-    """Run a command on a host to its end."""
+    """Run a command on a host, and wait for it to exit."""
     return subprocess.run(
         host.command([*command]),
         env=ENVIRONMENT,
@@ -55,16 +56,16 @@ def host(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 
 class Served(NamedTuple):
-    """A simulated cluster at corosync's own names."""
+    """A simulated cluster that listens on corosync's default addresses."""
 
     host: Host
     words: IO[str]
-    """Standard input of `serve`, for commands to it."""
+    """The standard input of `serve`. Write to it to control the cluster."""
 
 
 @pytest.fixture(scope="module")
 def served(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
-    """Three nodes; a device may be started."""
+    """A three-node cluster that is configured for a quorum device."""
     host = Host(tmp_path_factory.mktemp("host"))
     command = host.command([sys.executable, "-m", "votequorum_ipc", "serve", "--device", "1"])
     with contextlib.closing(host):
@@ -83,7 +84,7 @@ def served(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Ite
 
 @contextlib.contextmanager
 def running(host: Host, program: str) -> Iterator[IO[str]]:
-    """A program that keeps running, and its output, errors included."""
+    """Start a long-running program, and capture its stdout and stderr together."""
     command = host.command([sys.executable, "-u", "-c", program])
     with subprocess.Popen(
         command, text=True, env=ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
@@ -142,7 +143,7 @@ def test_the_shell_script_starts_with_quorum(served: Served) -> None:
 
 
 def test_the_command_mails_the_state_at_once_and_its_end(served: Served, tmp_path: Path) -> None:
-    """With a `mail` that keeps the subjects."""
+    """We replace `mail` with a fake that records the subject lines."""
     sent = tmp_path / "sent"
     os.mkfifo(sent)
     (tmp_path / "mail").write_text(f'#!/bin/sh\necho "$2" > {sent}\n')
@@ -192,7 +193,7 @@ def test_a_leader_is_followed_by_the_next(served: Served) -> None:
         assert second.readline() == "I lead\n"
         with running(served.host, program) as third:
             assert "leads" in third.readline()
-        # Process ids grow, so the first one stays.
+        # Later processes have higher pids, so the first process remains the leader.
         assert [second.readline() for _ in range(2)] == ["I lead\n"] * 2
 
 

@@ -1,4 +1,4 @@
-"""docs/lock.md: the trial without a cluster works as printed."""
+"""Run the "Try it without a cluster" example in docs/lock.md."""
 
 from __future__ import annotations
 

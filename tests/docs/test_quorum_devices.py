@@ -1,4 +1,4 @@
-"""docs/quorum-devices.md is true: its code runs, its numbers are votequorum's, its options exist."""
+"""Check the examples, vote counts and options in docs/quorum-devices.md."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ QUIET: dict[str, Any] = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVN
 
 @contextlib.asynccontextmanager
 async def process(command: list[str], **options: Any) -> AsyncIterator[trio.Process]:
-    """A process that ends with the block, and so do its pipes."""
+    """Start a process. When the block exits, kill the process and close its pipes."""
     started = await trio.lowlevel.open_process(command, **options)
     try:
         yield started
@@ -94,7 +94,7 @@ YOURS = "async def my_storage_is_mine(members):\n    return True\n\n\n"
 
 @contextlib.contextmanager
 def voting(daemon: Daemon, block: int) -> Iterator[subprocess.Popen[str]]:
-    """A program of the document, which votes on the daemon's host."""
+    """Run an example from the page as a quorum device on the daemon's host."""
     command = daemon.host.command([sys.executable, "-c", YOURS + BLOCKS[block]])
     with subprocess.Popen(command, env=ENVIRONMENT, stderr=subprocess.PIPE, text=True) as program:
         try:
@@ -154,7 +154,7 @@ async def test_the_examples_are_started_as_documented(tmp_path: Path) -> None:
 
 
 async def test_five_minutes_without_corosync(tmp_path: Path) -> None:
-    """The two terminals, but with other names and another file."""
+    """Follow the "Try it without corosync" section, but with private socket names and a temporary file."""
     flag = tmp_path / "go-on"
     flag.touch()
     prefix = f"five-minutes-{os.getpid()}"
@@ -165,7 +165,7 @@ async def test_five_minutes_without_corosync(tmp_path: Path) -> None:
     [split] = re.findall(r"type `(split .*?)`", TEXT)
 
     async def until_status(code: int) -> None:
-        """Wait until `votequorum-ipc status` exits with a code."""
+        """Wait until `votequorum-ipc status` exits with the given status."""
         with trio.fail_after(DEADLINE):
             while (await trio.to_thread.run_sync(without_daemon, "status", *address)).returncode != code:
                 await trio.sleep(0.05)

@@ -1,4 +1,4 @@
-"""README.md is true: its programs run as printed, and each document's links resolve."""
+"""Run the examples in README.md, and check the links in the documentation."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ QUICKLY = """from hypothesis import Phase, settings
 settings.register_profile("quick", phases=[Phase.generate, Phase.shrink], derandomize=True)
 settings.load_profile("quick")
 """
-"""Without the phase in which hypothesis explains a failure, which takes most of the time."""
+"""Settings that skip hypothesis's `explain` phase, which would take most of the time."""
 
 
 def test_the_property_test_finds_the_planted_bug(tmp_path: Path) -> None:
@@ -88,7 +88,7 @@ def test_each_link_resolves(document: Path) -> None:
 
 
 def anchors(document: Path) -> set[str]:
-    """The anchors of the headings, as GitHub makes them."""
+    """Return the anchors that GitHub generates for a document's headings."""
     headings = re.findall(r"^#+ (.*)$", document.read_text(), re.MULTILINE)
     plain = (re.sub(r"[`*]|\[|\]\([^)]*\)", "", heading) for heading in headings)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in plain}

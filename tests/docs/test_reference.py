@@ -1,4 +1,4 @@
-"""The reference is complete and right: the C libraries' names, every limit, every option."""
+"""Check that the reference lists every C name, limit and option correctly."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ CONSTANT = re.compile(
 
 
 def header(service: str) -> str:
-    """A header of the C libraries without its comments."""
+    """Return one of corosync's C headers, with the comments removed."""
     try:
         text = (HEADERS / f"{service}.h").read_text()
     except FileNotFoundError:
@@ -60,7 +60,7 @@ def test_each_constant_of_a_header_is_listed(service: str) -> None:
 
 
 def named(path: str) -> Any:
-    """The object that a dotted name in the table refers to."""
+    """Return the object that a dotted name in the table refers to."""
     for start in (votequorum_ipc, types):
         found: Any = start
         try:

@@ -1,4 +1,4 @@
-"""Each program in the tutorial and the guides runs, and prints what the page shows."""
+"""Run each example in the tutorial and the guides, and compare the output with the page."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The site's sources are complete: the reference has each public name, and each subcommand has its page."""
+"""Check that the documentation site covers every public name and every subcommand."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_a_page_has_every_option_of_its_subcommand() -> None:
 
 @pytest.fixture(scope="module")
 def man_pages(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The man pages, built as `make man` builds them."""
+    """Build the man pages in the same way as `make man`."""
     directory = tmp_path_factory.mktemp("man")
     command = [sys.executable, "-m", "sphinx", "-q", "-c", "docs", "-b", "man", "-t", "man", "-W"]
     subprocess.run([*command, "-d", str(directory / "doctrees"), ".", str(directory)], cwd=ROOT, check=True)

@@ -1,4 +1,4 @@
-"""Type checkers accept the programs of the pages, and notice mistakes: what a user's editor shows."""
+"""Check that type checkers accept the examples in the documentation, and that they catch typical mistakes."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ wire.votequorum.GETINFO_RESPONSE.decode(b"").vote
 
 
 def programs_of(*pages: Path) -> dict[str, str]:
-    """The programs of pages, by the names of the files to check."""
+    """Return the examples on the given pages, keyed by the file name to save each example under."""
     return {
         f"{page.stem.replace('-', '_')}_{number}.py": program
         for page in pages
@@ -114,7 +114,7 @@ def test_mypy_accepts_each_program_and_notices_mistakes(programs: Path) -> None:
     done = subprocess.run(
         [
             *(sys.executable, "-m", "mypy", "--strict", "--no-error-summary"),
-            # The settings and the cache of `make lint`, which has read the package and what it imports.
+            # Reuse the settings and the cache from `make lint`, so that mypy has less to analyze.
             *("--config-file", str(ROOT / "pyproject.toml"), "--cache-dir", str(ROOT / ".mypy_cache")),
             *PROGRAMS,
         ],
@@ -136,7 +136,7 @@ def test_pyright_accepts_each_program_and_notices_mistakes(programs: Path) -> No
         "typeCheckingMode": "strict",
         "extraPaths": [str(ROOT)],
         "reportMatchNotExhaustive": False,
-        # They have empty lists without a type, which only pyright complains about.
+        # These examples have unannotated empty lists, which only pyright complains about.
         "ignore": [*programs_of(*PAGES)],
     }
     (programs / "pyrightconfig.json").write_text(json.dumps(settings))
@@ -147,7 +147,7 @@ def test_pyright_accepts_each_program_and_notices_mistakes(programs: Path) -> No
         (name, each["range"]["start"]["line"] + 1)
         for each in json.loads(done.stdout)["generalDiagnostics"]
         if each["severity"] == "error"
-        # Each mistake also breaks rules about unknown types.
+        # Each mistake also causes follow-up errors about unknown types, which we ignore.
         and ((name := Path(each["file"]).name) != "mistakes.py" or each["rule"] in rules)
     }
     assert sorted(found) == NOTICED

@@ -1,4 +1,4 @@
-"""The example client is the program in the manual, and prints what the manual shows."""
+"""Check that docs/howto/use-the-client.md shows the example client's actual code and output."""
 
 import re
 import sys

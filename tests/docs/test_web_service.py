@@ -102,7 +102,7 @@ def serving(daemon, directory, program, server):
 
 
 class Load:
-    """Clients that send requests continuously, and file each response under the daemon's state."""
+    """Clients that send requests continuously, and group the responses by the daemon's state."""
 
     def __init__(self):
         self.responses = collections.defaultdict(list)
@@ -139,7 +139,7 @@ class Load:
 
 
 def outcomes(responses):
-    """Count the status codes and states. A timeout on a busy machine is late but not wrong."""
+    """Count the status codes and states. Count timeouts separately, because a busy machine can cause them."""
     counts = collections.Counter()
     for status, body in responses:
         assert status in (200, 503), body
