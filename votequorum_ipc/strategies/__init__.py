@@ -1,13 +1,14 @@
-"""hypothesis strategies for libqb's protocol, derived from the definitions in `votequorum_ipc.wire`.
+"""Hypothesis strategies for libqb's protocol, derived from the definitions in `votequorum_ipc.wire`.
 
-- `values` and `messages`: field values; valid, almost valid and arbitrary messages.
+- `values`: values for individual fields.
+- `messages`: valid messages, messages with one mutation, and arbitrary bytes.
 - `attacks` and `handshakes`: the behavior of a hostile client and of a hostile server.
 - `calls`: sequences of library calls.
 - `rings` and `bursts`: ring buffer operations, and bulk corruption of rings and messages.
 - `clusters`: cluster configurations and faults.
 
 Generated values are frozen dataclasses. A counterexample prints as a Python expression that recreates it, so
-you can paste it into a test. Import the names in that expression from `cases`.
+you can paste it into a test. The `cases` module exports every name that such an expression can use.
 
 This package requires hypothesis: `pip install 'votequorum-ipc[fuzz]'`.
 """

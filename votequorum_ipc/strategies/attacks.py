@@ -1,4 +1,4 @@
-"""Strategies for sequences of the steps in `votequorum_ipc.strategies.steps`.
+"""Strategies that generate attacks on a server. An attack is a sequence of steps; see the `steps` module.
 
 A sequence starts by connecting, because most steps need a connection. It continues with requests, most of
 them valid or almost valid, mixed with steps that corrupt the transport.
@@ -81,10 +81,10 @@ def attacks(
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
         conversations: Recorded conversations from `fuzzing.conversations`. If given, half of the sequences
             start by replaying the beginning of a conversation.
-        damage: Whether to attack the transport too. With False, requests can still be invalid, but they are
+        damage: Whether to attack the transport too. If False, requests can still be invalid, but they are
             sent the way libqb sends them. Use False for a server that is built on libqb.
-        exclude: Requests whose ids must never be sent, such as a shutdown request. cfg's `killnode` and
-            `tryshutdown` are always excluded.
+        exclude: Requests that must never be sent, such as a shutdown request. They are matched by message id.
+            cfg's `killnode` and `tryshutdown` are always excluded.
 
     Raises:
         ValueError: If a service is unknown, `conversations` is empty, or an excluded message is not a
@@ -134,7 +134,10 @@ def raw_id(data: bytes) -> int:
 
 
 def describe(message: Frame | AlmostValid | bytes) -> str:
-    """Return the `about` text of a `Send`. The fuzzer's known.json stores these, so they must not change."""
+    """Describe a message, for the `about` field of a `Send` step.
+
+    The fuzzer stores these descriptions in known.json, so their wording must not change.
+    """
     match message:
         case Frame():
             return f"{message.service} {message.message}"
@@ -147,7 +150,9 @@ def _request_ids(services: list[ServiceMessages], requests: Collection[Layout]) 
     owners = {layout: service.name for service, layout in layouts(services=services, kinds=[Kind.REQUEST])}
     for request in requests:
         if request not in owners:
-            raise ValueError(f"exclude must contain requests of the given services, got {request!r}")
+            raise ValueError(
+                f"exclude may only contain requests that belong to the given services, got {request!r}"
+            )
     return {(owners[request], request.id) for request in requests}
 
 
@@ -208,7 +213,10 @@ def _joined(
 
 
 def _on_open_connections(steps: list[Step]) -> list[Step]:
-    """Redirect steps that use an unopened connection to the first connection, so that they have an effect."""
+    """If a step refers to a connection that was never opened, make it use the first connection instead.
+
+    Otherwise, the step would have no effect.
+    """
     opened: list[int] = []
     result: list[Step] = []
     for step in steps:

@@ -25,7 +25,7 @@ from .messages import Frame, frames_of, layouts, one_layout
 from .rings import MESSAGE_SIZES
 
 STATES: Final = 1000
-"""The default number of variants in a burst."""
+"""How many corrupted variants of a message or ring a burst contains by default."""
 
 _BOUNDARY_VALUES: Final = (
     0, 1, 2, 3, 4, 7, 8, 15, 16, 23, 24, 31, 32, 255, 256, 4095, 4096, 8191, 8192, 0xFFFF, 0x10000,
@@ -64,9 +64,10 @@ class RingBurst:
     count: int = STATES
 
     def variants(self, words: int) -> Iterator[tuple[tuple[str, int, int], ...]]:
-        """Yield the changes that make up each variant, as `(part, word index, value)` tuples.
+        """Yield each variant as a tuple of changes to apply to the original ring.
 
-        The part is "header" (libqb's `qb_ringbuffer_shared_s`), "data" or "semaphore".
+        Each change is a `(part, word index, value)` tuple, where `part` is "header" (libqb's
+        `qb_ringbuffer_shared_s`), "data" or "semaphore".
 
         Args:
             words: The length of the ring, in words.
@@ -111,9 +112,9 @@ def _ring_corruption(rng: random.Random, words: int) -> tuple[str, int, int]:
         value = _random_word(rng)
 
     if part == "header":
-        index = rng.randrange(3)  # The two pointers and the length.
+        index = rng.randrange(3)  # The header starts with the write pointer, read pointer and ring length.
     elif part == "semaphore":
-        index = 0  # The count.
+        index = 0  # The semaphore's first word is the number of queued messages.
     elif rng.random() < 0.8:
         index = rng.randrange(8)
     else:
@@ -134,7 +135,7 @@ def frame_bursts() -> st.SearchStrategy[FrameBurst]:
 
 
 def ring_bursts() -> st.SearchStrategy[RingBurst]:
-    """Generate bursts of corrupted rings of various sizes."""
+    """Generate `RingBurst` cases, varying the size of the ring and the messages that it contains."""
 
     def bursts_for(max_msg_size: int) -> st.SearchStrategy[RingBurst]:
         sizes = st.lists(st.integers(0, max_msg_size), max_size=3).map(tuple)

@@ -1,8 +1,8 @@
 """Strategies for valid and invalid method calls on the library's handles, across several connections.
 
 A call's arguments are the fields of its request, so we derive their strategies from the request's layout. We
-favor values that are meaningful in the small clusters that tests use. A connection is opened on first use, so
-a sequence stays valid when hypothesis removes calls from it.
+favor values that make sense in a small test cluster. A connection is opened on first use, so a sequence stays
+valid when hypothesis removes calls from it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _FAVORED_VALUES: Final[dict[str, st.SearchStrategy[Any]]] = {
     "allow": st.booleans(),
     "ring_id": st.none() | st.builds(RingId, st.integers(0, 3), st.integers(0, 40)),
 }
-"""Strategies by field name. A ring id of None stands for the current ring."""
+"""The values that we favor, keyed by field name. A ring id of None stands for the current ring."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +42,7 @@ class Call:
     """A method call on a `Votequorum` or `Quorum` handle."""
 
     connection: int
-    """The number of the connection. Each service has its own numbering."""
+    """The index of the connection to use. Connections are numbered separately for each service."""
     service: str
     """Either "votequorum" or "quorum"."""
     method: str
@@ -67,7 +67,7 @@ def calls(
     """
     requests = []
     for service, layout in layouts(services=services, kinds=[Kind.REQUEST]):
-        # A handle sends gettype by itself when it opens.
+        # A handle sends the `gettype` request automatically when it is opened.
         if not layout.since and layout.name != "gettype":
             requests.append((service, layout))
     names = select_names("method", methods, [layout.name for _, layout in requests])

@@ -1,6 +1,7 @@
 """Every name that can appear in a printed counterexample.
 
-Import only the names that you need, because `Path` would shadow `pathlib.Path`.
+Avoid `import *` in your own tests, because this module has a class named `Path` that would shadow
+`pathlib.Path`.
 """
 
 from ..cluster import ClusterConfig as ClusterConfig

@@ -1,8 +1,9 @@
 """Hypothesis strategies for cluster configurations and fault schedules.
 
 We generate arbitrary combinations of options, and discard those that corosync would reject. A schedule is a
-sequence of `Happening`s, each of which names a method of the cluster. An event does nothing if it is
-impossible in the current state. Hypothesis can therefore drop any event when it shrinks a schedule.
+sequence of events. Each event is a `Happening` object, which names a method to call on the cluster. An event
+does nothing if it is impossible in the current state, so hypothesis can drop any event when it shrinks a
+schedule.
 """
 
 from __future__ import annotations
@@ -25,12 +26,15 @@ from ..errors import Library
 from ..types import ValueType
 
 _DURATIONS: Final = [0.5, 5.0, 10.0, 30.0]
-"""How many seconds an "advance" event can last. These values span corosync's default timeouts."""
+"""The number of seconds by which an "advance" event can move the clock.
+
+Some of these durations are shorter than corosync's default timeouts, and some are longer.
+"""
 
 
 @dataclass(frozen=True)
 class Happening:
-    """An event in a cluster, described as a method call."""
+    """One event in a fault schedule, represented as a method call on the cluster."""
 
     name: str
     """The name of the method: "up", "kill", "leave", "reform", "partition", "heal" or "advance".
@@ -40,9 +44,10 @@ class Happening:
     arguments: tuple[Any, ...] = ()
 
     def happen(self, cluster: Any) -> Any:
-        """Apply the event, and return the method's result.
+        """Call the method named `self.name` on `cluster`, and return its result.
 
-        An event that is impossible, such as "reform" on a node that is down, does nothing.
+        If the event is impossible in the cluster's current state, nothing happens. For example, a node that
+        is down can't form a new ring, so a "reform" event for that node is ignored.
 
         Args:
             cluster: A `SimulatedCluster`, a `SimulatedClusterProxy`, or the `votequorum_ipc.cluster.Cluster`
@@ -111,7 +116,8 @@ def happenings(
 
     groups = st.sets(nodes).map(sorted).map(tuple)
     kinds = [
-        events(["up", "up", "kill", "leave", "reform"], nodes),  # "up" is doubled to keep nodes running.
+        # "up" is listed twice, so that the nodes don't spend most of their time down.
+        events(["up", "up", "kill", "leave", "reform"], nodes),
         events(["partition"], groups),
         events(["heal"]),
         events(["advance"], st.sampled_from(_DURATIONS)),

@@ -18,7 +18,10 @@ def is_derived(field: c.Construct) -> bool:
 
 
 def is_prefixed_array(field: c.Construct) -> bool:
-    """Return whether a field was created by `PrefixedArray`, which is a function and not a class."""
+    """Return whether a field was created by `PrefixedArray`.
+
+    We can't use `isinstance` for this, because `PrefixedArray` is a function.
+    """
     return isinstance(field, c.FocusedSeq) and [sub.name for sub in field.subcons] == ["count", "items"]
 
 

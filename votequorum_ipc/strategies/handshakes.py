@@ -44,9 +44,9 @@ class Path(enum.Enum):
     LINK = "link"
     PIPE = "pipe"
     SHORT = "short"
-    """A file that is too short."""
+    """A file that is smaller than the client expects."""
     LONG = "long"
-    """A file that is too long."""
+    """A file that is larger than the client expects."""
 
     __repr__ = enum.Enum.__str__
 
@@ -55,7 +55,7 @@ class Act(enum.Enum):
     """How a server handles one request."""
 
     ANSWER = "answer"
-    """Respond with success, and zeros in all other fields. This is the default."""
+    """Send a success response in which all other fields are zero. This is the default."""
     LATE = "late"
     """Delay the response until the next request arrives."""
     NEVER = "never"
@@ -73,7 +73,7 @@ class Act(enum.Enum):
     FLOW_CONTROL = "flow control"
     """Set flow control to level 2, then respond."""
     ANSWER_LAST = "answer last"
-    """Respond, and make the next request fail with a disconnect. Queued events can still be read."""
+    """Respond, then stop accepting requests, so that the next call fails. Queued events can still be read."""
 
     __repr__ = enum.Enum.__str__
 
@@ -87,9 +87,10 @@ class Say(Printed):
 
 @dataclass(frozen=True)
 class Reply(Printed):
-    """Respond with this message to the first request that expects its type.
+    """Send this message in response to the first request that expects a response of this type.
 
-    Other requests skip this action, so the client never receives a response that is too large for its buffer.
+    Until such a request arrives, the server holds this action back and uses the later actions instead. This
+    ensures that the client never receives a response that is too large for its buffer.
     """
 
     message: Frame | AlmostValid
@@ -115,13 +116,13 @@ Action = Act | Say | Reply | SendEvent | Damage
 
 @dataclass(frozen=True)
 class ServerScript(Printed):
-    """The ways in which a server differs from a correct one."""
+    """Describes how a hostile server deviates from the protocol."""
 
     transport: TransportName = "shm"
     response: Frame | AlmostValid | bytes | None = None
-    """The response to the connection request, or None for the correct one."""
+    """The response to the connection request, or None to send a valid response."""
     paths: tuple[Path, Path, Path] = (Path.GOOD, Path.GOOD, Path.GOOD)
-    """What the three paths in the connection response refer to, in the order request, response, event."""
+    """The kind of file that the connection response names for the request, response and event channels."""
     cut: int | None = None
     """Disconnect after sending this many bytes of the connection response. None sends all of it."""
     actions: tuple[Action, ...] = ()
@@ -140,13 +141,14 @@ def server_scripts(
     """Generate hostile servers, for `fuzzing.check_client` or `fuzzing.hostile_server`.
 
     Args:
-        transport: "shm" or "socket". By default, both.
+        transport: "shm" or "socket". By default, scripts are generated for both transports.
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
-        messages: The responses and events that the client handles, such as "getinfo response". Listing them
-            finds bugs sooner. If no response is listed, all responses are used; likewise for events.
-        damage: Whether to attack the transport too. With False, messages can still be invalid, but shared
+        messages: The responses and events that the client handles, such as "getinfo response". If you list
+            them, the fuzzer finds bugs faster. If you don't list any responses, all responses are used. The
+            same goes for events.
+        damage: Whether to attack the transport too. If False, messages can still be invalid, but shared
             memory stays intact and each response has the expected type and length. Use False for a client
-            that is built on libqb, which would otherwise crash inside libqb.
+            that is built on libqb, because it would otherwise crash inside libqb.
 
     Raises:
         ValueError: If the transport, a service or a message is unknown.
@@ -200,7 +202,10 @@ def _refusals(errors: st.SearchStrategy[int]) -> st.SearchStrategy[Frame]:
 def _responses_and_events(
     services: list[ServiceMessages], messages: Collection[str]
 ) -> tuple[st.SearchStrategy[Frame] | None, st.SearchStrategy[Frame] | None]:
-    """Return strategies for the selected responses and events, or None if the services declare none."""
+    """Return one strategy for the selected responses, and one for the selected events.
+
+    Either strategy is None if the services have no messages of that kind.
+    """
     responses = layouts(services=services, kinds=[Kind.RESPONSE])
     events = layouts(services=services, kinds=[Kind.EVENT])
     names = select_names("message", messages or None, [str(layout) for _, layout in responses + events])
@@ -236,8 +241,9 @@ def _intact_actions(
 
 
 def _keeps_length(message: AlmostValid) -> bool:
-    # With the socket transport, libqb writes a long response past the end of the client's buffer. A short one
-    # leaves the rest of the buffer uninitialized, so the same case would give different results.
+    # With the socket transport, libqb writes an oversized response past the end of the client's buffer. An
+    # undersized response leaves the rest of the buffer uninitialized, so the same case could give different
+    # results each time.
     return message.lie not in (Lie.LENGTH, Lie.SIZE)
 
 

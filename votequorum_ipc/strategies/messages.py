@@ -46,7 +46,7 @@ class Frame(Printed):
     fields: dict[str, Any]
     """The arguments for the layout's `encode`."""
     declaration: ServiceMessages | None = None
-    """The service's messages, or None for one of corosync's services."""
+    """The message definitions of a custom service. This is None for corosync's built-in services."""
 
     def __post_init__(self) -> None:
         service: Service = self.service
@@ -87,7 +87,10 @@ class AlmostValid(Printed):
     lie: Lie
     """The kind of mutation."""
     field: str
-    """The mutated field, such as "size" or "ring_id.seq". For padding, the preceding field."""
+    """The name of the mutated field, such as "ring_id.seq".
+
+    If padding was mutated, this is the name of the field that precedes the padding.
+    """
     value: int | bytes
     """The new value. For `Lie.LENGTH`, the new length of the message."""
 
@@ -146,7 +149,7 @@ def valid(
     Args:
         services: Names of corosync's services, or `wire.ServiceMessages` objects. By default, all of
             corosync's services and the connection handshake.
-        kinds: Only generate requests, responses or events.
+        kinds: Which kinds of message to generate, such as `[Kind.REQUEST]`. By default, all kinds.
         messages: Only generate messages with these names, such as "getinfo response".
 
     Raises:
@@ -169,7 +172,7 @@ def one_layout(
     """Choose one of the pairs that `layouts` returned.
 
     Raises:
-        ValueError: If there are none.
+        ValueError: If `pairs` is empty.
     """
     if not pairs:
         raise ValueError("no message matches the given services, kinds and names")
@@ -178,7 +181,7 @@ def one_layout(
 
 
 def frames_of(service: Service, layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[Frame]:
-    """Generate valid messages for one layout. `chosen` is the same as in `fields_of`."""
+    """Generate valid messages for one layout. See `fields_of` for the meaning of `chosen`."""
     message = str(layout)
     return fields_of(layout, **chosen).map(lambda fields: Frame(service, message, fields))  # type: ignore[arg-type]
 
@@ -203,8 +206,8 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
     for site in mutation_sites(frame.layout, data):
         sites.setdefault(site.kind, []).append(site)
 
-    # Choose the kind of mutation first, and then the site. Most sites are ordinary numbers, so if we chose a
-    # site directly, the other kinds would be rare.
+    # Choose the kind of mutation first, and then the place to apply it. Most fields are plain integers, so if
+    # we chose the place first, we would rarely mutate a count, a terminator or padding.
     kinds = [kind for kind in Lie if kind in sites]
     for kind, weight in _MUTATION_WEIGHTS.items():
         if kind in sites:
@@ -228,7 +231,7 @@ def arbitrary(max_size: int = 400, *, services: Services | None = None) -> st.Se
 
     Args:
         max_size: The maximum length.
-        services: The services whose message ids appear in the headers. Takes the same values as in `valid`.
+        services: The services whose message ids appear in the headers. See `valid` for the accepted values.
     """
     bodies = st.binary(max_size=max_size - _HEADER.sizeof())
     return st.binary(max_size=max_size) | _with_header(one_layout(layouts(services=services)), bodies)

@@ -20,7 +20,7 @@ _FLOAT_CODES: Final = "efd"
 
 
 class Lie(enum.Enum):
-    """The kind of mutation in an almost valid message."""
+    """The kind of mutation that was applied to an `AlmostValid` message."""
 
     FIELD = "field"
     """A numeric field is set to a different value, which may or may not be valid."""
@@ -29,13 +29,13 @@ class Lie(enum.Enum):
     LENGTH = "length"
     """The message is truncated or extended, and `size` matches the new length."""
     COUNT = "count"
-    """A count differs from the number of items that follow."""
+    """A count field doesn't match the number of items that follow."""
     ID = "id"
     """The header's `id` is replaced."""
     TERMINATOR = "terminator"
     """A string has no NUL terminator, or its length field is larger than its buffer."""
     PADDING = "padding"
-    """Padding is not zero. This does not change the meaning of the message."""
+    """The padding contains nonzero bytes. This does not change the meaning of the message."""
 
     __repr__ = enum.Enum.__str__
 
@@ -44,12 +44,12 @@ class Site(NamedTuple):
     """A range of bytes that can be mutated: `data[start : start + size]`."""
 
     name: str
-    """The field, such as "ring_id.seq". Padding has the name of the preceding field."""
+    """The name of the field, such as "ring_id.seq". Padding is named after the field that precedes it."""
     kind: Lie
     start: int
     size: int
     format: str = ""
-    """The `struct` format if the bytes are an integer."""
+    """The `struct` format string if these bytes hold an integer, or "" if they don't."""
 
 
 def mutation_sites(layout: Layout, data: bytes) -> Iterator[Site]:
@@ -91,7 +91,7 @@ def _sites_of(piece: Piece, *, is_count: bool) -> Iterator[Site]:
 
 
 def _underlying_number(field: c.Construct) -> c.FormatField | None:
-    """Return the numeric field type that stores an enum, flag, constant, count or adapter."""
+    """Unwrap a field such as an enum, flag or count, and return its numeric type, or None if it has none."""
     while isinstance(field, c.Adapter | c.Const | c.Default | c.Rebuild | CountOf):
         field = unnamed(field.subcon)
     if field is c.Flag:

@@ -32,7 +32,10 @@ class Printed:
 
 
 class Encoded(bytes):
-    """The bytes of a message, printed as `bytes(message)` so that its fields are readable."""
+    """An encoded message that remembers the message object it came from.
+
+    hypothesis prints it as `bytes(Frame(...))`, so a failure report shows the fields instead of raw bytes.
+    """
 
     message: SupportsBytes
 
@@ -62,7 +65,7 @@ class _Source(str):
 
 def _abbreviate(value: Any) -> Any:
     if isinstance(value, ServiceMessages):
-        # Assume that the test keeps the declaration in a variable that is named after the service.
+        # Assume that the test stores the `ServiceMessages` object in a variable named after the service.
         return _Source(re.sub(r"\W", "_", value.name))
     if type(value) in (str, bytes):
         return _Source(_run_length_repr(value))

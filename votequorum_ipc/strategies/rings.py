@@ -1,8 +1,8 @@
-"""Strategies for ring buffer operations, and for corruption of a ring or control block.
+"""Strategies that generate ring buffer operations, and ways to corrupt a ring or a control block.
 
-A ring treats messages as opaque, so a write is described by just a size and a fill byte. Every word in a
-message is different, so we can detect data that ends up in the wrong place. We favor sizes that are close to
-the word size or the ring size.
+A ring doesn't interpret its messages, so we describe a message by just its size and a one-byte tag, `fill`.
+The content is derived from the tag so that no two words of a message are equal. This lets us detect data that
+ends up in the wrong place. We favor sizes that are close to the word size or the ring size.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Write:
 
     @property
     def data(self) -> bytes:
-        """The message. Each word contains `fill` and its own index."""
+        """The message. Each word has `fill` in its top byte, and the word's index in the lower bytes."""
         count = math.ceil(self.size / 4)
         words = [(self.fill << 24 | index).to_bytes(4, "little") for index in range(count)]
         return b"".join(words)[: self.size]
@@ -76,7 +76,7 @@ class RingLie:
     """
 
     part: str
-    """One of "header", "data" and "length"."""
+    """What to corrupt: "header", "data" or "length"."""
     where: str | int
     value: int
 
@@ -121,14 +121,17 @@ def ring_steps(max_msg_size: int, max_steps: int) -> st.SearchStrategy[tuple[Rin
 
 
 def ring_scripts(most_steps: int = 40) -> st.SearchStrategy[RingScript]:
-    """Generate scripts of up to `most_steps` operations that don't corrupt the ring."""
+    """Generate scripts of up to `most_steps` operations on an intact ring."""
     return st.sampled_from(MESSAGE_SIZES).flatmap(
         lambda size: st.builds(RingScript, st.just(size), _starts, ring_steps(size, most_steps))
     )
 
 
 def damaged_ring_scripts(most_steps: int = 10) -> st.SearchStrategy[RingScript]:
-    """Generate scripts that corrupt the ring, with up to `most_steps` operations before and after that."""
+    """Generate scripts that use a ring, corrupt it, and then keep using it.
+
+    Each script has up to `most_steps` operations before the corruption, and up to `most_steps` more after it.
+    """
     return st.sampled_from(MESSAGE_SIZES).flatmap(
         lambda size: st.builds(
             RingScript,
@@ -155,7 +158,7 @@ def ring_lies(words: int = 3072) -> st.SearchStrategy[RingLie]:
 
 
 def ring_cuts() -> st.SearchStrategy[RingLie]:
-    """Generate corruptions that truncate or extend a ring's files, or the control block's single file."""
+    """Generate changes to the size of a ring's files, or of the file that holds the control block."""
     return st.builds(
         RingLie,
         st.just("length"),
@@ -165,7 +168,7 @@ def ring_cuts() -> st.SearchStrategy[RingLie]:
 
 
 def control_lies() -> st.SearchStrategy[ControlLie]:
-    """Generate corruptions of the socket transport's control block."""
+    """Generate ways to corrupt the socket transport's control block."""
     return st.builds(
         ControlLie, st.sampled_from(_CONTROL_WAYS), st.sampled_from(_CONTROL_WORDS), integers("l")
     )

@@ -9,7 +9,7 @@ from typing import Any
 from ..wire import SERVICES, ServiceMessages, service_messages
 
 Service = str | ServiceMessages
-"""The name of one of corosync's services, or the declaration of any service."""
+"""Either the name of one of corosync's services, or a `ServiceMessages` object that describes a service."""
 
 Services = Collection[Service] | Service
 """One service or several."""

@@ -1,4 +1,4 @@
-"""hypothesis settings for tests that start a process for each case."""
+"""Hypothesis settings for tests that start a process for each case."""
 
 from __future__ import annotations
 

@@ -17,7 +17,11 @@ HONEST_SIZE: Final = 8192
 """The `max_msg_size` that a well-behaved client requests. It is the smallest size that corosync grants."""
 
 WAYS: Final = ("request", "response", "event")
-"""The three channels of a connection. Each has a ring, or a pair of counters in the control block."""
+"""The three channels of a connection.
+
+With the shared memory transport, each channel has its own ring. With the socket transport, each channel has a
+pair of counters in the control block.
+"""
 
 
 @dataclass(frozen=True)
@@ -49,9 +53,11 @@ class Handshake(Printed):
 class Send(Printed):
     """Send arbitrary bytes as a request.
 
-    With shared memory, this writes `data` to the ring, overwrites the chunk's size with `chunk_size` if that
-    is not None, posts the semaphore `posts` times, and sends `bells` notification bytes on the setup socket.
-    With sockets, it adds `posts` to the message count and sends one datagram.
+    With the shared memory transport, this writes `data` to the ring. If `chunk_size` is not None, it replaces
+    the size in the chunk's header. `posts` is the number of times to post the semaphore, and `bells` is the
+    number of notification bytes to send on the setup socket. A well-behaved client uses 1 for both.
+
+    With the socket transport, this adds `posts` to the message count and sends one datagram.
     """
 
     connection: int

@@ -37,7 +37,10 @@ MAX_ITEMS: Final = 40
 
 _MAX_STRING_BYTES: Final = 300
 _MAX_PREFIXED_STRING_BYTES: Final = 126
-"""Small enough for any length prefix, even a signed byte that includes itself in the length."""
+"""The maximum length to generate for a length-prefixed string.
+
+This must fit in any kind of prefix. The worst case is a signed byte whose value includes the prefix itself.
+"""
 
 _TRANSPARENT: Final = (c.Aligned, c.Default, c.Hex, c.Padded, c.Prefixed, c.Restreamed, c.Transformed)
 """Wrappers that take the same values as the construct that they wrap."""
@@ -96,7 +99,7 @@ def values_of(bare: c.Construct) -> st.SearchStrategy[Any]:
         bare: The field's construct.
 
     Raises:
-        TypeError: For any other type, unless it was passed to `register_strategy`.
+        TypeError: If the field has any other type, and you haven't called `register_strategy` for it.
     """
     return _values(bare, bare.name or "the field")
 
@@ -135,7 +138,10 @@ def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]
 
 
 def as_tuples(lists: st.SearchStrategy[list[Any]]) -> st.SearchStrategy[tuple[Any, ...]]:
-    """Convert lists to tuples. With `map(tuple)`, hypothesis would print each result on a single line."""
+    """Turn a strategy for lists into a strategy for tuples.
+
+    We avoid the obvious `lists.map(tuple)`, because hypothesis would then print the whole tuple on one line.
+    """
     return lists.flatmap(lambda items: st.just(tuple(items)))
 
 
@@ -310,7 +316,7 @@ def _any_length(field: c.Construct, path: str) -> st.SearchStrategy[Any]:
 def _fixed_lists(items: st.SearchStrategy[Any], count: int) -> st.SearchStrategy[list[Any]]:
     if count <= MAX_ITEMS:
         return st.lists(items, min_size=count, max_size=count)
-    # hypothesis limits the amount of data in a case, so fill a long array by repetition.
+    # hypothesis limits the amount of data in a case, so we fill long arrays by repeating a short list.
     return st.lists(items, min_size=1, max_size=MAX_ITEMS).map(lambda pattern: (pattern * count)[:count])
 
 
