@@ -1,6 +1,7 @@
-"""Run the cases that `votequorum_ipc.strategies` generates against a libqb server or client in any language.
+"""Fuzz a libqb server or client with test cases from `votequorum_ipc.strategies`.
 
-`check_server` and `check_client` test one case from start to finish. To write your own check, use these:
+The program under test can be written in any language. `check_server` and `check_client` run one case from
+start to finish. If you want to write your own check, use these building blocks:
 
 - `serving` starts and stops a server process, and `attack` sends it a sequence of steps.
 - `hostile_server` runs a server that follows a script.

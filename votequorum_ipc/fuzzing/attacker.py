@@ -40,12 +40,15 @@ _EXIT_TIMEOUT: Final = 1.0
 
 
 class Attacker:
-    """Performs steps against one server, and keeps their connections open until `close` is called.
+    """Performs steps against one server.
+
+    If the steps leave any connections open, those stay open until you call `close`.
 
     Args:
-        address: The server's address, as in `ipc.connect`. None means the corosync in this network namespace.
+        address: The server's address, as in `ipc.connect`. If None, attack the corosync daemon in the
+            current network namespace.
         before_truncate: Called before a file that the server has mapped is truncated.
-        step_timeout: Seconds to wait for the server to process each step. With None, steps are performed
+        step_timeout: Seconds to wait for the server to process each step. If None, steps are performed
             without waiting, so they race with the server.
     """
 
@@ -85,8 +88,8 @@ class Attacker:
     def synchronize(self, service: str, connection: RawConnection | None = None) -> None:
         """Wait until the server has processed the previous step. Does nothing if `step_timeout` is None.
 
-        We can't wait for a response, because the server doesn't respond to invalid requests or disconnects.
-        Instead, we wait until it has read the request, and then until its event loop has run again.
+        We can't wait for a response, because an invalid request or a disconnect doesn't get one. Instead, we
+        wait until the server has read the request, and then until its event loop has run again.
         """
         if self._step_timeout is None:
             return
@@ -105,9 +108,10 @@ class Attacker:
             pass  # The server has exited.
 
     def _wait_for_event_loop(self, service: str) -> None:
-        """Connect without a handshake, and wait for the server to close the socket.
+        """Wait until the server's event loop has run.
 
-        libqb handles this by itself, so the application sees no additional client.
+        We connect, shut down our end without sending a handshake, and wait for the server to close the
+        socket. libqb does that internally, so the application never sees this connection.
         """
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
             sock.settimeout(self._step_timeout)
@@ -162,10 +166,13 @@ class Attacker:
 def is_served(
     address: str | None = None, service: str = "votequorum", timeout: float = 5.0, probe: bytes | None = None
 ) -> None:
-    """Connect as a well-behaved client and send a probe; see `attack`.
+    """Check that the server still works, by connecting as a well-behaved client and sending a request.
+
+    See `attack` for the meaning of `probe`.
 
     Raises:
-        CsError: If the server does not respond successfully within `timeout` seconds.
+        CsError: If the server refuses the connection, fails the default probe, or doesn't respond within
+            `timeout` seconds.
     """
     run_blocking(_send_probe(address, service, probe), timeout)
 
@@ -202,12 +209,17 @@ def attack(
         probe: A request for the other client to send. Any response counts as success. By default, the client
             sends a read-only query if the service is one of corosync's. For any other service, it only
             completes the handshake.
-        synchronize: Wait for the server to process each step before the next one, so that the same steps
-            give the same verdict. This opens and closes an empty connection after each step. Pass False to
-            look for race conditions.
+        synchronize: If True, wait for the server to process each step before performing the next step, so
+            that the same steps always give the same result. To find out when the server is done, we briefly
+            open an extra connection after each step. Pass False to look for race conditions.
 
     Returns:
-        "served", "not answered", "alone: nothing listens any more", or "refused: " followed by the reason.
+        A string that describes what happened to the other client:
+
+        - "served" if the server responded.
+        - "not answered" if the client timed out.
+        - "alone: nothing listens any more" if the server is no longer listening.
+        - "refused: " followed by the reason, if there was any other error.
     """
     service = next((step.service for step in steps if isinstance(step, Connect)), "votequorum")
     attacker = Attacker(address, step_timeout=patience if synchronize else None)

@@ -83,8 +83,8 @@ class Caller:
     def _resolve_ring_id(self, generated: RingId | None) -> RingId:
         if generated is None:
             return self.ring_id()
-        # The two servers have different ring ids, so a generated id could be current on only one of them.
-        # Set the top bit to make sure that it matches neither.
+        # The two servers have different ring ids, so a generated id might happen to match one server's ring
+        # but not the other's. Set the top bit to make sure that it matches neither.
         return generated._replace(seq=generated.seq | 1 << 63)
 
     def ring_id(self) -> RingId:

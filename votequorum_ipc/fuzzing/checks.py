@@ -18,7 +18,8 @@ from .processes import describe_exit, output_excerpt
 from .server import running_server
 
 # isort: split
-# This comes last, so that `strategies` reports a missing hypothesis with the name of the extra.
+# Keep this import last. If hypothesis isn't installed, we want the import from `strategies` to fail first,
+# because its error message explains what to install.
 from hypothesis import currently_in_test_context
 
 _UBSAN_SUPPRESSIONS: Final = Path(__file__).with_name("ubsan.supp")
@@ -49,7 +50,7 @@ def check_server(
     probe: bytes | None = None,
     timeout: float = 5.0,
 ) -> None:
-    """Start a server, perform the steps, and check that it still serves another client.
+    """Start a server, attack it with the given steps, and check that it can still serve other clients.
 
     Sanitizers are configured to abort on the first error. `ASAN_OPTIONS` and `UBSAN_OPTIONS` override this.
 
@@ -62,8 +63,8 @@ def check_server(
 
     Raises:
         ProgramFailed: If the server crashed, hung or refused the other client.
-        RuntimeError: If the address is already in use, or the server exits before it listens.
-        TimeoutError: If the server does not listen for every service that the steps connect to.
+        RuntimeError: If the address is already in use, or the server exits before it starts listening.
+        TimeoutError: If the steps connect to a service that the server never starts listening for.
     """
     __tracebackhide__ = True
     services = sorted({step.service for step in steps if isinstance(step, Connect)})
@@ -97,15 +98,15 @@ def check_client(
     Args:
         command: The client program and its arguments. The client must exit by itself.
         script: A case from `strategies.server_scripts`.
-        address: Where the server listens. The default is where libqb clients connect, so corosync must not
-            be running in the same network namespace.
+        address: Where the server listens. The default is libqb's standard address, which only works if
+            corosync isn't running in the same network namespace.
         exit_codes: The exit statuses that count as normal.
         timeout: Seconds after which the client counts as hung. libqb takes two seconds to notice each
             disconnect that happens during a call.
 
     Raises:
-        ProgramFailed: If the client crashed, hung or exited with another status.
-        RuntimeError: If the client never connected, so that nothing was tested.
+        ProgramFailed: If the client crashed, hung, or exited with a status that is not in `exit_codes`.
+        RuntimeError: If the client never connected, which means that nothing was tested.
         OSError: If the address is already in use.
     """
     __tracebackhide__ = True
@@ -149,10 +150,11 @@ def _environment(command: Command, case: object) -> dict[str, str]:
 
 
 def _is_shrinking(command: Command, case: object) -> bool:
-    """Return whether hypothesis is only trying this case while shrinking, and so won't print its failure.
+    """Return whether this run is an intermediate attempt at shrinking a failure.
 
-    Once it has finished shrinking, hypothesis runs the final case again and reports that run. So if the
-    command has failed before, but not on this case, we know that this run won't be reported.
+    hypothesis doesn't print the failures of these attempts. When it has finished shrinking, it runs the final
+    case again and reports that run. So if the command has failed before, but never on this case, we know that
+    this run won't be reported.
     """
     failed = _failed_cases.get(repr(command))
     if not failed or not currently_in_test_context():

@@ -20,7 +20,7 @@ from ..strategies.services import Service, service_names
 from .processes import describe_exit, is_busy, output_excerpt, process_state
 
 START_TIMEOUT: Final = 10.0
-"""Seconds to wait for a server to listen."""
+"""How long to wait for a server to start listening, in seconds."""
 
 STOP_TIMEOUT: Final = 1.0
 """Seconds between SIGTERM and SIGKILL."""
@@ -43,9 +43,11 @@ def serving(
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Run a server process for the duration of a `with` block.
 
-    The block starts when the server is listening. If the block raises an exception, an excerpt of the
-    server's output is added to it as a note. Afterwards the server gets SIGTERM, and SIGKILL one second
-    later. Connection files that it left in /dev/shm are removed.
+    The block is entered once the server is listening. If the block raises an exception, we add an excerpt of
+    the server's output to the exception as a note.
+
+    When the block exits, we send the server SIGTERM, followed by SIGKILL if it is still running one second
+    later. We then remove any connection files that it left behind in /dev/shm.
 
     Args:
         command: The program and its arguments. A wrapper script must `exec` the server.
@@ -58,7 +60,7 @@ def serving(
         The server process.
 
     Raises:
-        RuntimeError: If the address is already in use, or the server exits before it listens.
+        RuntimeError: If the address is already in use, or the server exits before it starts listening.
         TimeoutError: If the server is not listening after 10 seconds.
     """
     names = None
@@ -93,7 +95,7 @@ def serving(
 
 
 def services_at(address: str) -> list[str]:
-    """Return which of corosync's services are listening at an address, without connecting to them."""
+    """Return the names of the corosync services that are listening at `address`, without connecting."""
     return _services_among(_listening(), address, KNOWN_SERVICES)
 
 
@@ -115,7 +117,7 @@ def _is_ready(
     if _services_among(sockets, address, KNOWN_SERVICES):
         return True
     # The server may provide services whose names we don't know. Accept any new socket that matches the
-    # address, but wait until the server is idle, because by then it has opened all its sockets.
+    # address. The server may have more sockets to open, so also wait for it to go idle.
     pattern = re.compile(".+".join(re.escape(part) for part in address.split("{service}")))
     has_new_socket = any(pattern.fullmatch(name) for name in sockets - sockets_before)
     return has_new_socket and not is_busy(process.pid)
@@ -138,7 +140,8 @@ def _remove_connection_files(server_pid: int, files_before: set[Path]) -> None:
         if match is None:
             continue
         owner = int(match["server"])
-        # If the command forked, we don't know the server's pid, so also match directories by the client's.
+        # If the command forked, we don't know the server's pid. A directory therefore also counts as ours if
+        # this process was the client.
         is_ours = owner == server_pid or int(match["client"]) == os.getpid()
         if is_ours and process_state(owner) in (None, "Z"):
             shutil.rmtree(path, ignore_errors=True)

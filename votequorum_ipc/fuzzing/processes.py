@@ -13,10 +13,13 @@ _HEAD_LINES: Final = 6
 _TAIL_LINES: Final = 8
 _MAX_LINE_LENGTH: Final = 160
 _MAX_READ_BYTES: Final = 1 << 16
-"""Number of bytes to read from each end of a program's output."""
+"""We read at most this many bytes from the beginning of a program's output, and as many from the end."""
 
 _SHADOW_DUMP: Final = "Shadow bytes around the buggy address:"
-"""Starts the last 35 or so lines of an AddressSanitizer report. We drop them to keep the excerpt useful."""
+"""The heading of the shadow memory dump at the end of an AddressSanitizer report.
+
+The dump is about 35 lines long and would crowd out the useful lines, so we omit it from the excerpt.
+"""
 
 
 def process_state(pid: int) -> str | None:

@@ -47,7 +47,7 @@ class SharedFiles:
         """Overwrite one word of a ring, or of the socket transport's control block, if that word exists.
 
         Args:
-            way: "request", "response" or "event".
+            way: The channel to corrupt: "request", "response" or "event".
             where: The name of a header field, or the index of a data word.
             value: The new value, truncated to 32 bits.
         """
@@ -127,7 +127,7 @@ class RawConnection:
         self.bell(bells)
 
     def post(self, way: str, times: int) -> None:
-        """Add `times` to the number of queued messages."""
+        """Increase a channel's count of queued messages by `times`, without writing a message."""
         with contextlib.suppress(CsError):
             if self._rings:
                 self._rings[way].publish(times)
@@ -141,9 +141,10 @@ class RawConnection:
             self._socket.send(bytes(times))
 
     def has_unread_requests(self) -> bool:
-        """Return whether the server has yet to read a datagram, or the notification byte of a request.
+        """Return whether we have sent a datagram or a notification byte that the server hasn't read yet.
 
-        If the connection is damaged, always return False, because the server may never read from it again.
+        If `is_damaged` is set, this always returns False, because the server may have stopped reading from
+        the connection.
         """
         if self.is_damaged:
             return False

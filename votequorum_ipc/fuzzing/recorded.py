@@ -1,4 +1,4 @@
-"""Convert recordings to steps, so that generated attacks can start like a real program."""
+"""Convert recordings to steps, so that a generated attack can begin with the requests of a real program."""
 
 from __future__ import annotations
 

@@ -41,10 +41,14 @@ from .processes import is_busy
 from .raw import SharedFiles
 
 IDLE_TIMEOUT: Final = 0.1
-"""Seconds after which `hostile_server` disconnects a client that is blocked and sends nothing."""
+"""`hostile_server` disconnects a client that has been idle for this many seconds."""
 
 _MAX_IDLE_CHECKS: Final = 30
-"""How many idle timeouts to allow while the client is still busy, so that system load can't fail a test."""
+"""The maximum number of times that we wait for `IDLE_TIMEOUT` before disconnecting a client.
+
+If the timeout expires while the client process is running or waiting for a CPU, we wait again. Otherwise, a
+heavily loaded machine could make a test fail.
+"""
 
 _FLOOD_SIZE: Final = 400
 
@@ -52,7 +56,10 @@ _BARE_RESPONSE: Final = REFUSAL.encode(error=CS_OK)
 """A successful response that consists of only a header, with id 0."""
 
 _DEFAULT_ERRORS: Final[dict[Layout, int]] = {cmap.GET_RESPONSE: CsErrorCode.NOT_EXIST}
-"""Errors to send where an all-zero success response would be invalid. In cmap, 0 is not a valid type."""
+"""Responses that report an error by default, because they would be invalid if all their fields were zero.
+
+For example, a successful response to cmap's `get` must include the value's type, and there is no type 0.
+"""
 
 _server_numbers = itertools.count(1)
 
@@ -70,10 +77,11 @@ class RunningServer:
 def hostile_server(
     script: ServerScript, address: str | None = None, *, services: Services | None = None
 ) -> Iterator[str]:
-    """Run a server that follows a script, in a thread, for the duration of a `with` block.
+    """Run a scripted server in a background thread for the duration of a `with` block.
 
-    If a client is blocked and sends nothing for 0.1 seconds, the server disconnects it, as a stopping
-    corosync would. A client that is waiting for a response or an event must notice the disconnect.
+    If a client process sits idle for 0.1 seconds without sending anything, the server disconnects it, just as
+    corosync would when shutting down. A client that is waiting for a response or an event must notice the
+    disconnect.
 
     Args:
         script: A case from `strategies.server_scripts`.
@@ -139,7 +147,7 @@ async def _serve(
     listeners: dict[ServiceMessages, socket.socket],
     stop: socket.socket,
 ) -> None:
-    """Serve all clients until the peer of `stop` is closed."""
+    """Serve all clients until the other end of the `stop` socket is closed."""
 
     async def accept(service: ServiceMessages, listener: socket.socket) -> None:
         while True:
@@ -156,7 +164,11 @@ async def _serve(
 
 
 def _response_layout(service: ServiceMessages, request: Layout) -> Layout | None:
-    """Find the response to a request. Try the request's name first, then "status", then the request's id."""
+    """Return the layout of the response that a request expects, or None if there is no match.
+
+    We prefer a response with the same name as the request. Failing that, we use the service's generic
+    response, which is named "status", or a response with the same id as the request.
+    """
     responses = [layout for layout in service.layouts if layout.kind is Kind.RESPONSE]
     by_name = {layout.name: layout for layout in responses}
     by_id = {layout.id: layout for layout in responses}
