@@ -1,10 +1,11 @@
-"""The fuzzer that runs from a checkout, as `python -m fuzz`. Start with README.md.
+"""A fuzzer for this library and for corosync. Run `python -m fuzz` in a source checkout; see README.md.
 
-- `target` defines what a target is, and `targets/` contains them.
-- `runner` runs a target for a given time, and `failures` stores and replays what it finds.
-- `findings/` has the bugs found in corosync, with reproducers. `reproduce` is their `main` function.
+- `target` defines what a target is, and `targets/` contains the built-in targets.
+- `runner` runs a target for a given time, and `failures` stores and replays the failing cases.
+- `findings/` has a script that reproduces each bug found in corosync.
+- `reproduce` implements the command line that those scripts share.
 - `campaigns` and `planted/` check that the fuzzer can still find known bugs.
 
-The hostile clients and servers are in `votequorum_ipc.fuzzing`. Reproducers need only the library, without
-hypothesis or click.
+The hostile clients and servers are in `votequorum_ipc.fuzzing`. The reproducers depend only on
+`votequorum_ipc`, so you can run them without installing hypothesis or click.
 """

@@ -33,7 +33,7 @@ INTERRUPTED: Final = 130
 """128 + SIGINT, as in a shell."""
 
 _WARNING: Final = """\
-attacking the daemon at {}: clients send it invalid messages, corrupt shared memory and disconnect
+attacking the daemon at {}: the fuzzer will send invalid messages, corrupt shared memory and disconnect
 abruptly. This can crash or hang the daemon, and every program that depends on it."""
 
 _REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
@@ -44,7 +44,7 @@ _REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
 @click.option(
     "--minutes",
     type=click.FloatRange(0, min_open=True),
-    help="Time limit, including start-up and shrinking. The default is 1, or no limit with --cases.",
+    help="Time limit, including start-up and shrinking. Defaults to 1 minute, or to no limit with --cases.",
 )
 @click.option("--cases", type=click.IntRange(1), help="Stop after this many cases.")
 @click.option("--seed", type=int, help="The random seed. Every run prints its seed.")
@@ -56,7 +56,8 @@ _REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
 )
 @click.option(
     "--address",
-    help="Attack the daemon at this address, such as '@mine-{service}', instead of a TARGET. It may crash.",
+    help="Instead of running a TARGET, attack the daemon at this address, such as '@mine-{service}'. "
+    "This may crash the daemon.",
 )
 @click.option("--replay", metavar="FAILURE", help="Replay the stored failure with this name.")
 @click.option("--times", type=click.IntRange(1), default=5, show_default=True, help="Number of replays.")
@@ -80,13 +81,14 @@ def command(
 ) -> None:
     """Run TARGET, which is the name of a fuzz target or a Python file. Without TARGET, list the targets.
 
-    Exit status: 0 no failures, 1 failures found, 64 usage error or missing requirement, 130 interrupted.
+    The exit status is 0 if every case passed, 1 if a case failed, 64 for a usage error or a missing
+    requirement, and 130 if the run was interrupted.
     """
     if missing := [package for package in _REQUIRED_PACKAGES if find_spec(package) is None]:
         raise click.UsageError(
             f"fuzzing needs {', '.join(missing)}; run pip install -e '.[test]' in the checkout"
         )
-    # These imports need the packages that were just checked.
+    # These modules import the required packages, so wait until we know that those are installed.
     from .guided import ATHERIS_TARGETS, atheris_command
     from .target import NoTarget, find_target, find_targets
 
@@ -212,11 +214,11 @@ def _replay(target: Target, failure: str, times: int, corpus: Path) -> None:
 def _when_saved(outcome: Replay) -> str:
     if not outcome.saved.times:
         return ""
-    return f" (when it was saved, it failed {outcome.saved})"
+    return f" (originally failed {outcome.saved})"
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command, with this project's exit status for usage errors."""
+    """Run the command. A usage error exits with status 64 instead of click's default of 2."""
     try:
         command.main(arguments, prog_name="python -m fuzz", standalone_mode=False)
     except click.UsageError as error:

@@ -28,8 +28,9 @@ CAMPAIGNS: Final = {"corosync-shm": "shm", "corosync-socket": "socket"}
 """The transport of each target."""
 
 RUNS: Final = 4
-"""The number of concurrent runs. We use several because a run that avoids one known bug can also avoid the
-inputs that trigger another. Extra runs are cheap, since they mostly wait for corosync."""
+"""The number of concurrent runs. One run isn't enough: once it starts avoiding a bug that it has found, it
+may also skip the inputs that trigger a different bug. Extra runs are cheap, since they spend most of their
+time waiting for corosync."""
 
 
 def find_again(name: str, minutes: float, seed: int) -> set[str]:
@@ -71,13 +72,13 @@ def _run(name: str, minutes: float, seed: int) -> Iterator[Connection]:
         try:
             yield receiver
         finally:
-            # The child's daemons exit when it does.
+            # The daemons that the child started exit along with it.
             process.terminate()
             process.join()
 
 
 def _report_failures(name: str, minutes: float, seed: int, directory: str, pipe: Connection) -> None:
-    """Run a target in `directory`. For each failure, send the names of the findings that it resembles."""
+    """Run a target in `directory`. For each failure, send the names of the matching known bugs to `pipe`."""
     tempfile.tempdir = directory
     reported: set[str] = set()
 

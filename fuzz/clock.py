@@ -19,7 +19,7 @@ GRACE: Final = 1.0
 """Seconds between the deadline and the alarm."""
 
 CASE_TIMEOUT: Final = 60.0
-"""Seconds after which a case fails as hung."""
+"""If a case runs for longer than this many seconds, we assume that it has hung and count it as a failure."""
 
 
 class Hangs(AssertionError):
@@ -58,7 +58,7 @@ class Deadline:
 
     @contextlib.contextmanager
     def case(self, seconds: float) -> Iterator[None]:
-        """Raise `Hangs` inside the block after `seconds`. This must be nested in `enforced`."""
+        """Raise `Hangs` if the block takes longer than `seconds`. Only use this inside `enforced()`."""
         self._case_seconds = seconds
         self._case_until = time.monotonic() + seconds
         self._arm()

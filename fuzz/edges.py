@@ -37,7 +37,7 @@ class Edges:
         self._seen = 0
 
     def take(self) -> int:
-        """Return the number of edges that are new since the last call."""
+        """Return the number of new edges that the daemons have reached since the previous call."""
         taken = int.from_bytes(self._map, "little")
         new = (taken & ~self._seen).bit_count()
         self._seen |= taken
@@ -66,7 +66,11 @@ def edges_of_daemons() -> Iterator[Edges]:
 
 
 class Guide:
-    """Saves the inputs that reach new edges in `directory`, and mutates them to create new inputs."""
+    """Chooses the inputs for a guided run.
+
+    Whenever an input reaches a new edge, we save it in `directory`. Most new inputs are mutations of saved
+    inputs.
+    """
 
     def __init__(self, edges: Edges, directory: Path, seed: int) -> None:
         self._edges = edges
@@ -77,7 +81,10 @@ class Guide:
         self._stored: list[bytes] = []
 
     def step(self, try_out: Callable[[bytes], bytes | None]) -> None:
-        """Run one input. `try_out` is hypothesis's `fuzz_one_input`, which raises if the case fails."""
+        """Run the test on the next input, and save the input if it reaches a new edge.
+
+        `try_out` is hypothesis's `fuzz_one_input`. If the test fails, its exception propagates.
+        """
         self._edges.take()
         choices = try_out(self._next())
         if choices is not None and self._edges.take():
@@ -92,7 +99,7 @@ class Guide:
             return self._random.randbytes(self._random.randrange(16, 1024))
         candidates = self._stored
         if self._random.random() < 0.5:
-            # Favor recent inputs, because the code behind their edges is the least explored.
+            # Favor recent inputs, because we have spent the least time exploring the code that they reach.
             candidates = self._stored[-16:]
         choices = bytearray(self._random.choice(candidates))
         mutations = (self._flip, self._replace, self._insert, self._remove, self._splice)

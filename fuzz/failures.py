@@ -1,10 +1,11 @@
 """Store failures as small Python files, and replay them.
 
-A file contains the error, the case, and how often the case failed when it was saved. A replay runs exactly
-that case several times, each in a new session, because a timing-dependent failure does not always recur.
+Each file contains the error, the case, and a record of how reliably the failure could be reproduced. A replay
+runs the unmodified case several times, each time in a new session, because a failure that depends on timing
+does not always recur.
 
 If a case kills the whole process, there is no exception to catch. We therefore write each case to a file
-while we check it. If the process dies, the next run of the target finds that file.
+before running it. If the process dies, the next run of the target finds that file.
 """
 
 from __future__ import annotations
@@ -28,10 +29,10 @@ from .clock import CASE_TIMEOUT, Deadline
 from .target import Gone, Session, Target
 
 REPETITIONS: Final = 5
-"""The number of times that a case is repeated when it is saved or replayed."""
+"""How many times to rerun a failing case, both before saving it and when replaying it."""
 
 REPEAT_TIMEOUT: Final = 10.0
-"""How many seconds to spend repeating a case before saving it. Repetitions are slow if the case hangs."""
+"""The time limit in seconds for rerunning a failing case before saving it. Reruns are slow if it hangs."""
 
 _IMPORT: Final = "from votequorum_ipc.strategies.cases import *"
 _LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
@@ -59,7 +60,7 @@ class Replay:
     error: Exception | None
     """The first failure."""
     label: str
-    """The session's label for this case, such as "known: fewer doorbells than chunks"."""
+    """The session's description of any known bugs that this case triggers; see `LearningSession.label`."""
 
 
 @contextlib.contextmanager
@@ -72,7 +73,10 @@ def opened(target: Target, directory: Path) -> Iterator[Session]:
 
 
 def fails(session: Session, case: Any, deadline: Deadline) -> Exception | None:
-    """Check a case, and return its exception or None. This must be called inside `deadline.enforced`."""
+    """Run a case. Return the exception that it raised, or None if it passed.
+
+    This must be called inside `deadline.enforced()`.
+    """
     try:
         with deadline.case(CASE_TIMEOUT):
             session.check(case)
@@ -82,7 +86,10 @@ def fails(session: Session, case: Any, deadline: Deadline) -> Exception | None:
 
 
 def repeat(session: Session, case: Any, deadline: Deadline) -> Repetition:
-    """Check a case `REPETITIONS` times, stopping early at the time limit or if the target is gone."""
+    """Run a case `REPETITIONS` times, and count the failures.
+
+    This stops early if it runs out of time, or if the session raises `Gone`.
+    """
     errors: list[Exception | None] = []
     until = min(time.monotonic() + REPEAT_TIMEOUT, deadline.until)
     while len(errors) < REPETITIONS and time.monotonic() < until and not _gone(errors):
@@ -101,7 +108,7 @@ def path_of(target: str, name: str, directory: Path) -> Path:
 
 
 def store(target: str, case: Any, description: str, repetition: Repetition, directory: Path) -> str:
-    """Write a failure to a file, and return its name."""
+    """Write a failure to a file. Return the file name without ".py", which identifies it for `replay`."""
     text = pretty(case)
     name = hashlib.sha256(text.encode()).hexdigest()[:8]
     path = path_of(target, name, directory)
@@ -109,7 +116,7 @@ def store(target: str, case: Any, description: str, repetition: Repetition, dire
     comment = "\n".join(f"# {line}".rstrip() for line in description.strip().splitlines())
     path.write_text(
         f"{comment}\n\n{_IMPORT}\n\n"
-        "# Failures and attempts at the time this case was saved.\n"
+        "# How reliably the fuzzer could reproduce this failure, as (failures, attempts).\n"
         f"FAILED = ({repetition.failed}, {repetition.times})\n\n"
         f"CASE = {text}\n"
     )
@@ -130,7 +137,7 @@ def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS)
     path = path_of(target.name, name, directory)
     if not path.is_file():
         raise FileNotFoundError(f"no failure {name!r} of {target.name} in {path.parent}")
-    stored = {"Event": SendEvent, **target.names}  # Older files call SendEvent `Event`.
+    stored = {"Event": SendEvent, **target.names}  # `SendEvent` used to be named `Event`.
     exec(compile(_LEGACY_IMPORT.sub(_IMPORT, path.read_text()), path, "exec"), stored)
     case = stored["CASE"]
     errors: list[Exception | None] = []
@@ -154,13 +161,16 @@ def replay(target: Target, name: str, directory: Path, times: int = REPETITIONS)
 
 
 def case_file(target: Target, directory: Path) -> Path:
-    """Return the file for this process's current case. Other processes may be running the same target."""
+    """Return the path where this process records the case that it is running.
+
+    The name includes our pid, because other processes may be running the same target.
+    """
     return directory / target.name / f"under_way.{os.getpid()}"
 
 
 @contextlib.contextmanager
 def recording_case(file: Path, case: Any) -> Iterator[None]:
-    """Keep a case in a file while it is checked."""
+    """Save `case` to `file` for the duration of the block, so that a crash doesn't lose the case."""
     file.write_text(f"{case!r}\n")
     try:
         yield
@@ -169,7 +179,11 @@ def recording_case(file: Path, case: Any) -> Iterator[None]:
 
 
 def recover_crashed_cases(target: Target, directory: Path) -> list[str]:
-    """If earlier runs died while checking a case, store those cases as failures and return their names."""
+    """Find the cases that earlier processes were running when they died, and store them as failures.
+
+    Returns:
+        The names of the new failures.
+    """
     names = []
     for file in sorted((directory / target.name).glob("under_way.*")):
         if not _is_alive(int(file.suffix[1:])):
@@ -180,8 +194,8 @@ def recover_crashed_cases(target: Target, directory: Path) -> list[str]:
 
 
 _DIED: Final = """\
-The process died while checking this case, either because of the case or because it was killed.
-A replay may kill the process too."""
+The process died while checking this case. Either the case crashed the process, or something else killed it.
+Replaying the case may crash the process again."""
 
 
 def _is_alive(pid: int) -> bool:

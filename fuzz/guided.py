@@ -18,7 +18,7 @@ ATHERIS_TARGETS: Final = ("codec", "ring")
 
 
 def atheris_command(name: str, minutes: float, corpus: Path) -> list[str]:
-    """Return the command that runs a target for `minutes`, with its corpus under `corpus`."""
+    """Return the command line for a guided run. The run stores its inputs in a subdirectory of `corpus`."""
     seconds = max(round(minutes * 60), 1)
     directory = str(corpus / name / "guided")
     return [sys.executable, "-m", "fuzz.guided", name, f"-max_total_time={seconds}", directory]

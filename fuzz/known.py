@@ -1,9 +1,12 @@
-"""Remember which combinations of features crash a daemon, so that later runs can avoid them.
+"""Remember which kinds of steps crash a daemon, so that later runs can avoid them and find other bugs.
 
-A feature is a string that describes a step, such as "a false chunk size". We identify a failure by the
-features of its shrunk sequence. To find other bugs, a run drops any step that would complete a known
-combination. Replays never drop steps. The feature strings are stored in known.json and matched by the
-findings' `SIGNS`, so they must not change.
+We describe each step with a few short strings, called features, such as "request header truncated". After a
+failing sequence has been shrunk, we record the features of its steps. We assume that any sequence with that
+combination of features would trigger the same bug, so later runs drop the step that would supply the last
+missing feature. Replays never drop steps.
+
+Don't reword the feature strings. They are stored in known.json, and the reproducers in `findings` have
+regular expressions (`SIGNS`) that search for them.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ FILE: Final = "known.json"
 
 
 class Known:
-    """A set of feature combinations that are known to fail."""
+    """The bugs found so far. Each bug is represented by the combination of features that triggers it."""
 
     def __init__(self) -> None:
         self._combinations: set[frozenset[str]] = set()
@@ -54,7 +57,7 @@ class Known:
             (self._directory / FILE).write_text(json.dumps(known, indent=1) + "\n")
 
     def unknown_part(self, steps: tuple[Step, ...]) -> tuple[Step, ...]:
-        """Return the steps, except for those that would complete a known combination."""
+        """Return the steps, omitting any step that would trigger a known bug."""
         kept: list[Step] = []
         seen: set[str] = set()
         for step, found in zip(steps, features(steps), strict=True):
@@ -65,7 +68,7 @@ class Known:
         return tuple(kept)
 
     def label(self, steps: Sequence[Step]) -> str:
-        """Describe the known combinations that occur in the steps, or return "" if there are none."""
+        """Return a label for the known bugs that these steps would trigger, or "" if there are none."""
         found = set().union(*features(steps))
         known = []
         for combination in self._combinations:
@@ -77,7 +80,11 @@ class Known:
 
 
 def signature(steps: tuple[Step, ...]) -> frozenset[str]:
-    """Return the features that identify a failure: its transport damage if it has any, else its requests."""
+    """Return the features that identify the bug that a failing sequence triggers.
+
+    If any steps violate the transport protocol, we assume that those violations are the cause. Otherwise, we
+    use the features of the requests.
+    """
     found = set().union(*features(steps))
     damage = set().union(*map(_damage, steps))
     requests = {feature for feature in found - damage if not feature.startswith("connect to ")}
@@ -85,7 +92,10 @@ def signature(steps: tuple[Step, ...]) -> frozenset[str]:
 
 
 def without_damage(step: Step) -> Step:
-    """Return a `Connect` or `Send` with correct transport parameters. Other steps are unchanged."""
+    """Return a copy of a `Connect` or `Send` step with its transport parameters reset to valid values.
+
+    Any other kind of step is returned unchanged.
+    """
     match step:
         case Connect():
             return replace(step, max_msg_size=HONEST_SIZE)
@@ -95,7 +105,7 @@ def without_damage(step: Step) -> Step:
 
 
 def features(steps: Sequence[Step]) -> list[set[str]]:
-    """Return the features of each step: the kind of damage, the service and the type of request."""
+    """Return each step's features, which describe its protocol violations, service and request type."""
     services: dict[int, str] = {}
     found = []
     for step in steps:
@@ -110,7 +120,10 @@ def features(steps: Sequence[Step]) -> list[set[str]]:
 
 
 def _request(step: Send, service: str) -> str:
-    """Describe a request as the receiver sees it. If it was meant for another service, use its numeric id."""
+    """Describe a request from the point of view of the service that receives it.
+
+    If the request was generated for a different service, its name would be misleading, so we use its id.
+    """
     if step.about.startswith(f"{service} "):
         return step.about
     return f"{service} request {int.from_bytes(step.data[:4], sys.byteorder, signed=True)}"

@@ -1,7 +1,7 @@
 """`python -m fuzz.lines PREFIX`: report the line coverage of corosync and libqb after a run.
 
 A daemon compiled with `--coverage` updates its .gcda files under PREFIX/build on every clean exit. We run
-gcov on them, and totals the lines for each component that a client can reach.
+gcov on those files, and add up the line counts for each component that a client can reach.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _SERVICES: Final = {
 
 @dataclass
 class Reached:
-    """The lines of one component, as (file, line number) pairs."""
+    """The line coverage of one component. Each line is a (file name, line number) pair."""
 
     all: set[tuple[str, int]] = field(default_factory=set)
     reached: set[tuple[str, int]] = field(default_factory=set)
@@ -103,7 +103,10 @@ def main(prefix: Path, reset: bool) -> None:
             path.unlink()
         return
     if not _counters(prefix):
-        sys.exit(f"no coverage data in {prefix}/build; run that corosync first, and stop it with SIGTERM")
+        sys.exit(
+            f"no coverage data in {prefix}/build; "
+            "run the instrumented corosync first, and stop it with SIGTERM"
+        )
     for part, reached in lines(prefix).items():
         click.echo(f"{reached}  {part}")
 

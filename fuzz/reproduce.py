@@ -1,6 +1,7 @@
-"""The `main` function of the reproducers: perform a finding's steps against a daemon, and print the verdict.
+"""The command line that all reproducers share. It runs a reproducer's steps and prints the result.
 
-This needs only the library. There is deliberately no default address, because the steps crash daemons.
+This module depends only on `votequorum_ipc`. There is deliberately no default address, because the steps
+crash the daemon.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ def reproduce(steps: Sequence[Step], about: str | None) -> None:
     parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument(
         "address",
-        help="the daemon to attack, which may crash; {service} stands for the service name, so '@{service}' "
-        "is this network namespace's corosync",
+        help="the address of the daemon to attack (this may crash it). {service} is replaced with the "
+        "service name. Use '@{service}' for the corosync daemon in the current network namespace.",
     )
     # Some findings are race conditions, so don't wait between steps.
     verdict = attack(parser.parse_args().address, steps, patience=5.0, synchronize=False)
-    print(f"after these steps, another client is {verdict}")
+    print(f"result of connecting another client after the attack: {verdict}")

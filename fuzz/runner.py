@@ -1,9 +1,12 @@
 """Run a target for a given time or number of cases, maintain its corpus, and store its failures.
 
 A run is a series of rounds. Each round is one hypothesis test with its own seed. hypothesis's example
-database is kept in the corpus directory, so the next run starts from it. A failure is shrunk, repeated a few
-times, and stored. The run then stops, unless the session has a `learn` method. In a guided run, edge coverage
-selects the cases; see `edges`.
+database is kept in the corpus directory, so the next run starts from it. In a guided run, edge coverage
+determines which cases we try; see `edges`.
+
+When a case fails, we shrink it, rerun it a few times to see how reproducible the failure is, and store it.
+The run normally stops there. If the session has a `learn` method, it can avoid that failure in later cases,
+so the run continues.
 """
 
 from __future__ import annotations
@@ -38,10 +41,10 @@ CASES_PER_ROUND: Final = 100
 """Small enough to check the deadline often, and large enough to amortize hypothesis's start-up."""
 
 MACHINE_CASES_PER_ROUND: Final = 20
-"""Rounds of state machines are shorter, because each case has many steps."""
+"""Targets that use a state machine run fewer cases per round, because each case has many steps."""
 
 SHRINK_TIMEOUT: Final = 120.0
-"""Seconds to spend on shrinking. If each attempt needs a new daemon, this allows about 40 attempts."""
+"""The time limit for shrinking, in seconds. It allows about 40 attempts if each needs a new daemon."""
 
 MAX_MACHINE_STEPS: Final = 20
 
@@ -66,7 +69,7 @@ class Report:
     failures: list[str] = field(default_factory=list)
     """The names of the stored failures, for `replay`."""
     summary: str = ""
-    """The session's own measurements, if it has any."""
+    """Extra statistics that the session reported, as human-readable text. This may be empty."""
     interrupted: bool = False
     """Whether the run was stopped by KeyboardInterrupt."""
 
@@ -96,7 +99,7 @@ class _Run:
         self.progress = progress
         self.report = Report(target.name)
         self.failing: tuple[Any, Exception] | None = None
-        """The latest failure that is not stored yet. At the end of a round, this is the shrunk case."""
+        """The latest failing case and its error, until we store them. After a round, the case is shrunk."""
         self._failed: dict[str, Exception] = {}
         self._shrink_until = 0.0
         self._start = time.monotonic()
@@ -106,12 +109,15 @@ class _Run:
 
     @property
     def over(self) -> bool:
-        """Whether the run has reached its time limit or its number of cases."""
+        """Whether the run has reached its time limit or its case limit."""
         done = self.max_cases is not None and self.report.cases >= self.max_cases
         return done or self.deadline.over
 
     def run_rounds(self, session: Session, seeds: random.Random) -> None:
-        """Run until the limit, or until the first failure if the session has no `learn` method."""
+        """Run cases until we reach the time limit or the case limit.
+
+        If the session has no `learn` method, we also stop at the first failure.
+        """
         guide = None
         if self.guided:
             guide = self._guide(session, seeds.getrandbits(32))
@@ -217,7 +223,7 @@ class _Run:
         self.report.seconds = time.monotonic() - self._start
 
     def _record(self, session: Session) -> None:
-        """Pass the failure to the session's `learn`, measure how often it repeats, and store it."""
+        """Call `session.learn` if it exists, measure how reproducible the failure is, and store it."""
         assert self.failing is not None
         case, error = self.failing
         comment = ""

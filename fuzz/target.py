@@ -1,8 +1,8 @@
 """Define the `Target` class, and load targets from `fuzz/targets` or from a user's file.
 
 A target consists of a property, a strategy for cases, and a session that checks the cases. Each module in
-`fuzz/targets` lists its targets in `TARGETS`. A user's file can do the same, or define just `CASES`, a
-hypothesis strategy, and `check(case)`, which raises if the property does not hold.
+`fuzz/targets` lists its targets in `TARGETS`. A user's file can do the same, or it can simply define a
+hypothesis strategy named `CASES` and a function `check(case)` that raises if the property does not hold.
 """
 
 from __future__ import annotations
@@ -41,10 +41,13 @@ class Gone(Exception):
 
 
 class Session(Protocol):
-    """Checks cases while its context manager is open."""
+    """Runs a target's cases. A session is only valid inside the `with target.session()` block."""
 
     def check(self, case: Any) -> None:
-        """Raise if the property does not hold for this case. Raise `Gone` to stop the run."""
+        """Run a case, and raise an exception if the property does not hold.
+
+        An implementation can raise `Gone` to stop the whole run.
+        """
 
 
 class MeasuringSession(Session, Protocol):
@@ -55,7 +58,7 @@ class MeasuringSession(Session, Protocol):
 
 
 class SteeringSession(Session, Protocol):
-    """A session that collects edge coverage, which guided runs need."""
+    """A session that collects edge coverage, and can therefore be used with `--guided`."""
 
     edges: Edges | None
     """None if coverage is not available."""
@@ -64,17 +67,20 @@ class SteeringSession(Session, Protocol):
 class LearningSession(Session, Protocol):
     """A session that can continue after a failure.
 
-    Known failures affect which cases a run tries, but never how `check` treats a case.
+    The runner uses the known failures to decide which cases to try. They must not change what `check` does.
     """
 
     def keep_in(self, directory: Path) -> None:
         """Load the known failures from `directory`, and save new ones there."""
 
     def unknown_part(self, case: Any) -> Any:
-        """Return the case without the parts that are known to fail. Runs use this, but replays do not."""
+        """Return a copy of the case without the parts that would trigger a known failure.
+
+        This is called while fuzzing, but not when replaying a stored case.
+        """
 
     def learn(self, case: Any, until: float) -> tuple[Any, str]:
-        """Record a failure as known.
+        """Shrink a failing case, and add it to the known failures so that later cases can avoid it.
 
         Args:
             case: The failing case.
@@ -90,7 +96,7 @@ class LearningSession(Session, Protocol):
 
 @dataclass(frozen=True)
 class Target:
-    """A property, a strategy for cases, and a session that checks them."""
+    """A property to test, a strategy that generates cases, and a session that runs each case."""
 
     name: str
     property: str
@@ -106,7 +112,7 @@ class Target:
     """A factory for a state machine that generates cases step by step. It takes a session, and a callback to
     call with each completed case."""
     names: Mapping[str, Any] = field(default_factory=dict)
-    """Names that the `repr` of a case may use in addition to those in `strategies.cases`."""
+    """Extra names needed to evaluate a stored case. The names in `strategies.cases` are always defined."""
 
 
 class NoTarget(Exception):
@@ -143,8 +149,8 @@ def load_target(path: Path) -> Target:
     missing = [name for name in ("CASES", "check") if name not in names]
     if missing:
         raise NoTarget(
-            f"{path} does not define {' and '.join(missing)}: a target needs CASES, a hypothesis strategy, "
-            "and check(case), which raises if the property does not hold"
+            f"{path} does not define {' and '.join(missing)}: a target needs a hypothesis strategy named "
+            "CASES and a function check(case) that raises if the property does not hold"
         )
     session = SimpleNamespace(check=names["check"])
     return Target(

@@ -18,5 +18,9 @@ def findings(transport: str) -> dict[str, ModuleType]:
 
 
 def resembled(report: str, transport: str) -> list[str]:
-    """Return the findings whose `SIGNS` pattern matches a failure's features, signals and log."""
+    """Return the names of the known bugs that match a failure report.
+
+    The report describes the failing steps, the signals that the daemon received, and the end of its log. Each
+    reproducer has a regular expression, `SIGNS`, which we search for in that text.
+    """
     return [name for name, module in findings(transport).items() if re.search(module.SIGNS, report)]

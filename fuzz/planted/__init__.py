@@ -1,4 +1,7 @@
-"""Two small C programs with planted bugs, and the tests from the manual that must find those bugs."""
+"""Two small C programs with planted bugs.
+
+We use them to check that the example tests in docs/howto/fuzz-your-own.md really find bugs.
+"""
 
 from __future__ import annotations
 
@@ -28,9 +31,10 @@ def build(program: str, directory: Path) -> Path:
 
 
 def load_recipe(executable: Path, transport: str, bug: str) -> dict[str, Any]:
-    """Execute the manual's example for a client or server, and return its globals.
+    """Load the example test for this executable from the how-to guide, and return the example's globals.
 
-    Only the command, the address and the transport are replaced. The test is `test_client` or `test_server`.
+    The globals include the test function, which is named `test_client` or `test_server`. We substitute our
+    own command, address and transport, but otherwise leave the example as it is.
     """
     blocks = re.findall(r"```python\n(.*?)```", _PAGE.read_text(), re.DOTALL)
     [source] = [block for block in blocks if f"def test_{executable.name}(" in block]

@@ -1,7 +1,7 @@
-"""`python -m fuzz.planted`: measure how reliably and how fast the manual's tests find the planted bugs.
+"""`python -m fuzz.planted`: measure how reliably and how quickly fuzzing finds the planted bugs.
 
-The client connects to corosync's own address, so run this in a new network namespace, as `make planted-bugs`
-does.
+This runs the example tests from docs/howto/fuzz-your-own.md. The C client always connects to corosync's
+standard socket address, so run this in a new network namespace, as `make planted-bugs` does.
 """
 
 from __future__ import annotations
@@ -37,17 +37,17 @@ class Run:
     """The result of running one test with one seed."""
 
     outcome: str = "passed"
-    """One of "passed", "failed" and "flaky"."""
+    """Either "passed", "failed" or "flaky"."""
     cases: int = 0
-    """The number of times that the program was started, including shrinking."""
+    """How many times the program was started. This includes the attempts made while shrinking."""
     steps: int = 0
-    """The number of steps or actions in the last case. If the test failed, this is the counterexample."""
+    """The number of steps or actions in the last case, which is the counterexample if the test failed."""
     seconds: float = 0.0
     cpu_seconds: float = 0.0
 
 
 def run_once(executable: Path, transport: str, bug: str, seed_value: int, verbose: bool) -> Run:
-    """Run the manual's test for a program until it has passed, or has found and shrunk a failure."""
+    """Run the example test against a program with one seed. If the test fails, this includes shrinking."""
     recipe = load_recipe(executable, transport, bug)
     check = recipe[f"check_{executable.name}"]
     run = Run()
@@ -79,7 +79,10 @@ def _cpu_seconds() -> float:
 
 
 def meets_target(bug: str, runs: list[Run]) -> bool:
-    """Return whether the bug was found often and fast enough. For `NO_BUG`, every run must have passed."""
+    """Return whether enough of the runs found the bug, and whether they found it quickly enough.
+
+    For `NO_BUG`, return whether every run passed.
+    """
     if bug == NO_BUG:
         return all(run.outcome == "passed" for run in runs)
     found = sum(run.outcome == "failed" for run in runs)
@@ -119,7 +122,11 @@ def leftover_files() -> list[Path]:
 @click.option("--seeds", type=click.IntRange(1), default=10, show_default=True, help="Runs per table row.")
 @click.option("--verbose", is_flag=True, help="Print every counterexample.")
 def main(programs: list[str], bugs: list[str], transports: list[str], seeds: int, verbose: bool) -> None:
-    """Print a table of the results. Exit with status 1 if a target is missed or files are left behind."""
+    """Run the example tests against the planted bugs, and print a table of the results.
+
+    The exit status is 1 if a bug is found too rarely or too slowly, if a correct program fails, or if files
+    are left behind in /dev/shm.
+    """
     click.echo("| program | bug | transport | seeds that fail | cases | seconds | CPU seconds | steps |")
     click.echo("|---|---|---|---|--:|--:|--:|--:|")
     problems = []
@@ -130,7 +137,7 @@ def main(programs: list[str], bugs: list[str], transports: list[str], seeds: int
                 runs = [run_once(executable, transport, bug, number, verbose) for number in range(seeds)]
                 click.echo(table_row(program, transport, bug, runs))
                 if not meets_target(bug, runs):
-                    problems.append(f"target missed: {program}, {bug}, {transport}")
+                    problems.append(f"goal not met: {program}, {bug}, {transport}")
     problems += [f"file left behind: {path}" for path in leftover_files()]
     if problems:
         sys.exit("\n".join(problems))

@@ -1,1 +1,4 @@
-"""The fuzz targets. Each module's docstring states its property, and `TARGETS` lists its targets."""
+"""The built-in fuzz targets.
+
+Each module describes the property that it checks in its docstring, and lists its targets in `TARGETS`.
+"""

@@ -1,11 +1,13 @@
-"""Whatever a server writes into messages and rings, the client returns a value or raises a `CsError`.
+"""Check that the client returns a value or raises a `CsError` for any corrupted message or ring.
 
 The client's memory use must be proportional to the input, and the memory must be freed afterwards.
 
-A case is a burst of 1,000 variants of one message or ring. We call each variant a state, so
-`python -m fuzz client --cases 10000` checks ten million states. We decode messages the same way as a handle,
-and read and write rings the same way as a connection. This target does not truncate files. `hostile-server`
-does, but it uses real connections and is about 100 times slower.
+Each case is a burst: 1,000 corrupted variants of one message or ring. For example,
+`python -m fuzz client --cases 10000` checks ten million variants. The summary counts them as "states". We
+decode messages the way a handle does, and access rings the way a connection does.
+
+This target does not truncate files. The `hostile-server` target does, but it uses real connections and is
+about 100 times slower.
 """
 
 from __future__ import annotations
@@ -36,16 +38,22 @@ from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import RING_HEADER
 
 MAX_BASE_MEMORY: Final = 64 * 1024
-"""Bytes that any state may allocate, for an exception with its traceback, a tuple or a copy of a chunk."""
+"""How many bytes the client may allocate for any input, however small.
+
+This leaves space for fixed costs, such as a result tuple, a copy of a chunk, or an exception's traceback.
+"""
 
 MAX_MEMORY_PER_BYTE: Final = 130
-"""Bytes that may be allocated per byte of input. An 8-byte member entry takes about 120."""
+"""How many more bytes the client may allocate for each byte of input.
+
+For comparison, each 8-byte entry in a member list takes up about 120 bytes once it is decoded.
+"""
 
 MAX_RETAINED_MEMORY: Final = 64 * 1024
-"""Bytes that may remain allocated after a burst, to allow for the interpreter's free lists."""
+"""How many bytes may remain allocated after a burst, to allow for the interpreter's free lists."""
 
 MAX_READS: Final = 4
-"""The maximum number of chunks to read from a ring in one state."""
+"""The maximum number of chunks to read from each variant of a ring."""
 
 _SEMAPHORE: Final = offset_of(RING_HEADER, "posted_sem")
 
@@ -66,12 +74,12 @@ class ClientEnd:
     def __init__(self, directory: Path) -> None:
         self._stem = str(directory / "ring")
         self.counts: collections.Counter[str] = collections.Counter()
-        """The number of states with each outcome, such as "frames: read" or "frames: MessageError"."""
+        """How many times each outcome occurred, such as "frames: read" or "frames: MessageError"."""
         self.peak_memory = 0
         self.longest = 0.0
 
     def check(self, case: FrameBurst | RingBurst) -> None:
-        """Check every state of a burst, and raise `ClientFailed` for the first one that fails."""
+        """Feed each variant in the burst to the client. Raise `ClientFailed` at the first failure."""
         tracemalloc.start()
         try:
             before, _ = tracemalloc.get_traced_memory()
@@ -87,8 +95,11 @@ class ClientEnd:
         if kept > MAX_RETAINED_MEMORY:
             raise ClientFailed(f"{kept} bytes are still allocated after the burst")
 
-    def _state(self, kind: str, act: Callable[[], object], size: int, state: object) -> None:
-        """Call `act` for one state, and check its outcome and memory use."""
+    def _check_variant(self, kind: str, act: Callable[[], object], size: int, variant: object) -> None:
+        """Call `act`, and check that it raises nothing but `CsError` and doesn't use too much memory.
+
+        `act` processes one variant, which is `size` bytes long. `variant` is only used in error messages.
+        """
         tracemalloc.reset_peak()
         before, _ = tracemalloc.get_traced_memory()
         start = time.perf_counter()
@@ -98,13 +109,13 @@ class ClientEnd:
         except CsError as error:
             result = type(error).__name__
         except Exception as error:
-            raise ClientFailed(f"{type(error).__name__}: {error}, from {state!r}") from error
+            raise ClientFailed(f"{type(error).__name__}: {error} (input: {variant!r})") from error
         self.longest = max(self.longest, time.perf_counter() - start)
         memory = tracemalloc.get_traced_memory()[1] - before
         self.peak_memory = max(self.peak_memory, memory)
         self.counts[f"{kind}: {result}"] += 1
         if memory > MAX_BASE_MEMORY + MAX_MEMORY_PER_BYTE * size:
-            raise ClientFailed(f"{memory} bytes were allocated for {size} bytes, from {state!r}")
+            raise ClientFailed(f"{memory} bytes were allocated for an input of {size} bytes: {variant!r}")
 
     # --- messages ---
 
@@ -113,7 +124,7 @@ class ClientEnd:
         with contextlib.suppress(CsError):
             read(case.frame.data)  # Fill lazy caches before measuring memory.
         for data in case.variants():
-            self._state("frames", functools.partial(read, data), len(data), data)
+            self._check_variant("frames", functools.partial(read, data), len(data), data)
 
     # --- rings ---
 
@@ -134,12 +145,12 @@ class ClientEnd:
                 mapping[:] = original[part]
             for corruption in corruptions:
                 _overwrite(shared, corruption)
-            self._state("rings", functools.partial(use, client), client.max_msg_size, corruptions)
+            self._check_variant("rings", functools.partial(use, client), client.max_msg_size, corruptions)
         for part, mapping in shared.items():
             mapping[:] = original[part]
 
     def summary(self) -> str:
-        """Summarize the number of states, their outcomes, and the peak memory and time."""
+        """Report how many variants were checked, their outcomes, and the worst memory use and run time."""
         kinds: collections.Counter[str] = collections.Counter()
         for outcome, count in self.counts.items():
             kinds[outcome.partition(":")[0]] += count
@@ -147,12 +158,12 @@ class ClientEnd:
         return (
             f"{kinds.total():,} states: {kinds['frames']:,} frames and {kinds['rings']:,} rings\n"
             f"{outcomes}\n"
-            f"at most {self.peak_memory:,} bytes for a state; the longest took {self.longest * 1000:.1f} ms"
+            f"worst case for a single input: {self.peak_memory:,} bytes, {self.longest * 1000:.1f} ms"
         )
 
 
 def receiver(service: str, layout: Layout) -> Callable[[bytes], Any]:
-    """Return a function that decodes bytes in the same way as a handle that is expecting this message."""
+    """Return a function that decodes bytes the way a handle would if it expected this message."""
     if service == "setup":
         return layout.decode
     if layout.kind is not Kind.EVENT:

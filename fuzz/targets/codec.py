@@ -1,8 +1,9 @@
-"""Valid messages round-trip, and decoding any bytes returns a value or raises a `MessageError` for a field.
+"""Check that valid messages survive a round trip, and that invalid messages are rejected cleanly.
 
-In addition, `Layout.decode` and `Layout.encode` must agree with the layout's `construct`. A mutated message
-must be rejected if the layout can detect the mutation. Padding must not affect the result. Memory use must
-depend on the length of a message, not on the counts that it claims.
+Decoding arbitrary bytes must either return a value or raise a `MessageError` that names the invalid field.
+`Layout.decode` and `Layout.encode` must agree with the layout's `construct`. A mutated message must be
+rejected if the layout can detect the mutation. Padding must not affect the result. Memory use must depend on
+the actual length of a message, even if one of its count fields is huge.
 """
 
 from __future__ import annotations
@@ -25,10 +26,13 @@ ALWAYS_REJECTED: Final = {Lie.SIZE, Lie.COUNT, Lie.ID, Lie.TERMINATOR}
 """The mutations that every layout must detect."""
 
 MAX_MEMORY_PER_BYTE: Final = 100
-"""Bytes that may be allocated per byte of input. A 4-byte number in a list takes about 40."""
+"""How many bytes the decoder may allocate for each byte of input.
+
+For comparison, each 4-byte integer in a list takes up about 40 bytes once it is decoded.
+"""
 
 MAX_BASE_MEMORY: Final = 32 * 1024
-"""Bytes that any message may allocate, for its result tuple or its exception."""
+"""How many more bytes the decoder may allocate for fixed costs, such as the result tuple or an exception."""
 
 
 class Codec:

@@ -1,9 +1,9 @@
-"""Whatever an authorized client does, corosync survives and serves its other clients within 5 s.
+"""Check that an authorized client can't crash corosync, or make it ignore other clients for more than 5 s.
 
 A case is a sequence of steps: connections to corosync's services; valid and malformed requests; mismatched
 chunks, notification bytes and counters; corruption of shared memory; aborted handshakes; and early
 disconnects. After each sequence another client sends a query, first while the attacker's connections are
-open and again after they are closed. The case fails if the daemon has died, hangs or refuses that client.
+open and again after they are closed. The case fails if the daemon dies, hangs, or refuses that client.
 
 The daemon runs in its own namespaces (`tests/real`) with a memory limit, and is restarted when it dies. If a
 daemon fails after it has handled several sequences, we retry the last sequence on fresh daemons. If they
@@ -39,22 +39,22 @@ from votequorum_ipc.strategies.attacks import attacks
 from votequorum_ipc.strategies.steps import Close, Connect, Step
 
 PROBE_TIMEOUT: Final = 5.0
-"""Seconds within which corosync must serve another client."""
+"""How long corosync may take to respond to another client, in seconds."""
 
 EXIT_TIMEOUT: Final = 3.0
-"""Seconds that a crashing daemon may take to exit. It writes its blackbox first."""
+"""How long to wait for a crashing daemon to exit, in seconds. corosync writes its blackbox first."""
 
 MAX_EXTRA_MEMORY: Final = 1 << 30
-"""Bytes of address space that the daemon may allocate after start-up."""
+"""How many bytes of address space the daemon may allocate after start-up."""
 
 TRIALS: Final = 3
 """How many times to try to reproduce a failure, since it may depend on a race."""
 
 SHRINK_TIMEOUT: Final = 120.0
-"""Seconds to spend on removing steps from a failing sequence."""
+"""The time limit for shrinking a failing sequence, in seconds."""
 
 REPEAT_TIMEOUT: Final = 25.0
-"""Seconds to spend on repeating a failure. This must stay well below `clock.CASE_TIMEOUT`."""
+"""The time limit for reproducing a failure, in seconds. This must stay well below `clock.CASE_TIMEOUT`."""
 
 NOT_REPRODUCED: Final = "no failure under strace"
 
@@ -68,7 +68,7 @@ _REQUESTED_SHUTDOWN: Final = re.compile(r"was shut down by sysadmin|Killed by no
 
 
 class CorosyncFailed(AssertionError):
-    """The daemon failed after a sequence."""
+    """The daemon stopped working after a sequence of steps."""
 
 
 class Died(CorosyncFailed):
@@ -80,11 +80,11 @@ class Hung(CorosyncFailed):
 
 
 class Refused(CorosyncFailed):
-    """The daemon is running, but refuses another client."""
+    """The daemon is still running, but it rejected a well-behaved client."""
 
 
 class Corosync:
-    """A session for a real corosync, which is restarted as needed."""
+    """A fuzzing session that attacks a real corosync daemon, and restarts the daemon when necessary."""
 
     def __init__(self, daemon: Daemon, edges: Edges | None = None) -> None:
         self.daemon = daemon
@@ -94,19 +94,22 @@ class Corosync:
         """The sequences performed since the daemon was started."""
         self._directory: Path | None = None
         self._histories: dict[tuple[Step, ...], tuple[Step, ...]] = {}
-        """If a sequence fails only after earlier ones, this maps it to the history that reproduces it."""
+        """Some cases only fail because of the cases that ran before them. This maps each such case to the
+        full list of steps that reproduces the failure."""
 
     def keep_in(self, directory: Path) -> None:
-        """Store known.json and unrepeated.txt in `directory`."""
+        """Load the known failures from `directory`, and save new and unreproducible failures there."""
         self._directory = directory
         self.known.keep_in(directory)
 
     def check(self, case: tuple[Step, ...]) -> None:
-        """Perform exactly these steps.
+        """Perform the steps in `case`, even if they trigger a known bug.
+
+        If the daemon fails after it has handled earlier cases, we try to reproduce the failure on a fresh
+        daemon. We first run this case alone, and then together with the earlier cases.
 
         Raises:
-            CorosyncFailed: If these steps make a fresh daemon fail, either on their own or after the earlier
-                sequences that the current daemon has handled.
+            CorosyncFailed: If the steps make a fresh daemon fail, with or without the earlier cases.
         """
         if len(self.journal) >= CASES_PER_DAEMON or not self.daemon.alive:
             self.restart()
@@ -184,18 +187,18 @@ class Corosync:
     # --- Continuing after a failure ---
 
     def unknown_part(self, case: tuple[Step, ...]) -> tuple[Step, ...]:
-        """Drop the steps that would complete a known combination of features."""
+        """Remove any steps that would trigger a known bug."""
         return self.known.unknown_part(case)
 
     def label(self, case: tuple[Step, ...]) -> str:
-        """Describe the known combinations of features in the steps."""
+        """Return a label for the known bugs that this case would trigger, or "" if there are none."""
         return self.known.label(case)
 
     def learn(self, case: tuple[Step, ...], until: float) -> tuple[tuple[Step, ...], str]:
-        """Shrink a failure, and record its features as known if it fails twice more.
+        """Shrink a failing case. If we can then reproduce the failure twice, add it to the known bugs.
 
         Returns:
-            The shrunk sequence, and a report with the daemon's signals and log.
+            The shrunk case, and a report that shows which signals the daemon received and what it logged.
         """
         steps = self.shrink(self._histories.pop(case, case), until)
         combination = signature(steps)
@@ -212,14 +215,14 @@ class Corosync:
         self.restart()
         report = f"features: {sorted(combination)}\n{report}"
         known = resembled(report, self.daemon.config.transport)
-        return steps, f"looks like: {', '.join(known) or 'none of the findings'}\n{report}"
+        return steps, f"looks like: {', '.join(known) or 'a new bug'}\n{report}"
 
     def shrink(self, steps: tuple[Step, ...], until: float) -> tuple[Step, ...]:
-        """Remove steps that are not needed to make a fresh daemon fail. Stop at the deadline `until`.
+        """Remove as many steps as possible, as long as the rest still make a fresh daemon fail.
 
-        This removes long runs of steps first, then shorter ones. Single steps are retried until nothing
-        changes, because a race can make a step look necessary. Finally, it removes unnecessary transport
-        damage from the remaining steps.
+        We try removing long runs of steps first, and then shorter runs. We keep trying to remove single steps
+        until nothing changes, because a race can make a step look necessary. Finally, we try resetting the
+        transport parameters of each remaining step to valid values. Shrinking stops at the deadline `until`.
         """
         until = min(until, time.monotonic() + SHRINK_TIMEOUT)
         run_length = max(len(steps) // 2, 1)
@@ -279,7 +282,10 @@ def concatenate(history: Sequence[tuple[Step, ...]]) -> tuple[Step, ...]:
 
 
 def failure_of(daemon: Daemon) -> CorosyncFailed | None:
-    """Probe the daemon as another client, and return any failure. Call this in the daemon's namespace."""
+    """Send the daemon a query on a new connection. Return the failure, or None if the daemon responds.
+
+    This must be called in the daemon's namespace.
+    """
     try:
         is_served(timeout=PROBE_TIMEOUT)
     except Timeout as error:
@@ -290,7 +296,8 @@ def failure_of(daemon: Daemon) -> CorosyncFailed | None:
 
 
 def _verdict(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) -> CorosyncFailed:
-    # If we timed out, the daemon has already had time to exit if it was crashing, so wait only briefly.
+    # A crashing daemon takes a while to exit. If the probe timed out, we have already waited that long, so a
+    # brief check is enough.
     until = time.monotonic() + (0.2 if otherwise is Hung else EXIT_TIMEOUT)
     while daemon.alive and time.monotonic() < until:
         time.sleep(0.01)
@@ -299,7 +306,7 @@ def _verdict(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) 
 
 
 def end_of_log(daemon: Daemon, lines: int = 15) -> str:
-    """Return the start of the sanitizer report in the daemon's log, or else the end of the log."""
+    """Return the end of the daemon's log. If the log has a sanitizer report, return its start instead."""
     text = daemon.log_text()
     found = _SANITIZER.search(text)
     if found is None:
@@ -308,7 +315,7 @@ def end_of_log(daemon: Daemon, lines: int = 15) -> str:
 
 
 def limit_memory(pid: int) -> None:
-    """Limit a daemon's further allocations and disable its core dumps, to protect the machine."""
+    """Limit how much more memory a daemon can allocate, and disable core dumps, to protect the machine."""
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[0])
     limit = pages * resource.getpagesize() + MAX_EXTRA_MEMORY
     resource.prlimit(pid, resource.RLIMIT_AS, (limit, limit))

@@ -1,8 +1,8 @@
-"""For any sequence of calls, the embedded daemon gives the same results and events as corosync.
+"""Check that the embedded daemon gives the same results and events as corosync for any sequence of calls.
 
 A state machine makes each call, valid or not, on both daemons and compares the results or errors. Once both
-have settled, it also compares `getinfo` and the ordered events of every connection. Ring ids differ between
-the two, so each daemon's current ring is replaced by a placeholder.
+daemons have settled, it also compares their `getinfo` results and the sequence of events on each connection.
+The daemons have different ring ids, so we replace each daemon's current ring id with a placeholder.
 
 We skip large vote counts, because our model deliberately differs from corosync 3.1.7 when the quorum doesn't
 fit in 8 bits.
@@ -35,10 +35,13 @@ SETTLE_TIMEOUT: Final = 3.0
 """How many seconds to wait for the daemons to agree. corosync responds before it applies a change."""
 
 MAX_VOTES: Final = 100
-"""Keeps the quorum within 8 bits. corosync calculates larger quorums differently from our model."""
+"""We skip calls that set more votes than this, so that the quorum always fits in 8 bits.
+
+corosync and our model calculate larger quorums differently.
+"""
 
 CURRENT_RING: Final = RingId(0, 0)
-"""The placeholder for either daemon's current ring id."""
+"""Replaces the current ring id when we compare events, because the two daemons have different ring ids."""
 
 
 class Disagreement(AssertionError):
@@ -49,7 +52,7 @@ class Side(Caller):
     """One of the two daemons, and the connections to it."""
 
     def __init__(self, connect: Callable[[str], AnyClient]) -> None:
-        """Open the connection for observing the daemon, and query the current ring."""
+        """Open a separate connection for our own `getinfo` calls, and query the current ring id."""
         super().__init__(connect)
         self.observer: Any = connect("votequorum")
         self.ring = self.ring_id()
@@ -59,7 +62,7 @@ class Side(Caller):
         return self.observer.getinfo(), {key: _queued_events(client) for key, client in self.clients.items()}
 
     def events(self) -> dict[tuple[str, int], list[Any]]:
-        """Consume and return the queued events, with a placeholder for the current ring."""
+        """Consume and return the queued events, replacing the current ring id with `CURRENT_RING`."""
         return {
             key: [self._comparable(client.next_event()) for _ in range(_queued_events(client))]
             for key, client in self.clients.items()
@@ -84,7 +87,7 @@ def _queued_events(client: AnyClient) -> int:
 
 
 class Differential:
-    """A session with one real corosync, and a new embedded daemon for each case."""
+    """A fuzzing session that compares a real corosync daemon with a new embedded daemon in each case."""
 
     def __init__(self, daemon: Daemon) -> None:
         self.daemon = daemon
@@ -127,7 +130,8 @@ class Differential:
             results = [side.make(step) for side in (self.real, self.embedded)]
             if results[0] != results[1]:
                 raise Disagreement(
-                    f"{step}: corosync returned {results[0]!r}, the embedded daemon {results[1]!r}"
+                    f"{step}: corosync returned {results[0]!r}, "
+                    f"but the embedded daemon returned {results[1]!r}"
                 )
         else:
             for side in (self.real, self.embedded):
@@ -138,11 +142,15 @@ class Differential:
         until = time.monotonic() + SETTLE_TIMEOUT
         while (real := self.real.state()) != (embedded := self.embedded.state()):
             if time.monotonic() > until:
-                raise Disagreement(f"after {step}:\ncorosync reports {real},\nthe embedded daemon {embedded}")
+                raise Disagreement(
+                    f"after {step}:\ncorosync reports {real},\nbut the embedded daemon reports {embedded}"
+                )
             time.sleep(0.002)
         events = [side.events() for side in (self.real, self.embedded)]
         if events[0] != events[1]:
-            raise Disagreement(f"after {step}:\ncorosync sent {events[0]},\nthe embedded daemon {events[1]}")
+            raise Disagreement(
+                f"after {step}:\ncorosync sent {events[0]},\nbut the embedded daemon sent {events[1]}"
+            )
 
     def finish(self) -> None:
         """Close everything, and restart corosync if its state has changed."""

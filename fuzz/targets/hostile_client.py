@@ -1,8 +1,8 @@
-"""Whatever a client does, the embedded daemon survives, serves others within 5 s, and frees its resources.
+"""Check that a client can't crash the embedded daemon, block it for more than 5 s, or make it leak resources.
 
-The cases are the same as for the real corosync (`fuzz/targets/corosync.py`). After each sequence, another
-client sends a query, once while the attacker's connections are open and once after they are closed, and its
-latency is recorded. The daemon must then have no more file descriptors than before.
+The cases are the same as for the real corosync (`fuzz/targets/corosync.py`). After each sequence of steps,
+another client sends a query, once while the attacker's connections are open and once after they are closed.
+We record how long each query takes. Afterwards, the daemon must have no more file descriptors than before.
 
 We truncate files only while the daemon is idle. If a file is truncated after the daemon has checked its
 length but before the daemon accesses it, the daemon gets a SIGBUS, which Python cannot handle. That is a
@@ -30,15 +30,15 @@ from votequorum_ipc.strategies.steps import Connect, Step
 from votequorum_ipc.types import TransportName
 
 CLEANUP_TIMEOUT: Final = 5.0
-"""Seconds that the daemon may take to free closed connections."""
+"""How long to wait for the daemon to clean up after its clients have disconnected, in seconds."""
 
 
 class NotServed(AssertionError):
-    """The daemon did not serve another client after a sequence."""
+    """The daemon did not serve another client after a sequence of steps."""
 
 
 class OwnDaemon:
-    """A session for a daemon that the user has started, and that the fuzzer cannot restart."""
+    """A fuzzing session that attacks a daemon started by the user. If it dies, we can't restart it."""
 
     def __init__(self, address: str, service: str) -> None:
         self._address = address
@@ -46,12 +46,15 @@ class OwnDaemon:
         self._stop_reason = ""
 
     def check(self, case: tuple[Step, ...]) -> None:
-        """Perform the steps and check that others are served. Raise `Gone` if the daemon stays down."""
+        """Perform the steps, and then check that the daemon still serves other clients.
+
+        Raises `Gone` if the daemon doesn't recover.
+        """
         verdict = attack(self._address, case, patience=5.0)
         if verdict == SERVED:
             return
         if attack(self._address, (Connect(0, self._service),), patience=5.0) == SERVED:
-            raise NotServed(f"another client of {self._address} is {verdict}")
+            raise NotServed(f"the daemon at {self._address} did not serve another client ({verdict})")
         state = "no longer responds" if services_at(self._address) else "has exited"
         self._stop_reason = (
             f"The daemon at {self._address} {state}, possibly because of the last case. To confirm this and "
@@ -65,7 +68,7 @@ class OwnDaemon:
 
 
 class HostileClient:
-    """A session for an embedded daemon, which is restarted if it dies."""
+    """A fuzzing session that attacks an embedded daemon, and restarts the daemon if it dies."""
 
     def __init__(self, transport: str, directory: Path) -> None:
         self._transport = transport
@@ -82,7 +85,10 @@ class HostileClient:
         self._descriptors = self.daemon.descriptors()
 
     def check(self, case: tuple[Step, ...]) -> None:
-        """Perform the steps, and check that others are served and that no file descriptors leak."""
+        """Perform the steps, and then check that the daemon still serves other clients.
+
+        Also check that it hasn't leaked any file descriptors.
+        """
         if not self.daemon.alive:
             self.start()
         attacker = Attacker(self.daemon.address, before_truncate=self.daemon.wait_until_idle)
@@ -115,7 +121,7 @@ class HostileClient:
         median = ordered[len(ordered) // 2]
         percentile_99 = ordered[len(ordered) * 99 // 100]
         return (
-            f"others were served {len(ordered)} times: median {median:.1f} ms, "
+            f"other clients were served {len(ordered)} times: median {median:.1f} ms, "
             f"99th percentile {percentile_99:.1f} ms, maximum {ordered[-1]:.0f} ms"
         )
 
@@ -146,13 +152,13 @@ TARGETS = [_target(transport) for transport in TRANSPORTS]
 
 
 def target_at(address: str) -> Target:
-    """Return a target that attacks the daemon at an address. Raise `NoTarget` if there is none."""
+    """Return a target that attacks the daemon at `address`. Raise `NoTarget` if nothing is listening."""
     services = services_at(address)
     if not services:
         raise NoTarget(f"nothing is listening at {address}")
     return Target(
         name="address",
-        property=f"Whatever a client does, the daemon at {address} serves others.",
+        property=f"Check that a client can't stop the daemon at {address} from serving other clients.",
         cases=attacks(services=services),
         session=lambda: contextlib.nullcontext(OwnDaemon(address, services[0])),
     )

@@ -1,8 +1,14 @@
-"""Whatever a server does, each client call returns a result, raises a `CsError` or reaches its deadline.
+"""Check that every client call returns a result, raises a `CsError` or times out, whatever the server does.
 
-The server follows a script from `strategies.server_scripts`. It mutates any field of any message; responds
-late, twice, with the wrong message or not at all; floods the client with events; disconnects at any byte;
-names files that are missing, of the wrong size or not regular files; and overwrites shared memory.
+The server follows a script from `strategies.server_scripts`. The script can make it:
+
+- mutate any field of any message
+- respond late, twice, with the wrong message, or not at all
+- flood the client with events
+- disconnect, even in the middle of the handshake
+- send the paths of files that are missing, have the wrong size, or are not regular files
+- overwrite shared memory
+
 Afterwards, the client must have closed its file descriptors and mappings.
 
 The server and the client are tasks in one trio run with an autojump clock, so deadlines take no real time.
@@ -38,7 +44,7 @@ class Client:
         """The outcome of each call: "done", "deadline", or the name of a `CsError`."""
 
     async def use_votequorum(self) -> None:
-        """Make most `Votequorum` calls, some of them concurrently."""
+        """Call the main methods of `Votequorum`, some of them concurrently."""
         async with Votequorum.initialize(address=self.socket) as vq:
             await self.attempt(vq.getinfo)
             await self.attempt(vq.trackstart)
@@ -55,7 +61,7 @@ class Client:
             await self.attempt(vq.getinfo)
 
     async def use_quorum(self) -> None:
-        """Make the `Quorum` calls."""
+        """Call the main methods of `Quorum`."""
         async with Quorum.initialize(address=self.socket) as q:
             await self.attempt(q.getquorate)
             await self.attempt(lambda: q.trackstart(TrackFlags.CURRENT))
@@ -81,7 +87,7 @@ class HostileServer:
     """A fuzzing session that runs our client against a hostile server."""
 
     def check(self, case: ServerScript) -> None:
-        """Run each kind of client against the script, and check for leaks."""
+        """Run each kind of client against a server that follows this script, and check for leaks."""
         for service in USES:
             before = _open_resources()
             run_client(case, service)
@@ -117,9 +123,9 @@ def _open_resources() -> tuple[int, int]:
 
 @contextlib.contextmanager
 def _session() -> Iterator[HostileServer]:
-    # After checking a file's length, the client normally skips the check for a few microseconds. If the file
-    # is truncated in that window, we get SIGBUS, so make the client check before every access. The server
-    # runs in the same thread, so it can't truncate the file between a check and the access.
+    # Normally, once the client has checked a file's length, it trusts the result for a few microseconds. If
+    # the file were truncated in that window, we would get SIGBUS, so make the client check before every
+    # access. The server runs in the same thread, so it can't truncate the file between a check and an access.
     before = exchange.LENGTH_CHECK_INTERVAL
     exchange.LENGTH_CHECK_INTERVAL = 0.0  # type: ignore[misc]
     try:

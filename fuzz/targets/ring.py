@@ -1,9 +1,9 @@
-"""For any interleaving of reads and writes, a ring preserves the order, content and count of its messages.
+"""Check that a ring preserves the order, content and count of messages, however reads and writes interleave.
 
-Messages have any size and start at any position, which exercises every wraparound. A write must be refused
-exactly when libqb would refuse it. After any corruption of the header, chunks, pointers or semaphore, each
-operation must return a message, report that the ring is empty or full, or raise a `CsError`. It must never
-crash the process.
+Messages can have any size and start at any position, which exercises every wraparound. The ring must refuse a
+write if and only if libqb would refuse it. After any corruption of the header, chunks, pointers or semaphore,
+each operation must return a message, report that the ring is empty or full, or raise a `CsError`. No
+operation may crash the process.
 """
 
 from __future__ import annotations
@@ -52,7 +52,8 @@ class Model:
     def capacity(self) -> int:
         """Return the size of the largest message that fits, or a negative number if none does.
 
-        libqb keeps one word free between the pointers, and requires one word more than the chunk needs.
+        libqb leaves two words unused. It keeps one word free between the write and read pointers, and it only
+        accepts a chunk if there is space for another word after it.
         """
         used = sum(chunk_words(len(message)) for message in (*self.published, *self.put))
         free = self.words - used - 1 if used else self.words
@@ -74,7 +75,7 @@ class Model:
 
 
 class Rings:
-    """A session that creates each case's ring in the same directory in /dev/shm."""
+    """A fuzzing session that creates a new ring in `directory` for each case."""
 
     def __init__(self, directory: Path) -> None:
         self.stem = str(directory / "ring")

@@ -1,10 +1,10 @@
-"""With two concurrent clients and membership changes, corosync survives and serves others within 5 s.
+"""Check that corosync keeps running, and responds within 5 s, when two clients race with a membership change.
 
 In each case, two clients send requests to one of three nodes while a fault occurs: another node dies or
 rejoins, the network is partitioned or healed, or the node itself is killed or shut down and then restarted.
-The clients repeat their steps until the fault is over, and may disconnect at any step. All requests are valid
-and correctly sent, so only ordering and timing can cause a failure. The inputs that trigger the known
-findings are excluded.
+The clients repeat their steps until the fault is over, and may disconnect at any step. The clients only send
+valid requests and follow the transport protocol, so only ordering and timing can cause a failure. We exclude
+the inputs that trigger known bugs.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _CONNECTIONS_PER_CLIENT: Final = 2
 
 
 def _number(step: Step) -> int:
-    """Return a step's connection number. These clients never use `Handshake`, which has none."""
+    """Return a step's connection number. `Handshake` steps don't have one, but we never generate them."""
     assert not isinstance(step, Handshake)
     return step.connection
 
@@ -60,19 +60,19 @@ def _shifted(step: Step, by: int) -> Step:
 
 @dataclass(frozen=True)
 class Together:
-    """The steps of two concurrent clients, and the fault that occurs meanwhile."""
+    """The steps of two concurrent clients, and a fault to inject while they run."""
 
     first: tuple[Step, ...]
     second: tuple[Step, ...]
     meanwhile: str
-    """A key of `FAULTS`."""
+    """The name of the fault to inject while the clients run. This must be a key of `FAULTS`."""
 
     def joined(self) -> tuple[Step, ...]:
         """Return both clients' steps as one sequence, with the second client's connections renumbered."""
         return (*self.first, *(_shifted(step, _CONNECTIONS_PER_CLIENT) for step in self.second))
 
     def with_steps(self, joined: Sequence[Step]) -> Together:
-        """Return a copy that has only the given subset of the `joined` steps."""
+        """Return a copy with different steps. The steps must be in the format that `joined()` returns."""
         return Together(
             tuple(step for step in joined if _number(step) < _CONNECTIONS_PER_CLIENT),
             tuple(
@@ -124,11 +124,11 @@ FAULTS: Final[dict[str, Callable[[Cluster], None]]] = {
     "the node is killed and started": _kill_and_start,
     "the node is shut down and started": _shut_down_and_start,
 }
-"""The keys appear in stored failures, so they must not change."""
+"""The faults that a case can inject. The keys appear in stored failures, so they must not change."""
 
 
 class TwoClients:
-    """A session for a real three-node cluster."""
+    """A fuzzing session that runs two concurrent clients against a real three-node cluster."""
 
     def __init__(self, nodes: Cluster, edges: Edges | None = None) -> None:
         self._nodes = nodes
@@ -149,7 +149,8 @@ class TwoClients:
     def _restart_cluster(self) -> None:
         self._nodes.discard()
         for node in self._nodes:
-            node.log.unlink(missing_ok=True)  # Keep this failure out of the next one's report.
+            # Delete the log, so that this failure doesn't show up in the next failure report.
+            node.log.unlink(missing_ok=True)
         self._nodes.heal()
         self._nodes.start()
         limit_memory(self._nodes[ATTACKED].pid)
@@ -191,15 +192,18 @@ class TwoClients:
     # --- Continuing after a failure ---
 
     def unknown_part(self, case: Together) -> Together:
-        """Drop the steps of either client that would complete a known combination of features."""
+        """Remove any steps that would trigger a known bug, taking both clients into account."""
         return case.with_steps(self._known.unknown_part(case.joined()))
 
     def label(self, case: Together) -> str:
-        """Describe the known combinations of features in the case."""
+        """Return a label for the known bugs that this case would trigger, or "" if there are none."""
         return self._known.label(case.joined())
 
     def learn(self, case: Together, until: float) -> tuple[Together, str]:
-        """Record the case's features as known if it fails again. If it passes, we blame earlier cases."""
+        """Rerun a failing case, and add it to the known bugs if it fails again.
+
+        If the case passes every time, we assume that earlier cases caused the original failure.
+        """
         combination = signature(case.joined())
         if any(self._fails(case) for _ in range(TRIALS)):
             self._known.add(combination)
@@ -226,7 +230,7 @@ class TwoClients:
                 attacker.close()
 
     def _check_alive(self, meanwhile: str) -> None:
-        # Skip node 3, which the faults kill on purpose.
+        # Skip node 3, because we may have killed it deliberately.
         for nodeid in (ATTACKED, 2):
             if not self._nodes[nodeid].alive:
                 raise Died(f"node {nodeid}, while {meanwhile}{end_of_log(self._nodes[nodeid])}")
@@ -244,7 +248,7 @@ class TwoClients:
 
 
 def _harmless(frame: Frame) -> bool:
-    """Return whether a request is safe to send without triggering a known bug."""
+    """Return whether a request can be sent without triggering a known bug."""
     if frame.fields.get("value_len", 0) > _MAX_VALUE_LENGTH:
         return False
     names = [value for value in frame.fields.values() if isinstance(value, str | bytes)]
@@ -257,7 +261,7 @@ def _clients() -> st.SearchStrategy[tuple[Step, ...]]:
 
 
 def _visits(service: str) -> st.SearchStrategy[tuple[Step, ...]]:
-    """Generate a connection to a service, valid requests for it, and an optional disconnect."""
+    """Generate steps that connect to a service, send valid requests, and optionally disconnect."""
     requests = valid(services=(service,), kinds=(Kind.REQUEST,)).filter(_harmless)
     sends = st.lists(requests.map(lambda frame: Send(0, frame.data, about=describe(frame))), max_size=8)
     return st.builds(

@@ -1,4 +1,4 @@
-"""What the documents' property tests find, and print."""
+"""Check that the fuzzing examples in the documentation match what the code really does."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.real.host import ROOT
 from votequorum_ipc.strategies import cases
 
 QUICK = settings(phases=[Phase.generate, Phase.shrink], database=None, derandomize=True)
-"""Without explanations, which take most of the time."""
+"""Skip hypothesis's explain phase, which would take most of the time."""
 
 
 def test_the_reference_shows_the_case_that_its_test_fails_with() -> None:

@@ -1,4 +1,4 @@
-"""A guided run: what takes a new edge is stored and changed."""
+"""Tests for coverage-guided runs, which save and mutate the inputs that reach new edges."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from fuzz.runner import NoCoverage, fuzz
 from fuzz.target import Target
 
 WARDS = 16
-"""A blind run opens the lock once in 65,536 cases."""
+"""The number of bytes in a case. Without guidance, only one case in 65,536 opens the lock."""
 
 
 class Lock:
-    """A program that takes another edge for each odd byte, and fails when all are odd."""
+    """A fake program that reaches a new edge for each leading odd byte, and fails if every byte is odd."""
 
     def __init__(self, edges: Edges, map_: mmap.mmap) -> None:
         self.edges = edges
@@ -52,13 +52,13 @@ LOCK = Target(
 
 
 @pytest.mark.parametrize("guided", [True, False])
-def test_only_a_guided_run_finds_what_takes_many_steps(tmp_path: Path, guided: bool) -> None:
+def test_only_a_guided_run_finds_a_deeply_nested_bug(tmp_path: Path, guided: bool) -> None:
     report = fuzz(LOCK, minutes=1, cases=1000, first_seed=1, directory=tmp_path, guided=guided)
     assert len(report.failures) == guided
     assert (tmp_path / "lock" / "guided").exists() == guided
 
 
-def test_a_guided_run_begins_with_what_it_has_stored(tmp_path: Path) -> None:
+def test_a_guided_run_starts_with_its_saved_inputs(tmp_path: Path) -> None:
     (tmp_path / "one").write_bytes(b"first")
     tried: list[bytes] = []
 
@@ -70,7 +70,7 @@ def test_a_guided_run_begins_with_what_it_has_stored(tmp_path: Path) -> None:
     assert tried == [b"first"]
 
 
-def test_a_target_that_counts_nothing_cannot_be_guided(tmp_path: Path) -> None:
+def test_a_target_without_coverage_cannot_be_guided(tmp_path: Path) -> None:
     with pytest.raises(NoCoverage, match="set COROSYNC to an instrumented daemon"):
         fuzz(
             Target("plain", "", st.none(), lambda: contextlib.nullcontext(SimpleNamespace(check=print))),
@@ -87,7 +87,7 @@ def test_the_command_says_what_a_guided_run_needs(capsys: pytest.CaptureFixture[
     assert "set COROSYNC to an instrumented daemon" in capsys.readouterr().err
 
 
-def test_daemons_know_where_to_count() -> None:
+def test_edges_are_read_from_the_file_named_in_the_environment() -> None:
     with edges_of_daemons() as edges:
         with Path(os.environ[VARIABLE]).open("r+b") as file:
             file.seek(EDGES - 1)

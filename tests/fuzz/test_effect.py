@@ -1,4 +1,4 @@
-"""The targets find what is wrong: each, shown a defect of the kind it is for, fails."""
+"""Check that the fuzz targets can find bugs, by deliberately breaking the code that they test."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ SEED = 1
 
 
 def fails(module: Any, examples: int = 400, seed: int = SEED) -> BaseException:
-    """What a target fails with. Each test has a seed with which it fails early."""
+    """Run a target, and return the exception that it raises. The tests choose seeds that fail quickly."""
     [target] = module.TARGETS
     with target.session() as session, pytest.raises(BaseException) as caught:  # noqa: PT011
         run_examples(replace(target, shrinks=False), session, examples, seed)
     return caught.value
 
 
-def test_codec_notices_a_text_that_is_not_looked_at(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_codec_notices_a_string_that_is_not_validated(monkeypatch: pytest.MonkeyPatch) -> None:
     getinfo = MESSAGES["votequorum", "getinfo response"]
     decode = getinfo.decode
 
@@ -63,7 +63,7 @@ def test_ring_notices_a_writer_that_leaves_no_word_free(monkeypatch: pytest.Monk
     assert isinstance(fails(ring, seed=7), AssertionError | MessageError)
 
 
-def test_ring_notices_a_reader_that_believes_a_length(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ring_notices_a_reader_that_trusts_a_length(monkeypatch: pytest.MonkeyPatch) -> None:
     read = ring_module.Ring.read
 
     def credulous(self: ring_module.Ring) -> bytes | None:
@@ -76,7 +76,7 @@ def test_ring_notices_a_reader_that_believes_a_length(monkeypatch: pytest.Monkey
     assert isinstance(fails(ring, seed=8), IndexError)
 
 
-def test_hostile_server_notices_a_client_that_expects_only_what_it_asked_for(
+def test_hostile_server_notices_a_client_that_crashes_on_an_unexpected_response(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     class Unexpected(Exception):
@@ -102,7 +102,7 @@ def leaves(error: BaseException) -> list[BaseException]:
 
 
 def bursts_of_nodelists(monkeypatch: pytest.MonkeyPatch, decode: Callable[[bytes], Any]) -> BaseException:
-    """What the client's target fails with where nodelists are decoded so."""
+    """Run the `client` target with `decode` as the decoder for nodelist events, and return the exception."""
     layout = MESSAGES["votequorum", "nodelist_notification event"]
     bursts = st.builds(FrameBurst, frames_of("votequorum", layout), st.integers(0, 99))
     monkeypatch.setattr(client, "TARGETS", [replace(client.TARGETS[0], cases=bursts)])
@@ -110,27 +110,27 @@ def bursts_of_nodelists(monkeypatch: pytest.MonkeyPatch, decode: Callable[[bytes
     return fails(client, examples=3)
 
 
-def test_client_notices_an_error_that_is_not_one_of_ours(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_notices_an_unexpected_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     def unchecked(data: bytes) -> Any:
         return struct.unpack_from("=I", data, struct.unpack_from("=I", data, 48)[0])
 
     assert "error: unpack_from requires" in str(bursts_of_nodelists(monkeypatch, unchecked))
 
 
-def test_client_notices_a_count_that_is_believed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_notices_an_unchecked_count(monkeypatch: pytest.MonkeyPatch) -> None:
     def believing(data: bytes) -> Any:
         return bytes(min(int.from_bytes(data[48:52], sys.byteorder), 1 << 24))
 
     assert "bytes were allocated for" in str(bursts_of_nodelists(monkeypatch, believing))
 
 
-def test_client_notices_what_is_kept_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_notices_a_memory_leak(monkeypatch: pytest.MonkeyPatch) -> None:
     kept: list[bytes] = []
     caught = bursts_of_nodelists(monkeypatch, lambda data: kept.append(bytes(200)))
     assert "bytes are still allocated after the burst" in str(caught)
 
 
-def test_client_notices_a_ring_whose_length_is_believed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_notices_an_unchecked_chunk_length(monkeypatch: pytest.MonkeyPatch) -> None:
     bursts = st.builds(RingBurst, st.just(4083), st.just((24,)), st.integers(0, 99))
     monkeypatch.setattr(client, "TARGETS", [replace(client.TARGETS[0], cases=bursts)])
 
@@ -142,30 +142,30 @@ def test_client_notices_a_ring_whose_length_is_believed(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_an_honest_server_gives_every_client_what_it_asks_for(transport: Any) -> None:
+def test_requests_succeed_with_an_empty_script(transport: Any) -> None:
     for service in hostile_server.USES:
         outcomes = hostile_server.run_client(ServerScript(transport), service)
-        # Events are what nobody sends here.
+        # This server sends no events, so each call to `next_event` times out.
         assert set(outcomes) == {"done", "deadline"}
         assert outcomes.count("deadline") == (2 if service == "votequorum" else 1)
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_a_silent_server_leaves_the_client_its_deadline(transport: Any) -> None:
+def test_a_call_times_out_if_the_server_never_responds(transport: Any) -> None:
     outcomes = hostile_server.run_client(ServerScript(transport, actions=(Act.NEVER,)), "votequorum")
     assert outcomes[0] == "deadline"
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_a_connection_response_that_comes_in_two_pieces_is_read_whole(transport: Any) -> None:
-    # The server sends all of it and leaves, sometimes before the client has opened the files.
+    # The server sends the whole response and disconnects, sometimes before the client has opened the files.
     script = ServerScript(transport, cut=CONNECTION_RESPONSE.fixed_size)
     assert any(set(hostile_server.run_client(script, "votequorum")) == {"Library"} for _ in range(30))
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.parametrize("way", ["request", "response", "event"])
-def test_a_file_that_a_server_cuts_ends_the_connection_with_an_error(transport: Any, way: str) -> None:
+def test_calls_fail_after_the_server_truncates_a_file(transport: Any, way: str) -> None:
     [target] = hostile_server.TARGETS
     cut = Damage(way, RingLie("length", "data", 0))
     with target.session():
@@ -173,11 +173,11 @@ def test_a_file_that_a_server_cuts_ends_the_connection_with_an_error(transport: 
     assert set(outcomes) == {"MessageError"}
 
 
-# --- work linear in the input ---
+# --- Decoding takes linear time and memory ---
 
 
 def opcodes(layout: Layout, data: bytes) -> int:
-    """How many steps the interpreter takes to decode."""
+    """Count the interpreter's trace events while it decodes a message."""
     count = 0
 
     def trace(frame: FrameType, event: str, argument: Any) -> Any:
@@ -187,9 +187,9 @@ def opcodes(layout: Layout, data: bytes) -> int:
         return trace
 
     decode = layout.decode
-    decode(data)  # what is made once is made now
+    decode(data)  # Fill any caches before we measure.
     gc.collect()
-    # A finalizer of an earlier test's rubbish would be traced too.
+    # Disable garbage collection, or we would also trace the finalizers of objects from earlier tests.
     gc.disable()
     sys.settrace(trace)
     try:
@@ -201,9 +201,9 @@ def opcodes(layout: Layout, data: bytes) -> int:
 
 
 def memory(layout: Layout, data: bytes) -> int:
-    """How many bytes decoding holds at its peak, the result included."""
+    """Return the peak memory use in bytes while decoding a message, including the result."""
     decode = layout.decode
-    decode(data)  # what is made once is made now
+    decode(data)  # Fill any caches before we measure.
     tracemalloc.start()
     try:
         result = decode(data)
@@ -235,7 +235,7 @@ def test_decoding_twice_as_much_takes_at_most_twice_as_much_memory(layout: Layou
 
 
 def filled(bare: c.Construct, size: int) -> Any:
-    """A value of a field, as long as it can be told to be."""
+    """Return a value for a field. If the field has a variable length, the value has `size` items."""
     match bare:
         case ListOf():
             return [filled(bare.subcon, size)] * size

@@ -1,7 +1,7 @@
-"""What fuzzing found in this library: each case as it was found and shrunk, with what it came from.
+"""Regression tests for the bugs that fuzzing found in this library.
 
-What is not here has its test beside the module: `tests/ring/test_semaphore.py` has the counts that stopped or
-aborted a process.
+Some of these tests live with the other tests for their module. For example, `tests/ring/test_semaphore.py`
+covers the semaphore counts that used to hang or abort the process.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from votequorum_ipc.strategies.messages import Frame
 
 @pytest.mark.parametrize("error", [-(1 << 31), (1 << 31) - 1, -134, 1])
 def test_a_refusal_with_any_number_is_a_cs_error(error: int) -> None:
-    # Was an OverflowError of os.strerror for -2147483648.
+    # `os.strerror` used to raise OverflowError when the error was -2147483648.
     paths = dict.fromkeys(("request", "response", "event"), "")
     fields = {"error": error, "connection_type": 0, "max_msg_size": 0, "connection": 0, **paths}
     script = ServerScript("shm", response=Frame("setup", "connection response", fields))

@@ -1,6 +1,4 @@
-"""Each finding in corosync still is one: its reproducer, against a real daemon of each transport that it
-names.
-"""
+"""Check that the known corosync bugs still reproduce against a real daemon, on each affected transport."""
 
 from __future__ import annotations
 
@@ -37,13 +35,13 @@ OUTCOMES = {
     "dies with sanitizers": (Died,),
 }
 ATTEMPTS = {
-    "answer_to_another_client": 20,  # decided by who is faster; a busy machine lost 8 of 8
-    "truncated_file": 40,  # whether corosync touches the file before it is cut; 8 of 8 were too late
-    "cmap_get_length_overflow": 8,  # heap corruption, which depends on how the heap was used before
+    "answer_to_another_client": 20,  # This is a race. On a busy machine, 8 attempts were not enough.
+    "truncated_file": 40,  # This is also a race, and 8 attempts were not enough either.
+    "cmap_get_length_overflow": 8,  # The last three corrupt the heap, so the effect depends on its layout.
     "message_longer_than_the_buffer": 8,
     "small_messages": 8,
 }
-"""How often to try what depends on chance, each with its reason. The others must happen at once."""
+"""How many times to try each reproducer that depends on luck. All others must work on the first attempt."""
 
 
 @pytest.mark.thorough
@@ -55,7 +53,7 @@ ATTEMPTS = {
         for name, finding in findings(transport).items()
     ],
 )
-def test_what_a_reproducer_says_happens(
+def test_each_reproducer_has_its_documented_outcome(
     start_daemon: StartDaemon, finding: ModuleType, transport: str
 ) -> None:
     daemon = start_daemon(Config(transport="shm" if transport == "shm" else "socket"))
@@ -71,7 +69,7 @@ def test_what_a_reproducer_says_happens(
 
 
 def has_sanitizers(daemon: Daemon) -> bool:
-    """Whether the daemon was built with AddressSanitizer."""
+    """Return whether the daemon was built with AddressSanitizer."""
     return "libasan" in Path(f"/proc/{daemon.pid}/maps").read_text()
 
 
@@ -90,16 +88,16 @@ def test_a_cmap_value_longer_than_its_message_is_read_from_the_daemons_heap(
         answer = cmap.GET_RESPONSE.decode(run_blocking(read))
         for connection in (liar, reader):
             run_blocking(connection.aclose())
-    # The buffer has 8192 bytes, of which the request filled less than 300. What is behind it is not the
-    # client's.
+    # The daemon's receive buffer is 8192 bytes long, and our request filled fewer than 300 of them. Anything
+    # past the end of the buffer is unrelated heap memory.
     assert any(answer.value[8192:])
     assert len(answer.value) == length
 
 
-def test_a_failure_that_needs_what_came_before_is_learnt_with_it(
+def test_a_failure_that_depends_on_earlier_cases_includes_their_steps(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(corosync, "TRIALS", 1)  # this one does not depend on who is faster
+    monkeypatch.setattr(corosync, "TRIALS", 1)  # This bug doesn't depend on timing.
     session = Corosync(start_daemon(Config()))
     twice = truncated_file_twice.STEPS
     once = twice[: len(twice) // 2]
@@ -139,11 +137,12 @@ print(attack("@{service}", truncated_file.STEPS))
     ids=["listed in uidgid", "not listed"],
 )
 @pytest.mark.real_root
-def test_it_takes_a_user_that_the_daemon_accepts(
+def test_only_an_authorized_user_can_crash_the_daemon(
     start_daemon: StartDaemon, uids: tuple[int, ...], seen: str
 ) -> None:
     daemon = start_daemon(Config(uids=uids))
-    # Imports come first: where the interpreter is installed, another user may not be allowed to read.
+    # The script imports everything before it drops privileges, because the new user may not be able to read
+    # the Python installation.
     result = daemon.run([sys.executable, "-c", AS_A_USER])
     assert result.stdout.splitlines()[-1].startswith(seen), result
     assert daemon.alive == (not uids)

@@ -1,6 +1,4 @@
-"""Running a target against the clock: cases are counted, failures shrunk, stored, replayed, and learned
-from.
-"""
+"""Tests for the fuzz runner: time limits, and how failures are shrunk, stored, replayed and avoided."""
 
 from __future__ import annotations
 
@@ -35,11 +33,11 @@ from fuzz.targets.together import Together, TwoClients
 from votequorum_ipc.strategies.steps import Connect, Send
 
 MOMENT = 0.02
-"""Minutes: 1.2 seconds. Runs that end with their first failure, or a number of cases, get a whole minute."""
+"""A short time limit, in minutes (1.2 seconds). Tests that don't rely on the time limit use a full minute."""
 
 
 class Bounded:
-    """A session in which numbers from 1000 on are failures."""
+    """A session that fails for any number that is 1000 or greater."""
 
     def __init__(self) -> None:
         self.bound = 1000
@@ -50,7 +48,7 @@ class Bounded:
 
 
 class Learning(Bounded):
-    """The same, but a run goes on with smaller and smaller numbers that it does not know to fail."""
+    """Like `Bounded`, but it remembers the numbers that have failed, so that the run can continue."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -104,7 +102,7 @@ def test_a_run_without_failures_counts_its_cases(tmp_path: Path) -> None:
     assert report.rate > 0
 
 
-def test_what_a_session_measured_is_in_the_report(tmp_path: Path) -> None:
+def test_the_report_includes_the_session_summary(tmp_path: Path) -> None:
     report = fuzz(target(Measuring), minutes=1, cases=100, directory=tmp_path)
     assert report.summary.startswith("the largest was ")
     assert report.summary != "the largest was 0"
@@ -124,7 +122,7 @@ def test_a_failure_is_shrunk_stored_and_replayed_by_its_name(tmp_path: Path) -> 
         replay(target(Bounded), "other", tmp_path)
 
 
-def test_a_failure_that_was_stored_under_the_cases_earlier_names_is_replayed(tmp_path: Path) -> None:
+def test_a_stored_failure_that_uses_old_names_is_replayed(tmp_path: Path) -> None:
     path = failures.path_of("numbers", "old", tmp_path)
     path.parent.mkdir(parents=True)
     path.write_text(
@@ -135,14 +133,14 @@ def test_a_failure_that_was_stored_under_the_cases_earlier_names_is_replayed(tmp
     assert str(again.saved) == "0 of 0 times"
 
 
-def test_a_session_that_learns_goes_on_behind_its_failures(tmp_path: Path) -> None:
+def test_a_learning_session_continues_after_a_failure(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=300, directory=tmp_path)
     assert len(report.failures) > 1
     text = failures.path_of("numbers", report.failures[0], tmp_path).read_text()
     assert text.startswith("# from now on 1000 is known\n")
 
 
-def test_a_replay_checks_exactly_what_it_is_given_also_where_it_is_known(tmp_path: Path) -> None:
+def test_a_replay_does_not_skip_known_failures(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=100, directory=tmp_path)
     session = Learning()
     session.known.update(range(10_001))
@@ -152,7 +150,7 @@ def test_a_replay_checks_exactly_what_it_is_given_also_where_it_is_known(tmp_pat
 
 
 class Keeping(Learning):
-    """The same, with what earlier runs have learnt."""
+    """Like `Learning`, but it saves the known failures for later runs."""
 
     def keep_in(self, directory: Path) -> None:
         self.file = directory / "known"
@@ -165,7 +163,7 @@ class Keeping(Learning):
         return learnt
 
 
-def test_what_a_run_has_learnt_is_kept_in_its_corpus(tmp_path: Path) -> None:
+def test_known_failures_are_saved_in_the_corpus(tmp_path: Path) -> None:
     def first_failure(corpus: str) -> str:
         report = fuzz(target(Keeping), minutes=1, directory=tmp_path / corpus, cases=20, first_seed=1)
         return failures.path_of("numbers", report.failures[0], tmp_path / corpus).read_text()
@@ -175,7 +173,7 @@ def test_what_a_run_has_learnt_is_kept_in_its_corpus(tmp_path: Path) -> None:
     assert first_failure("another").endswith("CASE = 1000\n")
 
 
-def test_corosync_is_known_to_fail_of_what_the_corpus_names(tmp_path: Path) -> None:
+def test_the_corosync_session_loads_known_failures_from_the_corpus(tmp_path: Path) -> None:
     case = missing_doorbell.STEPS
     features = sorted(signature(case))
     (tmp_path / FILE).write_text(json.dumps([features]))
@@ -186,7 +184,7 @@ def test_corosync_is_known_to_fail_of_what_the_corpus_names(tmp_path: Path) -> N
     assert session.unknown_part(case) != case
 
 
-def test_a_known_combination_of_two_clients_is_left_out_whoever_completes_it(tmp_path: Path) -> None:
+def test_a_known_bug_that_involves_both_clients_is_avoided(tmp_path: Path) -> None:
     connect = Connect(0, "votequorum")
     ask, stop = (Send(0, b"", about=f"votequorum {name} request") for name in ("getinfo", "trackstop"))
     (tmp_path / FILE).write_text(json.dumps([[ask.about, stop.about]]))
@@ -209,7 +207,7 @@ class Moody:
             raise ValueError("not today")
 
 
-def test_a_failure_that_does_not_repeat_every_time_says_how_often_it_did(tmp_path: Path) -> None:
+def test_a_flaky_failure_reports_how_often_it_reproduced(tmp_path: Path) -> None:
     [name] = fuzz(target(Moody), minutes=1, directory=tmp_path).failures
     Moody.calls = 0
     again = replay(target(Moody), name, tmp_path, times=7)
@@ -247,7 +245,7 @@ def test_a_run_ends_although_the_alarm_was_swallowed(tmp_path: Path, monkeypatch
                 signal.pause()
             signal.pause()
 
-    # The case's own time is over between the first alarm and the second.
+    # Make the case's timeout expire between the first and second alarms.
     monkeypatch.setattr(clock, "GRACE", 0.1)
     for module in (clock, runner):
         monkeypatch.setattr(module, "CASE_TIMEOUT", MOMENT * 60 + 0.3)
@@ -285,7 +283,7 @@ def check(case: int) -> None:
 """
 
 
-def test_a_case_that_ends_the_process_is_found_by_the_next_run(tmp_path: Path) -> None:
+def test_a_case_that_kills_the_process_is_found_by_the_next_run(tmp_path: Path) -> None:
     own = tmp_path / "deadly.py"
     own.write_text(DEADLY)
     argv = [sys.executable, "-m", "fuzz", str(own), "--corpus", str(tmp_path)]
@@ -313,7 +311,7 @@ def test_a_case_that_another_process_is_checking_is_left_to_it(tmp_path: Path) -
     assert not file.exists()
 
 
-def test_a_case_that_does_not_end_is_a_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_case_that_hangs_is_a_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Endless:
         def check(self, case: int) -> None:
             if case >= 100:
@@ -380,7 +378,7 @@ def only_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run(*arguments: str) -> Any:
-    """The command's exit code and output, through `main`."""
+    """Call the command's `main` function, and return click's result with the exit status and output."""
 
     @click.command(context_settings={"ignore_unknown_options": True})
     @click.argument("words", nargs=-1, type=click.UNPROCESSED)
@@ -406,8 +404,7 @@ def test_the_command_names_what_failed_and_replays_it(only_numbers: None, tmp_pa
     again = run("numbers", "--replay", path.stem, "--corpus", str(tmp_path))
     assert again.exit_code == 1
     assert again.output == (
-        f"{path.stem} fails 5 of 5 times (when it was saved, it failed 5 of 5 times): "
-        "ValueError: 1000 is too much\n"
+        f"{path.stem} fails 5 of 5 times (originally failed 5 of 5 times): ValueError: 1000 is too much\n"
     )
 
 
@@ -419,7 +416,7 @@ def test_the_command_names_what_failed_and_replays_it(only_numbers: None, tmp_pa
         (("numbers", "--minutes", "0"), "Invalid value for '--minutes'"),
     ],
 )
-def test_wrong_usage_is_exit_code_64(only_numbers: None, arguments: tuple[str, ...], complaint: str) -> None:
+def test_a_usage_error_exits_with_64(only_numbers: None, arguments: tuple[str, ...], complaint: str) -> None:
     result = run(*arguments)
     assert result.exit_code == 64
     assert complaint in result.stderr
@@ -437,7 +434,7 @@ def test_the_command_says_what_it_will_do_to_an_address(tmp_path: Path) -> None:
         result = run("--address", daemon.address, "--cases", "1", "--corpus", str(tmp_path))
     assert result.exit_code == 0
     assert result.stderr.startswith(
-        f"attacking the daemon at {daemon.address}: clients send it invalid messages"
+        f"attacking the daemon at {daemon.address}: the fuzzer will send invalid messages"
     )
 
 
@@ -467,7 +464,7 @@ def check(case: Number) -> None:
 """
 
 
-def test_a_target_of_ones_own_is_a_file_with_cases_and_a_check(tmp_path: Path) -> None:
+def test_a_custom_target_is_loaded_from_a_file(tmp_path: Path) -> None:
     own = tmp_path / "my_target.py"
     own.write_text(OWN_TARGET)
     arguments = (str(own), "--corpus", str(tmp_path))

@@ -24,7 +24,7 @@ def bytes_of(case):
         return b"".join(case.variants())
     if isinstance(case, RingBurst):
         return repr(list(case.variants(3072))).encode()
-    return getattr(case, "data", b"")  # Scripts and attacks only have to load.
+    return getattr(case, "data", b"")  # For scripts and attacks, we only check that the file loads.
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: f"{file.parent.name}-{file.stem}")

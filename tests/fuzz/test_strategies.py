@@ -1,6 +1,4 @@
-"""What the strategies draw: true where they say so, false in one place where they say so, small when
-shrunk.
-"""
+"""Check that the strategies generate the values that they promise, and that those values shrink well."""
 
 from __future__ import annotations
 
@@ -62,8 +60,8 @@ patient = settings(max_examples=3_000, deadline=None, database=None)
 
 
 def shrunk(strategy: st.SearchStrategy[Any], holds: Callable[[Any], bool], beginning: int = 4) -> Any:
-    """The smallest example of which something holds, as hypothesis would show it for a failure."""
-    # A test begins in the same place each time: from some, shrinking ends before the smallest.
+    """Return the smallest example for which `holds` is true, as hypothesis would report it for a failure."""
+    # Use a fixed seed, because with some seeds the shrinker stops before it reaches the smallest example.
     return find(strategy, holds, settings=patient, random=random.Random(beginning), database_key=None)
 
 
@@ -96,7 +94,7 @@ def test_an_almost_valid_message_differs_in_one_place_only(case: AlmostValid) ->
 
 
 @pytest.mark.thorough
-def test_every_kind_of_lie_is_drawn() -> None:
+def test_every_kind_of_mutation_is_generated() -> None:
     told: set[Lie] = set()
 
     @settings(max_examples=1000, deadline=None, database=None)
@@ -117,8 +115,8 @@ def refused(case: AlmostValid) -> bool:
 
 
 @pytest.mark.parametrize("beginning", range(4))
-def test_a_failure_ends_as_the_one_field_that_matters(beginning: int) -> None:
-    # As if a decoder failed for every message whose size is a lie: nothing else remains.
+def test_a_failure_shrinks_to_the_one_field_that_matters(beginning: int) -> None:
+    # Pretend that a decoder fails whenever the size field is wrong. Everything else should shrink away.
     case = shrunk(almost_valid(), lambda case: case.lie is Lie.SIZE and refused(case), beginning)
     assert repr(case) == (
         "AlmostValid(frame=Frame(service='votequorum', message='trackstop request', fields={}), "
@@ -127,7 +125,7 @@ def test_a_failure_ends_as_the_one_field_that_matters(beginning: int) -> None:
 
 
 @pytest.mark.thorough
-def test_a_failure_of_one_message_ends_with_that_message_and_nothing_in_it() -> None:
+def test_a_failure_in_one_message_type_shrinks_to_a_minimal_message() -> None:
     case = shrunk(
         frames(services=("votequorum",), kinds=(Kind.EVENT,)),
         lambda case: (
@@ -136,7 +134,7 @@ def test_a_failure_of_one_message_ends_with_that_message_and_nothing_in_it() -> 
         2,
     )
     fields = dict(case.frame.fields)
-    # Both are minimal: a count of 1 without a node, and a count of 0 with one.
+    # There are two minimal results: a count of 1 with an empty list, or a count of 0 with one node.
     assert (fields.pop("node_list"), case.value) in [((), 1), ((0,), 0)]
     assert fields == {"error": 1, "context": 0, "ring_id": (0, 0)}
     assert case.field == "node_list_entries"
@@ -148,17 +146,17 @@ def test_arbitrary_bytes_shrink_to_none() -> None:
 
 @pytest.mark.parametrize("services", [("quorum",), ("cmap", "cfg")])
 @pytest.mark.parametrize("kind", Kind)
-def test_messages_may_be_asked_for_by_service_and_kind(services: tuple[str, ...], kind: Kind) -> None:
+def test_messages_can_be_selected_by_service_and_kind(services: tuple[str, ...], kind: Kind) -> None:
     for service, layout in layouts(services=services, kinds=(kind,)):
         assert service.name in services
         assert layout.kind is kind
 
 
-def test_messages_may_be_asked_for_by_name() -> None:
+def test_messages_can_be_selected_by_name() -> None:
     assert {str(layout) for _, layout in layouts(messages=["getinfo response"])} == {"getinfo response"}
 
 
-def test_a_text_is_one_name() -> None:
+def test_a_string_selects_a_single_name() -> None:
     assert {service.name for service, _ in layouts(services="votequorum")} == {"votequorum"}
     quick = settings(phases=[Phase.generate], database=None)
     assert find(calls(services="votequorum", methods="getinfo"), bool, settings=quick).method == "getinfo"
@@ -190,7 +188,7 @@ def test_a_text_is_one_name() -> None:
         ),
     ],
 )
-def test_an_unknown_name_is_refused_with_those_that_are_like_it(
+def test_the_error_for_an_unknown_name_suggests_similar_names(
     draw: Callable[[], Any], complaint: str
 ) -> None:
     with pytest.raises(ValueError, match=complaint):
@@ -208,17 +206,17 @@ def test_each_message_gives_its_bytes(message: Frame | AlmostValid | bytes) -> N
 
 @given(ring_lies() | ring_cuts() | control_lies())
 @some
-def test_lies_about_shared_memory_are_words(lie: Any) -> None:
+def test_shared_memory_corruptions_fit_in_a_word(lie: Any) -> None:
     assert -(1 << 31) <= lie.value < 1 << 32
 
 
 @pytest.mark.thorough
-def test_a_ring_failure_ends_as_the_message_that_is_too_large() -> None:
+def test_a_ring_failure_shrinks_to_the_message_that_is_too_large() -> None:
     script = shrunk(
         ring_scripts(),
         lambda script: any(isinstance(step, Write) and step.size > 24 for step in script.steps),
     )
-    # One such message, with nothing after it; how small it gets depends on where the shrinking began.
+    # Only one large message remains, and it is the last step. Its exact size depends on the seed.
     large = [step for step in script.steps if isinstance(step, Write) and step.size > 24]
     assert large == [script.steps[-1]]
 
@@ -231,22 +229,22 @@ def test_no_two_words_of_a_message_in_a_ring_are_alike() -> None:
 
 
 @pytest.mark.thorough
-def test_a_servers_failure_ends_as_the_one_thing_that_it_did() -> None:
+def test_a_server_script_shrinks_to_the_one_action_that_matters() -> None:
     script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)
 
 
 @pytest.mark.thorough
-def test_an_attack_ends_as_the_one_step_that_matters() -> None:
+def test_an_attack_shrinks_to_the_one_step_that_matters() -> None:
     attack = shrunk(attacks(4), lambda steps: any(isinstance(step, Truncate) for step in steps), 6)
-    # What comes before it and does not matter, `fuzz.corosync` leaves out by itself, a daemon for each try.
+    # Irrelevant steps may remain in between. `fuzz.targets.corosync` has its own shrinker to remove those.
     assert (type(attack[0]), type(attack[-1])) == (Connect, Truncate)
 
 
 @given(attacks())
 @some
-def test_an_attack_tells_no_daemon_to_end(steps: tuple[Step, ...]) -> None:
+def test_an_attack_never_sends_a_shutdown_request(steps: tuple[Step, ...]) -> None:
     assert isinstance(steps[0], Connect)
     assert without_excluded(steps) == steps
 
@@ -279,7 +277,7 @@ def test_a_script_without_damage_leaves_the_transport_intact(script: ServerScrip
             assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
 
 
-def test_orders_to_end_are_left_out_for_the_service_that_obeys_them_only() -> None:
+def test_shutdown_ids_are_only_excluded_for_cfg() -> None:
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
@@ -299,7 +297,7 @@ def test_known_combinations_of_features_are_left_out_by_their_last_step() -> Non
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_a_request_for_another_service_is_called_what_it_is_there() -> None:
+def test_a_request_for_another_service_is_described_by_its_id() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
@@ -318,7 +316,7 @@ def test_calls_are_methods_of_the_clients(sequence: tuple[Call, ...]) -> None:
 
 @given(st.data())
 @some
-def test_what_happens_can_happen_to_any_cluster(data: st.DataObject) -> None:
+def test_fault_schedules_can_be_applied_to_any_cluster(data: st.DataObject) -> None:
     config: ClusterConfig = data.draw(cluster_configs())
     assert starts(config)
     cluster = Cluster(config)
@@ -346,7 +344,7 @@ ANY: st.SearchStrategy[Any] = st.one_of(
 
 @given(ANY)
 @some
-def test_what_hypothesis_prints_of_a_case_is_the_python_that_makes_it(case: Any) -> None:
+def test_a_printed_case_evaluates_to_the_same_case(case: Any) -> None:
     printer = RepresentationPrinter(context=current_build_context())
     printer.pretty(case)
     assert eval(printer.getvalue(), vars(cases)) == case
@@ -354,11 +352,11 @@ def test_what_hypothesis_prints_of_a_case_is_the_python_that_makes_it(case: Any)
 
 @given(ANY)
 @many
-def test_the_repr_of_a_case_is_the_python_that_makes_it(case: Any) -> None:
+def test_the_repr_of_a_case_evaluates_to_the_same_case(case: Any) -> None:
     assert eval(repr(case), vars(cases)) == case
 
 
-def test_what_hypothesis_prints_leaves_out_what_is_as_by_default_and_has_short_lines() -> None:
+def test_a_printed_case_omits_defaults_and_has_short_lines() -> None:
     assert pretty(Send(0, b"", bells=0)) == "Send(0, b'', bells=0)"
     assert pretty(ServerScript()) == "ServerScript()"
     answer = Frame("votequorum", "getinfo response", dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0))

@@ -1,6 +1,4 @@
-"""Every fuzz target, for as many cases as the normal tests have time for: from a fixed seed, and a fresh
-one.
-"""
+"""Run every fuzz target for a small number of cases, once with a fixed seed and once with a random seed."""
 
 from __future__ import annotations
 
@@ -37,9 +35,7 @@ def session(target: Target) -> Iterator[Session]:
 
 
 def run(target: Target, session: Session, seed: int, examples: int) -> None:
-    """Run a target's cases. What corosync itself does not stand is its defect, and no failure of this
-    suite.
-    """
+    """Run a target's cases. If corosync itself fails, that isn't our bug, so mark the test as xfail."""
     try:
         run_examples(replace(target, shrinks=not target.name.startswith("corosync")), session, examples, seed)
     except CorosyncFailed as failure:
@@ -53,13 +49,13 @@ def run(target: Target, session: Session, seed: int, examples: int) -> None:
         pytest.param(random.SystemRandom().getrandbits(32), 1, id="fresh", marks=pytest.mark.thorough),
     ],
 )
-@pytest.mark.filterwarnings("ignore:Generating overly large repr")  # what corosync does not stand may be long
+@pytest.mark.filterwarnings("ignore:Generating overly large repr")  # Failing cases can be very long.
 def test_the_property_holds(target: Target, session: Session, seed: int, share: int) -> None:
-    print(f"seed {seed}")  # pytest shows it where the test fails
+    print(f"seed {seed}")  # pytest shows this output if the test fails.
     run(target, session, seed, target.examples // share)
 
 
-def test_a_run_stops_when_a_daemon_of_ones_own_has_ended_and_does_not_say_by_what(tmp_path: Path) -> None:
+def test_a_run_stops_when_an_external_daemon_exits(tmp_path: Path) -> None:
     with embedded("shm", tmp_path) as daemon:
         target = target_at(daemon.address)
 

@@ -1,4 +1,4 @@
-"""What another client sees of a server that was attacked."""
+"""Tests for the result of `attack`, which reports whether the server still serves other clients."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from votequorum_ipc.testing import simulated_cluster_in_thread
 
 
 @pytest.mark.parametrize("service", KNOWN_SERVICES)
-def test_a_server_that_stands_it_serves_others(service: str) -> None:
+def test_a_server_that_survives_serves_other_clients(service: str) -> None:
     with simulated_cluster_in_thread(1) as cluster:
         assert attack(cluster.address(1), (Connect(0, service),)) == "served"
 
@@ -27,7 +27,7 @@ def test_a_server_that_accepts_nobody_does_not_answer() -> None:
         assert attack(f"@{name}", (), patience=0.1) == "not answered"
 
 
-def test_nothing_listens_after_a_server_has_ended() -> None:
+def test_attack_reports_that_a_server_is_no_longer_listening() -> None:
     with simulated_cluster_in_thread(1) as cluster:
         address = cluster.address(1)
     assert attack(address, ()) == "alone: nothing listens any more"

@@ -46,7 +46,7 @@ def without_symbols(monkeypatch):
 
 @pytest.fixture
 def private_network(host):
-    """libvotequorum connects to corosync's own address."""
+    """Use a new network namespace, because libvotequorum always connects to corosync's standard address."""
     with host.namespace():
         yield
 

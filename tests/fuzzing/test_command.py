@@ -1,4 +1,4 @@
-"""A server that is a command, started for a test and ended after it."""
+"""Tests for `serving`, which starts a server process for a test and stops it afterwards."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ WAIT = "listener.listen()\nsignal.pause()\n"
 
 
 def program(text: str) -> list[str]:
-    """The command of a server that does this before it listens."""
+    """Return the command line for a server that runs the Python code in `text` before it starts listening."""
     return [sys.executable, "-IS", "-c", LISTEN + text + WAIT]
 
 
-def test_a_server_that_ends_at_once_is_reported_with_its_exit_code() -> None:
+def test_a_server_that_exits_immediately_is_reported_with_its_exit_code() -> None:
     with (
         pytest.raises(RuntimeError, match="exited with status 3 before listening"),
         serving(program("sys.exit(3)\n"), f"@{NAME}"),
@@ -55,14 +55,14 @@ def test_a_failure_shows_the_beginning_and_the_end_of_what_the_server_printed() 
     assert len(note) < 1000
 
 
-def test_a_server_may_end_by_itself() -> None:
+def test_a_server_may_exit_by_itself() -> None:
     tidy = "signal.signal(signal.SIGTERM, lambda *_: sys.exit(5))\n"
     with serving(program(tidy), f"@{NAME}") as process:
         pass
     assert process.returncode == 5
 
 
-def test_a_server_that_does_not_end_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_server_that_does_not_exit_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command, "STOP_TIMEOUT", 0.05)
     deaf = "signal.signal(signal.SIGTERM, signal.SIG_IGN)\n"
     with serving(program(deaf), f"@{NAME}") as process:

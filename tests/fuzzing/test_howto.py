@@ -26,7 +26,7 @@ def block(page, containing):
 
 
 def counterexample(page, **names):
-    """The steps in the report that a page shows."""
+    """Return the steps from the failure report that is shown on a documentation page."""
     report = re.search(r"^E +steps=(.*?),\nE +\)\n```", page, re.DOTALL | re.MULTILINE)[1]
     return eval(re.sub(r"^E", "", report, flags=re.MULTILINE), vars(cases) | names)
 
@@ -74,7 +74,7 @@ def test_the_comparison_with_corosync_fails_for_the_calls_that_the_page_shows(sh
 
 @pytest.fixture
 def shop(c_server, host, tmp_path, monkeypatch):
-    """The declaration from the page, with the compiled server in the current directory."""
+    """Compile the guide's example server in the current directory, and load its service definition."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "examples").symlink_to(ROOT / "examples")
     subprocess.run(re.search(r"^\$ (gcc .*)", SERVICE_PAGE, re.MULTILINE)[1].split(), check=True)

@@ -1,4 +1,4 @@
-"""Recorded conversations, as steps."""
+"""Tests for `conversations`, which converts a recording to steps."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def test_each_client_connects_and_sends_what_it_sent() -> None:
     assert steps[1].about == "votequorum trackstart request"
 
 
-def test_a_server_stands_what_real_programs_say() -> None:
+def test_a_server_survives_recorded_requests() -> None:
     with simulated_cluster_in_thread(1) as cluster:
         assert {attack(cluster.address(1), steps) for steps in TOOL} == {"served"}
 
 
-def test_attacks_begin_as_a_program_did() -> None:
+def test_attacks_can_start_with_a_recorded_conversation() -> None:
     steps = next(steps for steps in TOOL if steps[0] == Connect(0, "votequorum"))
     beginnings = set()
 

@@ -1,4 +1,4 @@
-"""The server that follows a script: honest to every client, except for what the script says."""
+"""Tests for `hostile_server`, which behaves correctly unless its script says otherwise."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ ASK = Call(0, "quorum", "getquorate")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_each_client_meets_the_script_from_its_beginning(transport: TransportName) -> None:
+def test_the_script_restarts_for_each_client(transport: TransportName) -> None:
     yes = Say(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
-    # Opening a handle asks first.
+    # The first action is for the `gettype` request that a handle sends when it is opened.
     with hostile_server(ServerScript(transport, actions=(Act.ANSWER, yes))) as address:
         assert [answers(address, [ASK, ASK]) for _ in range(2)] == [[True, False]] * 2
 
 
-def test_a_server_at_an_address_of_ones_own_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_a_server_at_a_custom_address_leaves_no_files_behind(tmp_path: Path) -> None:
     with hostile_server(ServerScript(), f"{tmp_path}/{{service}}") as address:
         assert answers(address, [ASK]) == [False]
         assert answers(address, [Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1})]) == [None]

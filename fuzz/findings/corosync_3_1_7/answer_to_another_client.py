@@ -3,7 +3,8 @@
 Effect: the response arrives before the next client's connection response, so that client is refused. The
 daemon appears to write to a closed file descriptor whose number has been reused. Before that, it stalls
 for up to three seconds while it tries to connect to the first client's socket.
-Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request. This is a race condition.
+Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request. The bug depends on timing, so
+it may take several attempts.
 Log: "[QB] socket connect-on-send", once per second.
 """
 

@@ -1,8 +1,8 @@
-"""A client asks cmap for a value with a buffer size of 2^64 - 40, which overflows the daemon's heap.
+"""A client asks cmap for a value with a buffer size of 2^64 - 40, causing a heap buffer overflow.
 
 Effect: the buffer size plus the size of the response header wraps around to 0. The daemon allocates a
-zero-length buffer, and writes the header and the value to it. Then glibc aborts, the daemon crashes
-elsewhere, or its crash handler deadlocks.
+zero-length buffer, and writes the header and the value to it. This has one of three outcomes: glibc aborts
+the daemon, the daemon crashes somewhere else, or its crash handler deadlocks.
 Requires: an authorized user and one request, with any configuration and either transport. Any existing key
 works, and `set` can create one with any content.
 Log: "malloc(): unaligned tcache chunk detected" or "malloc(): invalid size (unsorted)". strace shows SIGABRT

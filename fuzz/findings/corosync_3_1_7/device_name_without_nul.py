@@ -1,8 +1,9 @@
-"""A client registers a quorum device with a 255-byte name and no NUL, and the daemon fails an assertion.
+"""A client registers a quorum device with an unterminated 255-byte name, and the daemon fails an assertion.
 
 Effect: SIGABRT.
-Requires: an authorized user and one request, with either transport. The configuration must allow a quorum
-device (no two_node, last_man_standing, auto_tie_breaker or allow_downscale), but need not define one.
+Requires: an authorized user and one request, with either transport. corosync.conf doesn't have to define a
+quorum device, but it must not enable any option that rules one out: two_node, last_man_standing,
+auto_tie_breaker or allow_downscale.
 Log: votequorum.c: votequorum_exec_send_qdevice_reg: Assertion
 `strlen(qdevice_name_req) < sizeof(req_exec_quorum_qdevice_reg.qdevice_name)' failed.
 """

@@ -1,7 +1,7 @@
-"""A client sends a datagram that exceeds the negotiated size, which overflows the daemon's heap.
+"""A client sends a datagram that exceeds the negotiated size, causing a heap buffer overflow in the daemon.
 
-Effect: the client controls the length and content of the overflow. libqb receives as many bytes as the `size`
-in the request header, regardless of the size of its buffer.
+Effect: the client controls the length and content of the overflow. libqb trusts the `size` field in the
+request header, and reads that many bytes even if its buffer is smaller.
 Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request.
 Log: "malloc(): unsorted double linked list corrupted", among others. strace shows SIGABRT or SIGSEGV.
 """

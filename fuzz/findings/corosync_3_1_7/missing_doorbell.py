@@ -1,10 +1,10 @@
 """A client queues two requests but sends only one notification byte, and the daemon hangs.
 
-Effect: the daemon processes both requests, then waits for the second byte without a timeout. It serves no
-other client or node until this client disconnects.
+Effect: the daemon processes both requests, then waits for the second byte without a timeout. It stops
+responding to other clients and nodes until this client disconnects.
 Requires: an authorized user, the shared memory transport (the default on Linux), and one open connection.
-Log, after the disconnect: "[QB] error receiving from setup sock (...): Transport endpoint is not connected
-(107)".
+Log: "[QB] error receiving from setup sock (...): Transport endpoint is not connected (107)", once the client
+has disconnected.
 """
 
 from __future__ import annotations

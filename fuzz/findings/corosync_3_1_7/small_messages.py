@@ -1,7 +1,7 @@
-"""A client negotiates a maximum message size of 1 byte, and its first request overflows the daemon's heap.
+"""A client negotiates a maximum message size of 1 byte, and its first request causes a heap buffer overflow.
 
-Effect: libqb allocates a receive buffer of the size that the client asked for, but receives as many bytes as
-the request header specifies.
+Effect: libqb allocates a receive buffer of the size that the client asked for, but then reads the whole
+request into it, trusting the `size` field in the request header.
 Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request.
 Log: "free(): invalid next size (fast)" or "munmap_chunk(): invalid pointer". strace shows SIGABRT.
 """

@@ -1,8 +1,9 @@
 """A client truncates its request ring or its control file, and the daemon is killed by SIGBUS.
 
-Effect: SIGBUS in the main loop. libqb guards against it only while disconnecting a client.
-Requires: an authorized user (uid 0, gid 0, or listed in `uidgid`), one connection and one ftruncate, with any
-configuration and either transport. The files belong to the client's user.
+Effect: SIGBUS in the main loop. libqb guards against this signal only while disconnecting a client.
+Requires: an authorized user (uid 0, gid 0, or listed in `uidgid`), one connection, and one `ftruncate` call.
+The client can truncate the files because its user owns them. All configurations and both transports are
+affected.
 Log: nothing. strace shows "--- SIGBUS {si_signo=SIGBUS, si_code=BUS_ADRERR, ...} ---".
 """
 

@@ -1,8 +1,10 @@
 """A one-node server for votequorum's getinfo and setvotes, with bugs.
 
-It follows protocol_specs/libqb-ipc.md, and uses the socket transport. Its arguments are the name to listen
-at, and a directory in /dev/shm for its files. It gives up the last vote, which corosync refuses, and crashes
-on a request without a header.
+It follows protocol_specs/libqb-ipc.md, and uses the socket transport. Its arguments are the name of the
+socket to listen on, and a directory in /dev/shm for its files.
+
+There are two bugs. It lets a client set the only node's votes to 0, which corosync refuses to do. It also
+crashes if a request is too short to contain a header.
 """
 
 import contextlib
@@ -21,10 +23,10 @@ def abstract(name):
 
 
 class Connection:
-    """One client."""
+    """A connection to one client."""
 
     def __init__(self, setup):
-        """Shake hands."""
+        """Perform the handshake."""
         self.setup = setup
         setup.settimeout(0.1)
         with contextlib.suppress(OSError):
@@ -44,7 +46,7 @@ class Connection:
         return sock
 
     def serve(self):
-        """Answer one request."""
+        """Respond to one request."""
         response = answer(self.requests.recv(self.size))
         with contextlib.suppress(OSError):
             self.requests.sendto(response, abstract(f"{self.base}-response"))
