@@ -1,9 +1,9 @@
-"""Which bytes of a message have no meaning."""
+"""Finds the padding in a message."""
 
 from votequorum_ipc.wire.parts import pieces
 
 
 def padding(declaration, data):
-    """The offsets of all bytes without a meaning."""
+    """Return the offsets of all padding bytes, including the unused bytes after a string."""
     used = (range(piece.start, piece.start + piece.used) for piece in pieces(declaration, data))
     return set(range(len(data))).difference(*used)

@@ -1,4 +1,4 @@
-"""Every message: encoded messages decode, lies are named, and both implementations agree."""
+"""Tests every layout with valid and corrupted messages, and compares `decode` with `construct.parse`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ NAMES = [f"{service}: {message}" for service, message in MESSAGES]
 
 every_layout = pytest.mark.parametrize("layout", LAYOUTS, ids=NAMES)
 SHAPES = list({layout.line: layout for layout in LAYOUTS}.values())
-"""One message for each sequence of fields. Many messages have the same, and differ only in their id."""
+"""One layout for each distinct sequence of fields. Many layouts differ only in their id."""
 every_shape = pytest.mark.parametrize("layout", SHAPES, ids=str)
 few = settings(max_examples=5, deadline=None)
 many = settings(max_examples=200, deadline=None)
@@ -51,7 +51,7 @@ def counts_of(layout: Layout) -> list[str]:
 
 
 def plain(value: Any) -> Any:
-    """A value without construct's types for structures and lists."""
+    """Convert a parsed list to a plain tuple, and return any other value unchanged."""
     return tuple(value) if isinstance(value, list) and not hasattr(value, "_fields") else value
 
 
@@ -71,7 +71,7 @@ def test_encode_decode_and_construct_agree_whatever_the_padding_holds(
     assert layout.construct.build({"id": layout.id, "size": len(message), **fields}) == message
     decoded = layout.decode(message)
     assert decoded._asdict() == fields
-    # An enumeration would keep each number without a name forever.
+    # Numbers must be plain ints, because an enum would cache every unknown value forever.
     assert {type(number) for number in numbers_in(decoded)} <= {int}
     padded = bytearray(message)
     for offset in padding(layout.construct, message):
@@ -112,7 +112,7 @@ def empty_value(bare: c.Construct) -> Any:
     return b""
 
 
-# --- lies ---
+# --- corrupted messages ---
 
 
 @given(st.sampled_from(LAYOUTS), st.binary(max_size=400))
@@ -133,7 +133,7 @@ def test_a_message_with_changed_bytes_decodes_or_is_a_message_error(
 
 
 def outcome(read: Callable[[bytes], Any], data: bytes) -> Any:
-    """The result of reading: a value, or the `MessageError`."""
+    """Return the result of `read(data)`, or the `MessageError` that it raises."""
     try:
         return read(data)
     except MessageError as error:
@@ -141,7 +141,7 @@ def outcome(read: Callable[[bytes], Any], data: bytes) -> Any:
 
 
 def decode_or_complain(layout: Layout, data: bytes) -> None:
-    """Decode; if that works, construct must read the same, and if not, the error must name a field."""
+    """Check that `decode` either agrees with `construct.parse` or raises an error that names a field."""
     decoded = outcome(layout.decode, data)
     if isinstance(decoded, MessageError):
         assert decoded.field, decoded
@@ -154,7 +154,7 @@ def decode_or_complain(layout: Layout, data: bytes) -> None:
 @every_shape
 @given(data=st.data(), said=st.integers(*RANGES["l"]))
 @few
-def test_a_wrong_id_or_size_and_a_truncated_message_are_named(
+def test_a_wrong_id_a_wrong_size_and_truncation_are_reported(
     layout: Layout, data: st.DataObject, said: int
 ) -> None:
     message = layout.encode(**data.draw(fields_of(layout)))
@@ -170,7 +170,7 @@ def test_a_wrong_id_or_size_and_a_truncated_message_are_named(
 
 
 def named(layout: Layout, message: bytearray) -> str:
-    """The field that the error names."""
+    """Decode an invalid message, and return the name of the field that the error blames."""
     with pytest.raises(MessageError) as caught:
         layout.decode(bytes(message))
     assert caught.value.field is not None
@@ -178,7 +178,7 @@ def named(layout: Layout, message: bytearray) -> str:
 
 
 def still_fits(layout: Layout, size: int) -> bool:
-    """Whether a layout with a last field of variable length may have this size."""
+    """Return whether `size` is valid for a layout whose last field extends to the end of the message."""
     if layout.fixed_size is not None or counts_of(layout):
         return False
     return size >= len(layout.encode(**{n: empty_value(b) for n, b in named_fields(layout).items()}))
@@ -187,7 +187,7 @@ def still_fits(layout: Layout, size: int) -> bool:
 @pytest.mark.parametrize("layout", [layout for layout in SHAPES if counts_of(layout)], ids=str)
 @given(data=st.data())
 @few
-def test_a_wrong_count_is_named(layout: Layout, data: st.DataObject) -> None:
+def test_a_wrong_count_is_reported(layout: Layout, data: st.DataObject) -> None:
     message = bytearray(layout.encode(**data.draw(fields_of(layout))))
     count = data.draw(st.sampled_from(counts_of(layout)))
     offset, integer = place_of(layout, count)
@@ -219,7 +219,7 @@ every_counted_field = pytest.mark.parametrize(
 
 
 def of_length(layout: Layout, name: str, length: int) -> dict[str, Any]:
-    """The fields of a message with this many items in one of them; the others are empty."""
+    """Return values for `encode` in which the field `name` has the given length and the rest are empty."""
     fields = {n: empty_value(bare) for n, bare in named_fields(layout).items()}
     item = named_fields(layout)[name]
     if not isinstance(item, ListOf):
@@ -228,8 +228,7 @@ def of_length(layout: Layout, name: str, length: int) -> dict[str, Any]:
 
 
 def beyond_the_limit(layout: Layout, name: str, excess: int) -> bytes:
-    """A message with `excess` more items in a field than `encode` would write. Its size and counts are
-    correct."""
+    """Build a message in which a field has `excess` items too many, but `size` and the counts match."""
     field = named_fields(layout)[name]
     full = layout.encode(**of_length(layout, name, field.most))
     message = bytearray(full + bytes(excess * field.width))
@@ -249,7 +248,7 @@ def test_a_field_holds_as_much_as_corosync_may_send(layout: Layout, name: str) -
 
 
 @every_counted_field
-def test_one_item_more_than_corosync_may_send_is_named(layout: Layout, name: str) -> None:
+def test_decode_rejects_one_item_too_many(layout: Layout, name: str) -> None:
     message = beyond_the_limit(layout, name, 1)
     with pytest.raises(MessageError) as caught:
         layout.decode(message)
@@ -259,7 +258,7 @@ def test_one_item_more_than_corosync_may_send_is_named(layout: Layout, name: str
 
 
 @every_counted_field
-def test_one_item_more_than_corosync_accepts_is_not_written(layout: Layout, name: str) -> None:
+def test_encode_rejects_one_item_too_many(layout: Layout, name: str) -> None:
     fields = of_length(layout, name, named_fields(layout)[name].most + 1)
     with pytest.raises(InvalidParam, match=f"{layout}.{name}: at most {named_fields(layout)[name].most}"):
         layout.encode(**fields)
@@ -283,7 +282,7 @@ def test_an_impossible_count_costs_no_memory(layout: Layout, name: str) -> None:
     [(x, n) for x in LAYOUTS for n, bare in named_fields(x).items() if isinstance(bare, CharArray)],
     ids=lambda value: str(value),
 )
-def test_text_without_its_nul_is_named(layout: Layout, name: str) -> None:
+def test_an_unterminated_string_is_reported(layout: Layout, name: str) -> None:
     fields = {n: empty_value(bare) for n, bare in named_fields(layout).items()}
     length = named_fields(layout)[name].length
     message = bytearray(layout.encode(**{**fields, name: "x" * (length - 1)}))
@@ -303,7 +302,7 @@ every_name = pytest.mark.parametrize(
 
 @pytest.mark.parametrize("length", [257, 0xFFFF])
 @every_name
-def test_a_name_longer_than_its_array_is_named(layout: Layout, name: str, length: int) -> None:
+def test_a_name_longer_than_its_array_is_reported(layout: Layout, name: str, length: int) -> None:
     fields = {n: empty_value(bare) for n, bare in named_fields(layout).items()}
     message = bytearray(layout.encode(**{**fields, name: "xyz"}))
     struct.pack_into(
@@ -325,7 +324,7 @@ def test_a_name_longer_than_its_array_is_named(layout: Layout, name: str, length
         (b"abcde", 0, ""),
     ],
 )
-def test_a_name_ends_at_its_length_and_all_but_a_groups_at_a_nul_before(
+def test_a_name_ends_at_its_length_and_only_a_group_name_may_contain_nul(
     layout: Layout, name: str, raw: bytes, length: int, text: str
 ) -> None:
     field = named_fields(layout)[name]
@@ -418,7 +417,7 @@ def test_a_missing_or_unknown_field_is_a_programming_error(layout: Layout) -> No
 def test_extra_info_begins_before_the_structs_end_and_size_counts_its_padding(
     layout: Layout, start: int, data: bytes, size: int
 ) -> None:
-    # Sizes and offsets as sent by corosync main of 2026-08 and its C library.
+    # These sizes and offsets come from corosync's main branch as of August 2026.
     header = 16 if layout.kind is Kind.REQUEST else 24
     message = bytearray(size)
     struct.pack_into("=i4xi", message, 0, layout.id, size)

@@ -1,4 +1,4 @@
-"""`layout.construct` and a service's constructs, used as any other construct."""
+"""Tests that message definitions can be used like any other object from the `construct` library."""
 
 import array
 import dataclasses
@@ -60,7 +60,7 @@ def test_select_tells_messages_apart():
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
 
 
-def test_a_message_of_open_length_ends_at_its_size():
+def test_a_variable_length_message_ends_after_size_bytes():
     response = cmap.GET_RESPONSE.encode(value_len=2, type=12, value=b"ab")
     assert [each.value for each in c.GreedyRange(cmap.GET_RESPONSE.construct).parse(response * 3)] == [
         b"ab"
@@ -136,13 +136,13 @@ def test_events_and_failures_can_be_defined_without_a_service():
     assert failure("no", 4, "no").is_failure
 
 
-def test_a_service_of_ones_own_is_identified(shop):
+def test_messages_of_a_custom_service_are_identified(shop):
     order = shop.request("order", 0, "amount" / c.Int32ub)
     receipt = shop.response("order", 0, "text" / c.GreedyBytes)
     assert shop.layouts == (order, receipt)
     assert wire.identify(shop, order.encode(amount=1)) is order
     assert wire.identify(shop, receipt.encode(text=b""), from_server=True) is receipt
-    with pytest.raises(ValueError, match="already has a message 'order request'"):
+    with pytest.raises(ValueError, match="already has a message named 'order request'"):
         shop.request("order", 1)
 
 

@@ -1,4 +1,4 @@
-"""Messages in the hand: which one it is, where its fields begin, and what its bytes mean."""
+"""Tests for identifying messages, computing field offsets and formatting hex dumps."""
 
 import re
 import subprocess
@@ -20,19 +20,19 @@ def test_every_recorded_message_is_identified():
                 assert identify(service, frame.data, layout.kind is not Kind.REQUEST) is layout
 
 
-def test_a_refusal_is_no_answer_of_the_service_with_its_id():
+def test_a_refusal_is_not_mistaken_for_the_response_with_id_0():
     refused = find("votequorum", "refusal", "unknown message")
     assert identify("quorum", refused.data, from_server=True) is setup.REFUSAL
 
 
-def test_an_unknown_message_or_service_is_named():
-    with pytest.raises(MessageError, match="quorum has no request with the id 99"):
+def test_the_error_names_the_unknown_message_or_service():
+    with pytest.raises(MessageError, match="quorum has no request with id 99"):
         identify("quorum", b"\x63\0\0\0")
     with pytest.raises(InvalidParam, match="unknown service 'ring'"):
         identify("ring", b"\0\0\0\0")
 
 
-def test_a_field_has_an_offset_unless_a_list_decides_it():
+def test_a_field_has_an_offset_unless_it_follows_a_list():
     assert votequorum.QDEVICE_POLL.offset("ring_id") == 280
     assert votequorum.QDEVICE_POLL.offset("ring_id.seq") == 288
     with pytest.raises(ValueError, match=r"starts at 60 \+ 4 \* member_list_entries \+ "):
@@ -51,7 +51,7 @@ def test_a_layout_shows_its_fields():
     ]
 
 
-def test_a_dump_has_every_byte_or_counts_it():
+def test_a_dump_accounts_for_every_byte():
     for service in SERVICES:
         for frame in load(service):
             if layout := layout_of(service, frame):
@@ -63,7 +63,7 @@ def test_a_dump_has_every_byte_or_counts_it():
                     assert start + size == end, line
 
 
-def test_a_dump_of_an_error_shows_no_noise_as_fields():
+def test_a_dump_of_an_error_response_skips_the_uninitialized_body():
     answer = find("votequorum", "getinfo response", "unknown node")
     assert votequorum.GETINFO_RESPONSE.dump(answer.data).endswith("0018  … 296 unused bytes")
 
@@ -97,5 +97,5 @@ def test_public_modules_are_attributes_of_the_package():
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
-def test_dir_shows_the_services_and_what_there_is():
+def test_dir_lists_the_services_and_public_names():
     assert {"identify", "SERVICES", "votequorum", "cpg", "setup"} <= set(dir(wire))

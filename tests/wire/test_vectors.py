@@ -1,4 +1,4 @@
-"""We read the frames recorded between corosync 3.1.7 and its C clients as those programs did."""
+"""Tests the message definitions against frames recorded from corosync 3.1.7 and its C clients."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def parametrize(frames: list[tuple[str, Frame]]) -> pytest.MarkDecorator:
 
 
 def is_failure(service: str, frame: Frame) -> bool:
-    """Whether only the header of a response has a meaning."""
+    """Return whether the frame is an error response, in which only the header is valid."""
     layout = layout_of(service, frame)
     if layout is None or "error" not in layout.fields:
         return False
@@ -60,7 +60,7 @@ def named(service: str, frame: Frame) -> Layout:
 
 
 def same_but_for_padding(layout: Layout, recorded: bytes, ours: bytes) -> None:
-    """Each byte with a meaning is the same, and each other byte of ours is zero."""
+    """Assert that `ours` equals `recorded`, except that its padding is all zeros."""
     assert len(ours) == len(recorded)
     noise = padding(layout.construct, recorded)
     assert bytes(0 if i in noise else byte for i, byte in enumerate(recorded)) == ours
@@ -138,7 +138,7 @@ def test_a_dump_without_its_lines_of_zeros_can_be_read_back(service: str, frame:
     assert from_hex_lines(len(frame.data), hex_lines(frame.data)) == frame.data
 
 
-# --- some recordings word by word: it is not enough that a decoder agrees with itself ---
+# --- Expected field values. A round trip alone would not catch a mislabeled field. ---
 
 
 def decoded(service: str, message: str, case: str) -> Any:
@@ -146,7 +146,7 @@ def decoded(service: str, message: str, case: str) -> Any:
     return named(service, frame).decode(frame.data)
 
 
-def test_a_getinfo_of_a_node_whose_device_votes() -> None:
+def test_getinfo_includes_the_vote_of_the_quorum_device() -> None:
     info = decoded("votequorum", "getinfo response", "with a device's vote")
     assert (info.nodeid, info.state, info.votes, info.expected_votes) == (1, 1, 3, 4)
     assert (info.highest_expected, info.total_votes, info.quorum) == (4, 4, 3)
@@ -166,7 +166,7 @@ def test_the_context_of_a_notification_is_the_one_that_trackstart_gave() -> None
     assert decoded("votequorum", "expectedvotes_notification event", "four votes") == (1, request.context, 4)
 
 
-def test_a_node_that_lost_its_neighbours_says_so() -> None:
+def test_an_isolated_node_reports_the_other_nodes_as_dead() -> None:
     members = decoded("votequorum", "nodelist_notification event", "one node left")
     assert members.node_list == (1,)
     states = decoded("votequorum", "quorum_notification event", "one node left")
@@ -181,11 +181,11 @@ def test_a_model_1_node_list_says_who_joined_and_who_left() -> None:
     assert (joined.member_list, joined.joined_list, joined.left_list) == ((1, 2, 3), (3,), ())
 
 
-def test_a_trackstop_of_quorum_is_answered_ok_when_nothing_was_tracked() -> None:
+def test_quorum_trackstop_succeeds_even_if_the_client_is_not_tracking() -> None:
     assert decoded("quorum", "trackstop response", "model 0, too early").error == CsErrorCode.OK
 
 
-def test_a_get_of_cmap_is_as_long_as_the_buffer_that_was_offered() -> None:
+def test_a_cmap_get_response_contains_the_whole_requested_buffer() -> None:
     answer = decoded("cmap", "get response", "with room")
     assert (answer.value_len, len(answer.value)) == (6, 64)
     assert answer.value.rstrip(b"\0") == b"node1"
@@ -201,7 +201,7 @@ def test_a_connection_response_names_the_files_of_both_transports() -> None:
     assert sockets.request.removesuffix("control-votequorum") + "votequorum" == sockets.response
 
 
-def test_a_ring_header_counts_in_words_and_both_sides() -> None:
+def test_a_ring_header_has_word_offsets_and_a_reference_from_each_side() -> None:
     (frame,) = (frame for frame in load("setup") if frame.message == "ring header")
     header = RING_HEADER.parse(frame.data)
     assert (header.write_pt, header.read_pt, header.ref_count, header.flow_control) == (8, 8, 2, 0)

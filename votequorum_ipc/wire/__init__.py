@@ -1,7 +1,7 @@
 """Defines every message with the `construct` library. This package does no I/O.
 
 `votequorum`, `quorum`, `cmap`, `cfg` and `cpg` define corosync's services, and `setup` defines libqb's own
-messages and shared memory. `ServiceMessages` declares another libqb service in the same way.
+messages and shared memory. Use `ServiceMessages` to define the messages of any other libqb service.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def service_messages(service: str | ServiceMessages) -> ServiceMessages:
     """Return the messages of one of corosync's services. A `ServiceMessages` is returned unchanged.
 
     Raises:
-        InvalidParam: If corosync has no service of this name.
+        InvalidParam: If corosync has no service with this name.
     """
     if isinstance(service, ServiceMessages):
         return service
@@ -57,9 +57,10 @@ def identify(service: str | ServiceMessages, raw: bytes, from_server: bool = Fal
     """Return the layout of a message.
 
     Args:
-        service: The name of one of corosync's services, or the messages of another service.
+        service: The name of one of corosync's services, or a `ServiceMessages` object.
         raw: The message, or at least its id.
-        from_server: Whether the message is a response or event. Requests use the same ids.
+        from_server: True if the message is a response or an event. The id alone doesn't tell us, because a
+            request can have the same id as a response.
 
     Raises:
         MessageError: If the service has no such message.
@@ -69,8 +70,8 @@ def identify(service: str | ServiceMessages, raw: bytes, from_server: bool = Fal
     found = messages.candidates(raw, from_server) + setup.MESSAGES.candidates(raw, from_server)
     if not found:
         kind = "response or event" if from_server else "request"
-        raise MessageError(f"{messages.name} has no {kind} with the id {message_id(raw)}", field="message.id")
-    # A failed response may have the usual id, but a different size.
+        raise MessageError(f"{messages.name} has no {kind} with id {message_id(raw)}", field="message.id")
+    # An error response can have the same id as the normal response, so we compare the sizes too.
     for layout in found:
         if layout.fixed_size == len(raw) or _fits_variable_size(layout, raw):
             return layout

@@ -1,4 +1,4 @@
-"""A construct that parses any message from a service's client, or any message from its server."""
+"""Parsing and building of messages whose type is not known in advance."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ class _Layout(Protocol):
 class AnyMessage(c.Construct):  # type: ignore[misc]
     """Selects a message's definition by the id in its header.
 
-    The parsed `Container` has the message's fields, and its `Layout` under the key `_layout`. Building
-    selects the definition by `_layout`, or else by `id`.
+    Parsing returns a `Container` with the message's fields, plus a `_layout` key that holds the `Layout`.
+    When building, we use `_layout` if it is present, and otherwise look up the definition by `id`.
 
-    corosync leaves the body of a failed response uninitialized, or omits it. If such a body does not parse,
-    the result has the header's fields and the remaining bytes as `body`.
+    In an error response, corosync leaves the body uninitialized or omits it. If the body cannot be parsed,
+    the result contains only the header fields, and the remaining bytes are stored under `body`.
     """
 
     def __init__(self, layouts: Sequence[_Layout], *, from_server: bool) -> None:

@@ -1,4 +1,4 @@
-"""An encoded request together with the layout of its response."""
+"""Defines `Call`, which pairs an encoded request with the layout of the expected response."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ ResponseT = TypeVar("ResponseT")
 class Call(Generic[ResponseT]):
     """One call to a service.
 
-    Type checkers use `request` to check `fields`, and `response` to infer the type of the result.
+    A type checker can verify that `fields` matches the `request` layout. It infers the type of the call's
+    result from `response`.
 
     Raises:
         InvalidParam: If a value does not fit its field.

@@ -11,16 +11,17 @@ MESSAGES = ServiceMessages("cfg")
 ADDRESS_LENGTH = 16
 """The size of an address in bytes (TOTEMIP_ADDRLEN). An IPv4 address uses the first 4."""
 
+# In C, the next six constants have the prefix CFG_.
 MAX_LINKS = 8
 MAX_HOST_LEN = 256
 MAX_INTERFACES = 16
 INTERFACE_NAME_MAX_LEN = 128
 INTERFACE_STATUS_MAX_LEN = 512
 NODE_STATUS_V1 = 1
-"""The only version of the node status struct. In C, these constants have the prefix CFG_."""
+"""The version of the node status struct. corosync defines no other version."""
 
 REASON_LENGTH = 256
-"""CS_MAX_NAME_LENGTH."""
+"""The size of the `reason` field in a `killnode` request, in bytes (CS_MAX_NAME_LENGTH)."""
 
 INTERFACES = FastStruct(
     "interface_name" / c.Array(MAX_INTERFACES, CharArray(INTERFACE_NAME_MAX_LEN)),
@@ -111,7 +112,7 @@ NODESTATUSGET_ERROR = MESSAGES.response(
     c_name="res_lib_cfg_nodestatusget_version",
     is_failure=True,
 )
-"""The response to a failed nodestatusget. It has the usual id, but is shorter."""
+"""The error response to `nodestatusget`. It has the same id as the normal response, but is shorter."""
 
 TRACKSTART = MESSAGES.request("trackstart", 10, *padded("track_flags" / c.Int8un), since="3.1.1")
 TRACKSTART_RESPONSE = MESSAGES.response("trackstart", 2, since="3.1.1")

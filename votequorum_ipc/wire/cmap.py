@@ -72,8 +72,10 @@ SET_CURRENT_MAP_RESPONSE = MESSAGES.response(
 )
 
 MAP_DEFAULT = 0
+"""The value of `map` that selects the default map (CMAP_SETMAP_DEFAULT)."""
+
 MAP_STATS = 1
-"""The values of `map`: CMAP_SETMAP_DEFAULT and CMAP_SETMAP_STATS."""
+"""The value of `map` that selects the statistics map (CMAP_SETMAP_STATS)."""
 
 NOTIFY_CALLBACK = MESSAGES.event(
     "notify_callback",

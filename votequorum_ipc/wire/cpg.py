@@ -1,8 +1,11 @@
 """The messages of the `cpg` (closed process group) service, from corosync's include/corosync/ipc_cpg.h.
 
-Response ids differ from request ids. `mcast` and `partial_mcast` start with a response header although they
-are requests, and `mcast` gets no response. The list in `totem_confchg_callback` starts before the trailing
-padding of its C struct.
+This service has a few quirks:
+
+- A response does not always have the same id as its request, and `mcast` gets no response at all.
+- The `mcast` and `partial_mcast` requests start with a response header instead of a request header.
+- In `totem_confchg_callback`, `member_list` directly follows its count. The C struct's trailing padding comes
+  after the list.
 """
 
 from __future__ import annotations
@@ -27,10 +30,10 @@ AGREED: Final = 2
 DELIVER_INITIAL_TOTEM_CONF: Final = 1
 """CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF, a value for the `flags` of a join request."""
 
+# The values of a fragment's `type` field (LIBCPG_PARTIAL_*).
 PARTIAL_FIRST: Final = 1
 PARTIAL_CONTINUED: Final = 2
 PARTIAL_LAST: Final = 3
-"""The values of a fragment's `type` (LIBCPG_PARTIAL_*)."""
 
 ITERATION_NAME_ONLY: Final = 1
 """CPG_ITERATION_NAME_ONLY: list each group once. The node id and pid are 0."""
@@ -45,7 +48,7 @@ GROUP_NAME = MarCpgName()
 
 
 class MarCpgAddress(NamedTuple):
-    """`mar_cpg_address_t`."""
+    """A group member, as it appears in a membership list (`mar_cpg_address_t`)."""
 
     nodeid: int
     pid: int
@@ -102,7 +105,7 @@ ITERATION_INITIALIZE = MESSAGES.request(
     *padded("iteration_type" / c.Int32un),
     c_name="req_lib_cpg_iterationinitialize",
 )
-"""`group_name` is a `mar_cpg_name_t`. The C library only sets it if `iteration_type` needs it."""
+"""`group_name` is a `mar_cpg_name_t`. The C library only initializes it for `ITERATION_ONE_GROUP`."""
 ITERATION_INITIALIZE_RESPONSE = MESSAGES.response(
     "iteration_initialize", 9, "iteration_handle" / c.Int64un, c_name="res_lib_cpg_iterationinitialize"
 )

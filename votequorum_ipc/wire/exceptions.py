@@ -40,7 +40,7 @@ class BuildError(InvalidParam, c.ConstructError):  # type: ignore[misc]
 
 
 def reason_of(error: Exception) -> str:
-    """Return the message of an exception from any construct, without the path."""
+    """Return the message of a parsing or building error, without the prefix that names the field."""
     if isinstance(error, ParseError | BuildError):
         return error.reason
     if isinstance(error, c.ConstructError):

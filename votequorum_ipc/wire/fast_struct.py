@@ -75,7 +75,11 @@ def _exact_bytes(length: int) -> Callable[[Any, str], bytes]:
 
 
 class PlainRun(c.Construct):  # type: ignore[misc]
-    """A run of adjacent plain fields. Parsing stores their values in the context; building reads them."""
+    """A run of adjacent plain fields.
+
+    When parsing, the values are stored in the context instead of being returned. When building, they are
+    taken from the context.
+    """
 
     def __init__(self, fields: Sequence[c.Construct]) -> None:
         super().__init__()

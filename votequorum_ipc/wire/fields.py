@@ -1,8 +1,8 @@
-"""Constructs for the C idioms in corosync's messages.
+"""Field types for the C idioms in corosync's messages.
 
-Any construct can be a field of a message. This module adds two things that construct lacks: C strings whose
-array may hold uninitialized bytes after the terminator, and lists whose length is checked against a limit
-before memory is allocated. Both also work in a plain `construct.Struct`.
+A message can use any field type from the `construct` library. This module adds two kinds that the library
+lacks: C strings that may be followed by uninitialized bytes, and lists whose length is checked against a
+limit before memory is allocated. Both also work in a plain `construct.Struct`.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ def fixed_size(field: c.Construct) -> int | None:
         return struct.calcsize(f"={code}")
     try:
         return int(field.sizeof())
-    except (c.SizeofError, KeyError, AttributeError):  # The last two come from context expressions.
+    except (c.SizeofError, KeyError, AttributeError):
+        # If the size is an expression such as `this.length`, `sizeof` can raise KeyError or AttributeError.
         return None
 
 
@@ -52,9 +53,10 @@ def padded(field: c.Construct) -> tuple[c.Construct, c.Construct]:
 
 
 def primitive_format(field: c.Construct) -> str | None:
-    """Return the `struct` format of a native number, fixed-size `Bytes` or `Padding`, or else None.
+    """Return the `struct` format code for a field, or None if `struct` can't handle the field.
 
-    Types are compared exactly, because a subclass may behave differently.
+    We support numbers in native byte order, and `Bytes` and `Padding` with a constant length. Subclasses of
+    these types are not supported, because they may behave differently.
     """
     if field.parsed is not None:
         return None
@@ -71,16 +73,16 @@ def primitive_format(field: c.Construct) -> str | None:
 
 
 def struct_format(definition: c.Struct) -> str:
-    """Return the `struct` format of a `Struct` of native numbers, fixed-size `Bytes` and `Padding`.
+    """Return the `struct` format string that is equivalent to `definition`.
 
     Raises:
-        TypeError: If the definition has another kind of field.
+        TypeError: If one of the fields is not supported by `primitive_format`.
     """
     result = "="
     for field in definition.subcons:
         code = primitive_format(field)
         if code is None:
-            raise TypeError(f"expected a native number, Bytes or Padding, got {field!r}")
+            raise TypeError(f"expected a native-endian numeric field, Bytes or Padding, got {field!r}")
         result += code
     return result
 
@@ -89,7 +91,7 @@ def struct_format(definition: c.Struct) -> str:
 
 
 class FixedField(c.Subconstruct):  # type: ignore[misc]
-    """Base class of fixed-size fields that need no context. `subcon` describes the layout of the bytes."""
+    """Base class for fixed-size fields that need no context. `subcon` describes their byte layout."""
 
     def __init__(self, subcon: c.Construct) -> None:
         super().__init__(subcon)
@@ -145,8 +147,9 @@ class CharArray(FixedField):
 class MarName(FixedField):
     """`mar_name_t` (corosync/mar_gen.h): a uint16 length and an array of 256 bytes; 264 bytes in total.
 
-    The string ends at the length or at a NUL, whichever comes first. The daemon only checks that the length
-    is not 0 and then looks for the NUL, whereas `cmap_iter_next` in the C library uses the length.
+    We read at most `length` bytes, and stop at the first NUL. corosync itself uses both conventions: the
+    daemon only checks that `length` is not 0 and then looks for the NUL, whereas `cmap_iter_next` in the C
+    library relies on `length`.
     """
 
     LENGTH = 256
@@ -188,11 +191,13 @@ class MarCpgName(MarName):
 
 
 class Tupled(FixedField):
-    """A nested C struct of integers, parsed into a named tuple. Building accepts a sequence or a dict.
+    """A nested C struct of integers that is parsed into a named tuple.
+
+    When building, you can pass either a sequence or a dict.
 
     Args:
-        record: The named tuple class. Its fields must be those of `subcon`.
-        subcon: A `Struct` of native integers and padding.
+        record: The named tuple class. It must have the same field names as `subcon`, in the same order.
+        subcon: A `Struct` that contains only native-endian integers and padding.
     """
 
     def __init__(self, record: Any, subcon: c.Struct) -> None:
@@ -225,7 +230,7 @@ RING_ID = Tupled(RingId, c.Struct(*padded("nodeid" / c.Int32un), "seq" / c.Int64
 
 
 class CountedField(c.Construct):  # type: ignore[misc]
-    """Base class of fields with a variable number of items.
+    """Base class for fields with a variable number of items.
 
     When building, all items are written regardless of the count field, so that a fuzzer can make the two
     disagree.
@@ -293,28 +298,45 @@ class CountedField(c.Construct):  # type: ignore[misc]
 
 
 class BytesOf(CountedField):
-    """Up to `most` bytes. The earlier field `count` holds the length. Building accepts any buffer."""
+    """A byte string whose length is stored in an earlier field.
+
+    When building, you can pass any bytes-like object.
+
+    Args:
+        count: The name of the field that holds the length.
+        most: The maximum length, in bytes.
+    """
 
     def __init__(self, count: str, *, most: int) -> None:
         super().__init__(count, most)
 
 
 class RestOfMessage(CountedField):
-    """The remaining bytes of the message, up to a limit of `most`. Building accepts any buffer."""
+    """A byte string that extends to the end of the message.
+
+    When building, you can pass any bytes-like object.
+
+    Args:
+        most: The maximum length, in bytes.
+    """
 
     def __init__(self, *, most: int) -> None:
         super().__init__(None, most)
 
 
 class ListOf(CountedField):
-    """A list of up to `most` items. The earlier field `count` holds the number of items.
+    """A list whose length is stored in an earlier field.
 
-    `item` must be a number such as `Int32un`, or a `Tupled`. Use `construct.Array` for other items.
+    Args:
+        count: The name of the field that holds the number of items.
+        item: The type of each item. It must be a numeric type such as `Int32un`, or a `Tupled`. For any other
+            type, use `construct.Array` instead of this class.
+        most: The maximum number of items.
     """
 
     def __init__(self, count: str, item: c.Construct, *, most: int) -> None:
         if type(item) not in (c.FormatField, Tupled):
-            raise TypeError(f"item must be a number or a Tupled, got {item!r}; use construct.Array instead")
+            raise TypeError(f"item must be a numeric type or a Tupled, got {item!r}; use construct.Array")
         super().__init__(count, most, int(item.sizeof()))
         self.subcon = item
 
@@ -344,9 +366,10 @@ class ListOf(CountedField):
 
 
 class CountOf(c.Subconstruct):  # type: ignore[misc]
-    """An integer that holds the length of the later field `of`.
+    """An integer that holds the length of a later field. `of` is the name of that field.
 
-    When building, the length is filled in unless a value is given. `Layout.decode` omits the field.
+    When building, the length is computed unless you pass a value. `Layout.decode` leaves the integer out of
+    its result.
     """
 
     def __init__(self, integer: c.Construct, of: str) -> None:

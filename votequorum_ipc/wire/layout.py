@@ -38,7 +38,7 @@ __all__ = [
 
 
 class Kind(enum.Enum):
-    """Who sends a message, and why. Responses and events have a longer header than requests."""
+    """The three kinds of messages. Responses and events have a longer header than requests."""
 
     REQUEST = "request"
     RESPONSE = "response"
@@ -58,17 +58,18 @@ class Layout:
     c_name: str
     """The name of the C struct, such as "res_lib_votequorum_getinfo"."""
     construct: c.Struct
-    """The message as a construct, header included.
+    """A `construct.Struct` for the whole message, including the header.
 
-    `build` fills in `id`, `size`, `error` and counts unless they are given. `parse` checks `id`, `size` and
-    the limits of lists, and stops at the end of the message.
+    Its `build` method fills in `id`, `size`, `error` and any count fields, unless you pass values for them.
+    Its `parse` method validates `id` and `size`, checks that no list exceeds its maximum length, and stops at
+    the end of the message.
     """
     since: str = ""
     """The first corosync release that has the message, or "" if all releases have it."""
     is_answered: bool = True
     """Whether the service responds to this request."""
     is_failure: bool = False
-    """Whether this response is sent only with an error. Its body is then uninitialized data."""
+    """True if this response is only used to report errors. The body of such a response is uninitialized."""
 
     title: str = dataclasses.field(init=False)
     """The name and the kind, such as "getinfo response"."""
@@ -77,7 +78,7 @@ class Layout:
     defaults: dict[str, int] = dataclasses.field(init=False)
     """Default values for `encode`."""
     least_size: int = dataclasses.field(init=False)
-    """The size of the message without its fields of variable size, in bytes."""
+    """The minimum size of the message in bytes, which excludes any variable-length fields."""
     fixed_size: int | None = dataclasses.field(init=False)
     """The size of the message in bytes, or None if the size depends on the data."""
 
@@ -123,14 +124,14 @@ class Layout:
 
     @property
     def codec(self) -> Layout:
-        """The layout itself."""
+        """An alias for this layout, which does its own encoding and decoding."""
         return self
 
     def encode(self, /, **fields: Any) -> bytes:
         """Return the bytes of a message.
 
-        `id`, `size` and counts are filled in, and `error` defaults to CS_OK. Padding is zero. As in a C
-        initializer, a value that is shorter than its `Bytes(n)` field is extended with zeros.
+        `id`, `size` and any count fields are filled in, and `error` defaults to CS_OK. Padding is set to
+        zero. As in a C initializer, a value that is shorter than its `Bytes(n)` field is extended with zeros.
 
         Raises:
             InvalidParam: If a value does not fit its field. The message names the field.
@@ -160,12 +161,13 @@ class Layout:
         return data
 
     def decode(self, data: bytes) -> Any:
-        """Return the fields of a message as a named tuple, without `id`, `size` and counts.
+        """Return the fields of a message as a named tuple, without `id`, `size` and any count fields.
 
-        The body of a failed response is uninitialized data, so check `reply_error` first.
+        The body of an error response is uninitialized, so check `reply_error` first.
 
         Raises:
-            MessageError: Unless `data` is exactly one such message. The `field` attribute names the field.
+            MessageError: If `data` is not exactly one message of this type. The exception's `field` attribute
+                tells you which field is invalid.
         """
         if type(data) is not bytes:
             data = memoryview(data).tobytes()
@@ -204,7 +206,7 @@ class Layout:
         Without `data`, return a table of the fields with their types, sizes and offsets.
 
         Raises:
-            MessageError: If `data` is not such a message.
+            MessageError: If `data` does not match this layout.
         """
         if data is None:
             return "\n".join(table(self.construct))
@@ -268,29 +270,30 @@ class Layout:
 def request(
     name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", is_answered: bool = True
 ) -> Layout:
-    """Define a request that belongs to no service: a request header, followed by `body`."""
+    """Define a request without adding it to a service. `body` lists the fields after the header."""
     return Layout(name, Kind.REQUEST, id_, c_name, c.Struct(*REQUEST_HEADER, *body), since, is_answered)
 
 
 def response(
     name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", is_failure: bool = False
 ) -> Layout:
-    """Define a response that belongs to no service: a response header, followed by `body`."""
+    """Define a response without adding it to a service. `body` lists the fields after the header."""
     definition = c.Struct(*RESPONSE_HEADER, *body)
     return Layout(name, Kind.RESPONSE, id_, c_name, definition, since, is_failure=is_failure)
 
 
 def failure(name: str, id_: int, c_name: str, *body: c.Construct) -> Layout:
-    """Define a response that is sent only with an error."""
+    """Define a response that the server only uses to report errors."""
     return response(name, id_, c_name, *body, is_failure=True)
 
 
 def event(
     name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", has_error: bool = True
 ) -> Layout:
-    """Define an event that belongs to no service: a response header, followed by `body`.
+    """Define an event without adding it to a service. `body` lists the fields after the header.
 
-    If `has_error` is false, the server leaves the header's `error` uninitialized, and it counts as padding.
+    Events use the response header. Pass `has_error=False` if the server leaves the header's `error` field
+    uninitialized. We then treat that field as padding.
     """
     header = RESPONSE_HEADER if has_error else (*REQUEST_HEADER, c.Padding(8))
     return Layout(name, Kind.EVENT, id_, c_name, c.Struct(*header, *body), since)
@@ -299,8 +302,8 @@ def event(
 class ServiceMessages:
     """Declares and collects the messages of a libqb service.
 
-    Functions such as `identify` and `strategies.valid` accept this object in place of a service name. Any
-    construct can be a field::
+    Functions such as `identify` and `strategies.valid` accept this object in place of a service name. The
+    fields can have any type from the `construct` library::
 
         shop = ServiceMessages("shop")
         ORDER = shop.request("order", 1, "item" / PaddedString(16, "utf8"), "amount" / Int32un)
@@ -325,14 +328,14 @@ class ServiceMessages:
 
     @property
     def from_client(self) -> c.Construct:
-        """A construct that parses any request. The result has the `Layout` under the key `_layout`."""
+        """A parser for any request. It stores the message's `Layout` in the result's `_layout` key."""
         return AnyMessage(self._sent_by(server=False), from_server=False)
 
     @property
     def from_server(self) -> c.Construct:
-        """A construct that parses any response or event. The result has the `Layout` under the key `_layout`.
+        """A parser for any response or event. It stores the message's `Layout` in the result's `_layout` key.
 
-        If the body of a failed response does not parse, the result has its bytes under the key `body`.
+        If the body of an error response cannot be parsed, the raw bytes are stored in the `body` key.
         """
         return AnyMessage(self._sent_by(server=True), from_server=True)
 
@@ -369,7 +372,7 @@ class ServiceMessages:
     ) -> Layout:
         """Declare a response. Give it the same name as its request. See `request` for the arguments.
 
-        `is_failure` declares an alternative layout that the server sends only with an error.
+        Pass `is_failure=True` to declare an alternative layout that the server only uses to report errors.
         """
         c_name = c_name or f"res_lib_{self.name}_{name}"
         return self.add(response(name, id_, c_name, *fields, since=since, is_failure=is_failure))
@@ -397,7 +400,7 @@ class ServiceMessages:
             ValueError: If the service already has a message with this name and kind.
         """
         if any(other.title == layout.title for other in self._layouts):
-            raise ValueError(f"{self.name} already has a message {layout.title!r}")
+            raise ValueError(f"{self.name} already has a message named {layout.title!r}")
         self._layouts.append(layout)
         return layout
 

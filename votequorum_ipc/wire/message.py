@@ -1,4 +1,4 @@
-"""The construct for one complete message: a `Struct` that understands libqb's header.
+"""A `construct.Struct` subclass that parses and builds a complete message, including libqb's header.
 
 Input is not trusted. `size` is checked before the body is read, each count is checked against its limit
 before its items are read, and the fields must consume exactly `size` bytes.
@@ -71,15 +71,16 @@ class MessageStruct(FastStruct):
     Parsing checks `id` and `size`, and consumes exactly one message. The fields see only that message, so
     `GreedyBytes` stops at its end, and `Tell` and `Pointer` count from its start.
 
-    Building fills in `id`, `size`, counts and `defaults`. Explicit values take precedence, even wrong ones.
+    When building, you can omit `id`, `size`, the count fields, and any field that has a value in `defaults`.
+    If you do pass a value for one of them, it is written even if it is wrong.
 
     Attributes:
-        value_names: The named fields, except for `id`, `size` and counts.
-        min_size: The total size of the fields of fixed size.
+        value_names: The names of all fields except `id`, `size` and the count fields.
+        min_size: The combined size of the fixed-size fields.
         max_size: The size when every list is at its limit, or None if there is no known limit.
         is_fixed_size: Whether the size is independent of the data.
-        only_run: The `PlainRun` that converts the whole body, if there is one. It needs neither a stream nor
-            a context.
+        only_run: A `PlainRun` that covers the whole body, or None if the body is not that simple. `Layout`
+            uses it as a fast path that avoids creating a stream and a context.
     """
 
     def __init__(self, id_: int, defaults: Mapping[str, Any], *subcons: c.Construct) -> None:
@@ -150,7 +151,7 @@ class MessageStruct(FastStruct):
     # --- Layout's interface: the same steps, without the Containers that `parse` and `build` create ---
 
     def parse_values(self, data: bytes, path: str) -> Sequence[Any]:
-        """Parse exactly one message, and return the values of `value_names`."""
+        """Parse exactly one message, and return the values of the fields listed in `value_names`."""
         self.check_header(data, path)
         message = io.BytesIO(data)
         context = self._own_context(message, parsing=True)
@@ -202,7 +203,10 @@ class MessageStruct(FastStruct):
             )
 
     def _check_counts(self, size: int, context: Context, path: str) -> None:
-        """If the counts disagree with `size`, report them instead of the field that ran out of bytes."""
+        """Raise `ParseError` if the count fields are inconsistent with `size`.
+
+        Without this check, a wrong count would be blamed on whichever field happened to run out of data.
+        """
         counts = {}
         expected = self.min_size
         for field in self._lists:
@@ -213,7 +217,7 @@ class MessageStruct(FastStruct):
         if counts and expected != size:
             names = [name for name in self._subcons if name in counts]
             shown = ", ".join(str(counts[name]) for name in names)
-            reason = f"count of {shown} implies a size of {expected}, got {size}"
+            reason = f"a count of {shown} implies a size of {expected}, but the size is {size}"
             raise ParseError(reason, f"{path} -> {'/'.join(names)}") from None
 
     def _build_message(

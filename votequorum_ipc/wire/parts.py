@@ -1,8 +1,8 @@
-"""Introspection of definitions: the offset and type of each field, and annotated hex dumps.
+"""Lists the fields of a message with their offsets and types, and formats annotated hex dumps.
 
-`parts` lists the fields of a definition. `pieces` lists the fields of an actual message, with their values.
-Nested fields have names like "ring_id.seq". The specification's tables and dumps are generated from these two
-functions.
+`parts` needs only the message's declaration, and the specification's tables are generated from it. `pieces`
+also takes an encoded message, so it can report the value and exact position of each field. The hex dumps are
+generated from `pieces`. Both functions give nested fields names like "ring_id.seq".
 """
 
 from __future__ import annotations
@@ -50,13 +50,13 @@ _BYTES_PER_LINE: Final = 16
 
 
 class DeclaredField(NamedTuple):
-    """A field of a definition. Padding is a field without a name."""
+    """A field in a message declaration. Padding is represented as a field with an empty name."""
 
     name: str
     start: int
-    """The offset, not counting earlier fields of variable size."""
+    """The constant part of the offset, which ignores any variable-length fields before this one."""
     lists: str
-    """The size of the earlier fields of variable size, such as " + 4 * member_list_entries"."""
+    """The variable part of the offset, as an expression such as " + 4 * member_list_entries"."""
     size: int | None
     """The size in bytes, or None if it is variable."""
     field: c.Construct
@@ -73,7 +73,7 @@ class DeclaredField(NamedTuple):
 
 
 def parts(declaration: c.Struct, prefix: str = "", start: int = 0) -> Iterator[DeclaredField]:
-    """Yield the fields of a definition in order, with nested structs flattened."""
+    """Yield the fields of `declaration` in order, with nested structs flattened."""
     lists = ""
     for name, field in _flatten(declaration, prefix):
         size = fixed_size(field)
@@ -105,7 +105,7 @@ def _size_formula(name: str, field: c.Construct) -> str:
 
 
 def table(declaration: c.Struct) -> Iterator[str]:
-    """Yield the lines of a table of the fields with their types, sizes and offsets."""
+    """Yield a table, line by line, that shows the type, size and offset of each field."""
     rows = [("field", "type", "bytes", "offset")]
     for part in parts(declaration):
         rows.append((part.name, part.type, str(part.size or ""), part.offset))
@@ -134,7 +134,7 @@ def _is_padding(field: c.Construct) -> bool:
 
 
 def type_name(field: c.Construct) -> str:
-    """Return the name of a field's type, as the specification writes it."""
+    """Return the name of a field's type, as it appears in the specification."""
     if _is_padding(field):
         return "padding"
     match field:
@@ -165,7 +165,7 @@ def _counted_name(field: CountedField) -> str:
     if isinstance(field, ListOf):
         return f"{type_name(field.subcon)}[{field.count_field}]"
     if field.count_field is None:
-        return "bytes up to size"
+        return "remaining bytes"
     return f"bytes[{field.count_field}]"
 
 
@@ -188,7 +188,7 @@ def _construct_name(field: c.Construct) -> str:
 
 
 class Piece(NamedTuple):
-    """A field of an actual message. Padding is a field without a name."""
+    """A field in an encoded message. Padding is represented as a field with an empty name."""
 
     name: str
     """The name of the field. Items of lists have names like "node_list[0].nodeid"."""
@@ -316,5 +316,6 @@ def _format_item(value: Any) -> str:
     if isinstance(value, list):
         return "[" + ", ".join(map(_format_item, value)) + "]"
     if isinstance(value, str):
-        return repr(str(value))  # An Enum's value is a subclass of str with a long repr.
+        # `construct.Enum` returns instances of a str subclass that has a verbose repr.
+        return repr(str(value))
     return repr(value)

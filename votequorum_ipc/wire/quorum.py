@@ -1,7 +1,8 @@
 """The messages of the `quorum` service, from corosync's include/corosync/ipc_quorum.h.
 
-The C structs of the events have trailing padding, but their lists start where that padding would be. On the
-wire, the padding therefore comes after the last list. It is included in `size`.
+In C, each event ends with a flexible array member that starts before the struct's 4 bytes of trailing
+padding. corosync computes `size` by adding the length of the array to `sizeof` the struct, so on the wire
+those 4 bytes come after the last list.
 """
 
 import construct as c

@@ -23,8 +23,10 @@ AUTHENTICATE = -1
 """QB_IPC_MSG_AUTHENTICATE: the id of both setup messages."""
 
 TRANSPORT_SOCKET = 0
+"""QB_IPC_SOCKET: the `connection_type` of the socket transport."""
+
 TRANSPORT_SHM = 1
-"""QB_IPC_SOCKET and QB_IPC_SHM, the values of `connection_type`."""
+"""QB_IPC_SHM: the `connection_type` of the shared-memory transport."""
 
 RESPONSE = c.Struct(*RESPONSE_HEADER)
 """The header of every response and event."""
@@ -52,7 +54,7 @@ CONNECTION_RESPONSE = MESSAGES.response(
 ignore `connection`."""
 
 UCRED = FastStruct("pid" / c.Int32sn, "uid" / c.Int32un, "gid" / c.Int32un)
-"""`struct ucred` of unix(7), which the kernel attaches to both setup messages."""
+"""The credentials that the kernel attaches to both setup messages. See `struct ucred` in unix(7)."""
 
 DISCONNECT = -3
 """QB_IPC_MSG_DISCONNECT: a request with this id closes the connection."""
@@ -71,7 +73,7 @@ RING_HEADER = c.Struct(
     "flow_control" / c.Int32sn,
     c.Padding(8),
 )
-"""`struct qb_ringbuffer_shared_s` and its user data, the content of the file `<stem>-header`.
+"""The contents of a ring's header file: a `struct qb_ringbuffer_shared_s`, followed by user data.
 
 The pointers are in 4-byte words. `flow_control` is the user data, which only the request ring uses.
 """

@@ -21,7 +21,7 @@ NUMBERS: Final = {
     ValueType.FLOAT: struct.Struct("=f"),
     ValueType.DOUBLE: struct.Struct("=d"),
 }
-"""The types of fixed size."""
+"""The binary format of each numeric type."""
 
 
 def decode_value(type_: int, raw: bytes) -> Value:

@@ -1,7 +1,9 @@
 """The messages of the `votequorum` service, from corosync's include/corosync/ipc_votequorum.h.
 
 The header declares node ids as `int` in some requests. Here they are always unsigned, as in the C API.
-Extra info starts before the trailing padding of its C struct, and `size` includes that padding.
+
+Two messages have 4 bytes of padding after `extra_info`. In C, that field is a flexible array member that
+starts before the struct's trailing padding, but corosync still counts the padding in `size`.
 """
 
 from typing import NamedTuple
@@ -17,7 +19,7 @@ MESSAGES = ServiceMessages("votequorum")
 _NAME = CharArray(QDEVICE_MAX_NAME_LEN)
 _NEWER = "after 3.1.10"
 _MAX_NODE_LIST_ENTRIES = PROCESSOR_COUNT_MAX + 2
-"""The size of votequorum.c's table, which holds every node ever seen and the quorum device."""
+"""The capacity of the node table in votequorum.c. It holds the quorum device and every node seen so far."""
 
 
 class NodeEntry(NamedTuple):
