@@ -1,8 +1,8 @@
-"""Traces of the IPC traffic of corosync's own tools and of Pacemaker.
+"""IPC traffic recorded from corosync's own tools and from Pacemaker.
 
 Each file in `recorded/` is a compressed `votequorum-ipc trace` recording from a single real node. Tests check
-that the embedded daemon responds as corosync did. `python -m protocol_specs.conversations` records them
-again. It requires root and corosync, and skips Pacemaker if that is not installed.
+that the embedded daemon responds as corosync did. To record the files again, run
+`python -m protocol_specs.conversations` as root. You need corosync; Pacemaker is skipped if it is missing.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from votequorum_ipc.wire import Kind
 DIRECTORY: Final = Path(__file__).parent / "recorded"
 
 CONFIG: Final = Config()
-"""The configuration of the recorded node."""
+"""The corosync configuration that was used for the recordings."""
 
 COMMANDS: Final = {
     "quorumtool": ("corosync-quorumtool -s", "corosync-quorumtool -l", "corosync-quorumtool -e 1"),
@@ -108,7 +108,7 @@ def _run_each(commands: Sequence[str], daemon: Daemon) -> None:
 
 
 def _pacemaker(daemon: Daemon) -> None:
-    """Start Pacemaker with private state, wait for its election, and stop it."""
+    """Start Pacemaker in private directories, wait until it has elected a DC, and then stop it."""
     daemon.host.run(["sh", "-c", _PREPARE], check=True)
     log = daemon.directory / "pacemaker.log"
     pacemaker = daemon.host.start(["unshare", "--uts", "sh", "-c", "hostname node1; exec pacemakerd"], log)
@@ -124,7 +124,7 @@ _PREPARE: Final = """
     mount -t tmpfs tmpfs /var/log
     install -d -o hacluster -g haclient /run/crm /var/log/pacemaker
 """
-"""Pacemaker writes to private copies of its directories."""
+"""A shell script that gives Pacemaker private copies of the directories that it writes to."""
 
 
 def main() -> None:

@@ -1,8 +1,8 @@
 """Load and save the recorded frames in `vectors/`.
 
 There is one TOML file per service. A frame's bytes are stored as a hex dump with up to 16 bytes per line.
-Lines of zeros are omitted, and `size` gives the total length. Each frame also records the circumstances, the
-C function that sent it, and the transport.
+Lines of zeros are omitted, and `size` gives the total length. Each frame also has a caption that explains
+what was happening, and names the C function and the transport that were used.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from votequorum_ipc.wire.setup import CHUNK_HEADER, CONTROL_BLOCK, RING_HEADER
 VECTORS: Final = Path(__file__).parent / "vectors"
 
 REFUSAL: Final = "refusal"
-"""The `message` of a bare response header with id 0, with which the daemon rejects an unknown request."""
+"""The value of `Frame.message` for the bare header that the daemon sends to reject an unknown request."""
 
 STRUCTURES: Final = {"ring header": RING_HEADER, "chunk header": CHUNK_HEADER, "control block": CONTROL_BLOCK}
-"""The recorded structures of shared memory."""
+"""The shared-memory structures that we record, by name."""
 
 _ROW: Final = 16
 
 
 @dataclass(frozen=True)
 class Origin:
-    """The versions and the machine that a file was recorded with."""
+    """The software versions and the platform that were used for a recording."""
 
     corosync: str
     libqb: str
@@ -42,15 +42,19 @@ class Frame:
     """One recorded message, or a structure in shared memory."""
 
     message: str
-    """A layout's name and kind, such as "getinfo response"; `REFUSAL`; or one of `STRUCTURES`."""
+    """What the frame contains.
+
+    This is usually the title of a layout, such as "getinfo response". It can also be `REFUSAL`, or a key of
+    `STRUCTURES`.
+    """
     case: str
-    """Distinguishes it from other frames of the same message."""
+    """A short label that distinguishes this frame from other recordings of the same message."""
     context: str
-    """A description of the circumstances."""
+    """A caption that explains what was happening when the frame was recorded."""
     client: str
-    """The C client, and its call."""
+    """The C library or program that acted as the client, and the function that was called."""
     transport: str
-    """"shm" or "socket"."""
+    """Either "shm" or "socket"."""
     data: bytes
 
     def __str__(self) -> str:
@@ -58,19 +62,19 @@ class Frame:
 
 
 def layout_of(service: str, frame: Frame) -> Layout | None:
-    """Return a frame's layout, or None for a refusal or a shared memory structure."""
+    """Return a frame's layout, or None if its `message` is `REFUSAL` or one of `STRUCTURES`."""
     return next((layout for layout in SERVICES[service] if str(layout) == frame.message), None)
 
 
 @functools.cache
 def load(service: str) -> tuple[Frame, ...]:
-    """Return the frames of a service. "setup" has the handshake, which is the same for all services."""
+    """Return the frames of a service. Pass "setup" to get the handshake, which all services share."""
     document = tomllib.loads(_path(service).read_text())
     return tuple(_frame(entry) for entry in document["frame"])
 
 
 def origin(service: str) -> Origin:
-    """Return the versions and the machine that a service's frames were recorded with."""
+    """Return the software versions and the platform that were used to record a service's frames."""
     return Origin(**tomllib.loads(_path(service).read_text())["recorded_with"])
 
 
@@ -83,9 +87,9 @@ def find(service: str, message: str, case: str) -> Frame:
 
 
 def save(service: str, origin: Origin, frames: Iterable[Frame]) -> None:
-    """Write a service's file."""
+    """Write a service's frames to its TOML file in `vectors/`."""
     parts = [
-        f"# Frames of {service}, recorded between corosync and its C clients by protocol_specs/record.py.",
+        f"# The {service} frames that protocol_specs/record.py recorded from corosync and its C clients.",
         "# Lines of `bytes` that contain only zeros are omitted; `size` includes them.",
         "",
         "[recorded_with]",
@@ -113,7 +117,7 @@ def from_hex_lines(size: int, lines: Sequence[str]) -> bytes:
         raw = bytes.fromhex(row)
         start = int(offset, 16)
         if not raw or start + len(raw) > size:
-            raise ValueError(f"not within {size} bytes: {line!r}")
+            raise ValueError(f"the line {line!r} is empty or extends past the frame's {size} bytes")
         data[start : start + len(raw)] = raw
     return bytes(data)
 

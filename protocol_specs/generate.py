@@ -4,14 +4,18 @@ This program replaces the text between pairs of markers such as
 
   <!-- layout: votequorum / getinfo response -->  ...  <!-- /layout -->
 
-Offsets and types come from the construct definitions, and dumps from the recorded frames. The "meaning"
-column is written by hand and preserved. A new field gets the meaning "?", which is an error until it is
-replaced. `--check` only reports outdated documents.
+There are four kinds of markers:
 
-  layout: SERVICE / MESSAGE          the table of a message, or of `setup / ring header`
-  frame: SERVICE / MESSAGE / CASE    the annotated dump of a recorded frame
-  messages: SERVICE                  the table of a service's messages
-  errno                              the code that a C client reports for each errno
+  layout: SERVICE / MESSAGE          a table of the fields in a message or a shared-memory structure
+  frame: SERVICE / MESSAGE / CASE    an annotated hex dump of a recorded frame
+  messages: SERVICE                  a table that lists all the messages of a service
+  errno                              a table of the error code that a C client reports for each errno
+
+Offsets and types come from the `construct` definitions, and the dumps come from the recorded frames. The
+"meaning" column is written by hand, and this program preserves it. For a new field, the program puts "?" in
+that column and reports an error until you replace it with a description.
+
+With `--check`, the program reports outdated documents but does not change them.
 """
 
 from __future__ import annotations
@@ -19,6 +23,7 @@ from __future__ import annotations
 import errno
 import re
 import sys
+import textwrap
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
@@ -39,6 +44,7 @@ DOCUMENTS: Final = ("libqb-ipc", *KNOWN_SERVICES)
 _BLOCK: Final = re.compile(r"(<!-- (\w+)(?:: ([^\n]*?))? -->\n)(.*?)(<!-- /\2 -->)", re.DOTALL)
 _ROW: Final = re.compile(r"^\|[^|]*\|[^|]*\| `([^`|]*)` \|(.*)\|$")
 _NO_MEANING: Final = "?"
+_LINE_LENGTH: Final = 140
 
 _HEADERS: Final = {
     Kind.REQUEST: c.Struct(*REQUEST_HEADER),
@@ -55,7 +61,7 @@ class Drift(Exception):
 
 
 def _layout_table(subject: str, old: str) -> Iterator[str]:
-    """Yield the table of a message, preserving the meanings in `old`."""
+    """Yield a table of a message's fields. The descriptions are copied from the previous table, `old`."""
     service, message = _parts(subject, 2)
     meanings = {found[1]: found[2].strip() for line in old.splitlines() if (found := _ROW.match(line))}
     declaration, summary, header = _declared(service, message)
@@ -84,10 +90,14 @@ def whole_size(declaration: c.Struct) -> str:
 
 def _declared(service: str, message: str) -> tuple[c.Struct, list[str], Kind | None]:
     if message in STRUCTURES:
-        return STRUCTURES[message], [f"{whole_size(STRUCTURES[message])} bytes.", ""], None
+        return (
+            STRUCTURES[message],
+            [f"The structure is {whole_size(STRUCTURES[message])} bytes long.", ""],
+            None,
+        )
     layout = _layout(service, message)
-    since = f" Since corosync {layout.since}." if layout.since[:1].isdigit() else ""
-    newer = " Newer than corosync 3.1.10." if layout.since.startswith("after") else ""
+    since = f" Added in corosync {layout.since}." if layout.since[:1].isdigit() else ""
+    newer = " Added after corosync 3.1.10." if layout.since.startswith("after") else ""
     size = whole_size(layout.construct)
     return (
         layout.construct,
@@ -103,8 +113,8 @@ def _header_text(service: str, message: str, declaration: c.Struct) -> str:
 
 
 def _messages_table(service: str, old: str) -> Iterator[str]:
-    """Yield the table of a service's messages."""
-    yield "| id | | message | bytes | since |"
+    """Yield a table that lists all the messages of a service."""
+    yield "| id | kind | message | bytes | since |"
     yield "|---|---|---|---|---|"
     for layout in SERVICES[service]:
         size = whole_size(layout.construct)
@@ -134,8 +144,8 @@ def _frame_dump(subject: str, old: str) -> Iterator[str]:
     """Yield the annotated dump of a recorded frame."""
     service, message, case = _parts(subject, 3)
     frame = find(service, message, case)
-    description = frame.context[0].upper() + frame.context[1:]
-    yield f"{description}. Recorded with {frame.client}."
+    caption = f"{frame.context} Recorded with {frame.client}."
+    yield from textwrap.wrap(caption, _LINE_LENGTH, break_on_hyphens=False)
     yield ""
     yield "```text"
     yield from dump(_declaration(service, message), frame.data)
@@ -190,26 +200,30 @@ def written(text: str) -> str:
 
 
 def missing() -> list[str]:
-    """List the messages that lack a table, or that lack a dump although corosync 3.1.7 has them."""
+    """Return a problem report for each table or hex dump that is missing from the specification."""
     text = "\n".join(path(name).read_text() for name in DOCUMENTS)
-    return [
-        f"{service} / {layout} has no {kind}"
-        for service, layouts_ in SERVICES.items()
-        for layout in layouts_
-        for kind in ("layout", "frame")
-        if f"<!-- {kind}: {service} / {layout} " not in text
-        and not (kind == "frame" and layout.since.startswith("after"))
-    ]
+    problems = []
+    for service, layouts in SERVICES.items():
+        for layout in layouts:
+            subject = f"{service} / {layout}"
+            if f"<!-- layout: {subject} " not in text:
+                problems.append(f"{subject} has no layout")
+            # We record with corosync 3.1.7, so there are no frames for messages that were added later.
+            can_be_recorded = not layout.since.startswith("after")
+            if can_be_recorded and f"<!-- frame: {subject} " not in text:
+                problems.append(f"{subject} has no frame")
+    return problems
 
 
 def without_meaning(text: str) -> list[str]:
-    """List the fields in a document whose meaning is still "?"."""
-    return [
-        f"{subject}: the field `{row[1]}` has no meaning"
-        for _, _, subject, table, _ in _BLOCK.findall(text)
-        for line in table.splitlines()
-        if (row := _ROW.match(line)) and row[2].strip() == _NO_MEANING
-    ]
+    """Return a problem report for each field that still has "?" in its "meaning" column."""
+    problems = []
+    for _, _, subject, table, _ in _BLOCK.findall(text):
+        for line in table.splitlines():
+            row = _ROW.match(line)
+            if row and row[2].strip() == _NO_MEANING:
+                problems.append(f"{subject}: the field `{row[1]}` has no description")
+    return problems
 
 
 def path(name: str) -> Path:
@@ -218,7 +232,7 @@ def path(name: str) -> Path:
 
 
 def main(arguments: list[str]) -> None:
-    """Write the documents, or check them."""
+    """Regenerate the documents. With `--check`, only verify that they are up to date."""
     problems = missing()
     for name in DOCUMENTS:
         text = path(name).read_text()
@@ -229,7 +243,7 @@ def main(arguments: list[str]) -> None:
             continue
         problems += [f"{name}.md: {field}" for field in without_meaning(new)]
         if new != text and "--check" in arguments:
-            problems.append(f"{name}.md has drifted: run python -m protocol_specs.generate")
+            problems.append(f"{name}.md is out of date; run `python -m protocol_specs.generate`")
         elif new != text:
             path(name).write_text(new)
     if problems:

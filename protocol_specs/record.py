@@ -1,8 +1,10 @@
 """Record the frames in `vectors/`: `python -m protocol_specs.record [SERVICE...]`.
 
-This requires root and corosync. It starts single nodes with each transport, and a three-node cluster that it
-partitions. Messages are read from shared memory (see `tape`). The handshake uses a socket instead, so it is
-captured by a relay that forwards the client's credentials.
+You need root and corosync to run this. Most frames are recorded on single-node clusters. To record membership
+changes, we also start a three-node cluster and partition it.
+
+We read the messages from shared memory (see `tape`). The handshake goes over a socket instead, so we capture
+it by putting a relay between the client and the daemon.
 """
 
 from __future__ import annotations
@@ -41,23 +43,25 @@ from .frames import Frame, Origin, save
 
 _UCRED: Final = struct.Struct("=iII")
 _NOBODY: Final = 65534
+_ACCEPTED: Final = "The daemon accepts the connection."
 _SETUP_SIZES: Final = {
     "request": CONNECTION_REQUEST.fixed_size or 0,
     "response": CONNECTION_RESPONSE.fixed_size or 0,
 }
 
 
-# --- The handshake, captured by a relay ----------- ------------------------------------------------------
+# --- The handshake, captured by a relay ------------------------------------------------------------------
 
 
 class Relay(threading.Thread):
     """Relays one connection to a service, and stores the two handshake messages.
 
-    Root may send another process's credentials, so the daemon sees the client instead of the relay.
+    The relay forwards the client's credentials, which the kernel allows because we run as root. The daemon
+    therefore treats the connection as if it came directly from the client.
     """
 
     def __init__(self, place: Host, name: str, daemon: Daemon, service: str) -> None:
-        """Listen on a host under an abstract name, and connect to a service of a daemon."""
+        """Listen on the abstract socket `name` on the host `place`, and relay to `service` on `daemon`."""
         super().__init__(daemon=True)
         self.request = b""
         self.response = b""
@@ -108,7 +112,7 @@ Transport = Literal["shm", "socket"]
 
 
 def setup(shm: Daemon, sockets: Daemon, place: Host) -> list[Frame]:
-    """Record the handshake with both transports, and the contents of the shared memory."""
+    """Record the handshake and the shared-memory structures for each transport."""
     return [*_over_shared_memory(shm, place), *_over_sockets(sockets), *_refused(shm, place)]
 
 
@@ -123,27 +127,29 @@ def _over_shared_memory(daemon: Daemon, place: Host) -> list[Frame]:
         chunk = (directory / "qb-request-votequorum-data").read_bytes()[: CHUNK_HEADER.sizeof()]
     relay.join()
     assert len(header) == RING_HEADER.sizeof(), len(header)
-    call = "libvotequorum, votequorum_getinfo"
-    context = "the -header file of the request ring, after one call"
+    call = "libvotequorum's votequorum_getinfo"
+    header_context = "This is the request ring's header file after the client has made one call."
+    chunk_context = "This is the start of the request ring's data file after the daemon has read the request."
     return [
-        *_handshake(relay, "shm", "the daemon accepts", "libvotequorum, votequorum_initialize"),
-        Frame("ring header", "after one request", context, call, "shm", header),
-        Frame("chunk header", "after it was read", "the first words of its -data file", call, "shm", chunk),
+        *_handshake(relay, "shm", _ACCEPTED, "libvotequorum's votequorum_initialize"),
+        Frame("ring header", "after one request", header_context, call, "shm", header),
+        Frame("chunk header", "after it was read", chunk_context, call, "shm", chunk),
     ]
 
 
 def _over_sockets(daemon: Daemon) -> list[Frame]:
-    # The datagram sockets are in the daemon's network namespace, and so is its abstract name.
+    # The client must run in the daemon's network namespace to reach the daemon's datagram sockets. The name
+    # "votequorum" is already taken in that namespace, so the relay listens on a different name.
     relay = Relay(daemon.host, "relay", daemon, "votequorum")
     with daemon.namespace(), scenarios.QbClient("relay"):
         (directory,) = daemon.connections()
         control = (directory / "qb-control-votequorum").read_bytes()
     relay.join()
     assert len(control) == CONTROL_BLOCK.sizeof(), len(control)
-    call = "libqb, qb_ipcc_connect"
-    context = "the control file of a new connection"
+    call = "libqb's qb_ipcc_connect"
+    context = "This is the control file of a new connection."
     return [
-        *_handshake(relay, "socket", "the daemon accepts", call),
+        *_handshake(relay, "socket", _ACCEPTED, call),
         Frame("control block", "new", context, call, "socket", control),
     ]
 
@@ -152,14 +158,17 @@ def _refused(daemon: Daemon, place: Host) -> list[Frame]:
     relay = Relay(place, "cmap", daemon, "cmap")
     place.run(["corosync-cmapctl"], uid=_NOBODY, gid=_NOBODY)
     relay.join()
-    context = "a user that the configuration does not list: -EACCES, 13"
-    return _handshake(relay, "shm", context, "corosync-cmapctl, as uid 65534", "refused")
+    context = (
+        "The client's user is not listed in the configuration, so the daemon refuses the connection with "
+        "`-EACCES` (-13)."
+    )
+    return _handshake(relay, "shm", context, "corosync-cmapctl, running as uid 65534", "refused")
 
 
 def _handshake(relay: Relay, transport: str, context: str, client: str, case: str = "") -> list[Frame]:
-    assert relay.request, f"no client has connected: {client}"
+    assert relay.request, f"the client never connected to the relay ({client})"
     case = case or f"over {transport}"
-    first = "the first message of a connection"
+    first = "The client sends this request as soon as it has connected."
     return [
         Frame("connection request", case, first, client, transport, relay.request),
         Frame("connection response", case, context, client, transport, relay.response),
@@ -236,7 +245,7 @@ def _machines() -> Iterator[Machines]:
 
 
 def main(services: list[str]) -> None:
-    """Record these services, or all."""
+    """Record the given services, or all services if the list is empty."""
     if reason := requirements.missing():
         sys.exit(reason)
     with _machines() as machines:

@@ -1,4 +1,4 @@
-"""Capture the messages between a C client and the daemon from the rings of their connection.
+"""Capture the messages that a C client exchanges with the daemon, by reading their ring buffers.
 
 A message stays in the ring's data file after it has been read, until the ring wraps around. The C libraries
 request rings of 1 MiB, so a whole conversation can be recovered afterwards.
@@ -26,7 +26,7 @@ _RING_KINDS: Final = {"request": Kind.REQUEST, "response": Kind.RESPONSE, "event
 
 
 class Tape:
-    """The conversation of a C client and the daemon on one connection, as frames."""
+    """Records the messages on one connection, and collects them in `frames`."""
 
     def __init__(self, daemon: Daemon, directory: Path, service: str) -> None:
         self._service = service
@@ -47,7 +47,7 @@ class Tape:
     ) -> Any:
         """Call `act`, wait for at least `events` events, and store the resulting messages as frames.
 
-        Pass `refused` if the daemon does not know the request, and so responds with a bare header.
+        Set `refused` if you expect the daemon to reject the request as unknown and send a bare header.
         """
         result = act()
         captured: dict[str, list[bytes]] = {direction: [] for direction in self._rings}
@@ -57,11 +57,11 @@ class Tape:
                 captured[direction] += ring.take() or ()
             return len(captured["event"]) >= events
 
-        eventually(enough, otherwise=lambda: f"{case}: {events} events arrived{self._daemon.log_tail()}")
+        eventually(enough, otherwise=lambda: f"{case}: expected {events} events{self._daemon.log_tail()}")
         for direction, messages in captured.items():
             names = [self._message(direction, data, refused) for data in messages]
             for number, (name, data) in enumerate(zip(names, messages, strict=True)):
-                # If a message occurs more than once, the last occurrence gets the plain name.
+                # If a step produces the same message several times, we number all but the last.
                 later = names[number + 1 :].count(name)
                 numbered = f"{case}, {later} before that" if later else case
                 self.frames.append(Frame(name, numbered, context, client, "shm", data))
@@ -72,7 +72,7 @@ class Tape:
             ring.close()
 
     def skip(self) -> None:
-        """Drop the messages since the last step."""
+        """Discard any messages that were sent after the last step."""
         for ring in self._rings.values():
             ring.take()
 
@@ -92,7 +92,7 @@ def _ring(stem: Path) -> WatchedRing:
 
 @contextlib.contextmanager
 def taped(daemon: Daemon, service: str, open_client: Callable[[], Any], opening: Step) -> Iterator[Any]:
-    """Connect a C client to the daemon, and yield it with the tape of its connection."""
+    """Connect a C client to the daemon. Yield the client and a `Tape` that records its messages."""
     before = set(daemon.connections())
     with daemon.namespace():
         client = open_client()
@@ -101,4 +101,4 @@ def taped(daemon: Daemon, service: str, open_client: Callable[[], Any], opening:
         with contextlib.closing(Tape(daemon, directory, service)) as tape:
             tape.step(*opening, lambda: None)
             yield client, tape
-    eventually(lambda: directory not in daemon.connections(), otherwise="the connection is closed")
+    eventually(lambda: directory not in daemon.connections(), otherwise="expected the connection to close")

@@ -1,4 +1,4 @@
-"""The specification agrees with the declarations and the recordings."""
+"""Tests that the specification matches the message definitions and the recorded frames."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from protocol_specs.generate import DOCUMENTS, Drift, path, without_meaning, wri
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
-def test_a_document_has_not_drifted(name: str) -> None:
+def test_a_document_is_up_to_date(name: str) -> None:
     text = path(name).read_text()
     assert written(text) == text, "run python -m protocol_specs.generate"
 
@@ -37,7 +37,7 @@ def test_a_changed_table_is_noticed_and_rewritten(tmp_path: Path, monkeypatch: p
     good = changed.read_text()
     changed.write_text(good.replace("| 24 | uint32 | `quorate` |", "| 28 | uint32 | `quorate` |"))
     assert changed.read_text() != good
-    with pytest.raises(SystemExit, match=r"quorum\.md has drifted"):
+    with pytest.raises(SystemExit, match=r"quorum\.md is out of date"):
         generate.main(["--check"])
     assert changed.read_text() != good
     generate.main([])
@@ -45,15 +45,17 @@ def test_a_changed_table_is_noticed_and_rewritten(tmp_path: Path, monkeypatch: p
     generate.main(["--check"])
 
 
-def test_a_field_without_a_meaning_is_an_error() -> None:
+def test_a_field_without_a_description_is_an_error() -> None:
     block = "<!-- layout: quorum / getquorate response -->\n{}<!-- /layout -->"
     assert "if so" in written(block.format("| | | `quorate` | if so |\n"))
     assert without_meaning(written(block.format("| | | `quorate` | if so |\n"))) == []
     [complaint] = without_meaning(written(block.format("")))
-    assert "quorum / getquorate response: the field `quorate` has no meaning" in complaint
+    assert "quorum / getquorate response: the field `quorate` has no description" in complaint
 
 
-def test_a_field_without_a_meaning_fails_the_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_field_without_a_description_fails_the_check(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for name in DOCUMENTS:
         (tmp_path / f"{name}.md").write_text(path(name).read_text())
     monkeypatch.setattr(generate, "DIRECTORY", tmp_path)
@@ -62,12 +64,12 @@ def test_a_field_without_a_meaning_fails_the_check(tmp_path: Path, monkeypatch: 
     empty = row[: row.index("| `quorate` |")] + "| `quorate` | |"
     document.write_text(document.read_text().replace(row, empty))
     for arguments in ([], ["--check"]):
-        with pytest.raises(SystemExit, match="the field `quorate` has no meaning"):
+        with pytest.raises(SystemExit, match="the field `quorate` has no description"):
             generate.main(arguments)
 
 
 @pytest.mark.parametrize("text", ["layout: quorum / nothing", "layout: quorum", "nonsense: x"])
-def test_a_marker_that_names_nothing_is_an_error(text: str) -> None:
+def test_an_invalid_marker_is_an_error(text: str) -> None:
     kind = text.split(":")[0]
     with pytest.raises(Drift):
         written(f"<!-- {text} -->\n<!-- /{kind} -->")
