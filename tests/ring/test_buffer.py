@@ -279,7 +279,7 @@ def test_a_missing_file_a_link_and_a_directory_are_refused(stem: str) -> None:
 
 @pytest.mark.parametrize("path", ["/etc/ring", "ring", "/dev/shm/../etc/ring", "/dev/shm//ring", ""])
 def test_a_ring_outside_shared_memory_is_not_opened(path: str) -> None:
-    with pytest.raises(MessageError, match="is not below /dev/shm"):
+    with pytest.raises(MessageError, match="is not under /dev/shm"):
         Ring.open(path, MESSAGE_SIZE)
 
 

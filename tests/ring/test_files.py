@@ -90,7 +90,7 @@ async def test_rings_in_several_directories_are_refused(monkeypatch: pytest.Monk
     monkeypatch.setattr(ServerShm, "names", mixed)
     async with simulated_cluster(1, transport="shm") as cluster:
         first = await Votequorum.initialize(address=cluster.address(1))
-        with pytest.raises(MessageError, match="several directories"):
+        with pytest.raises(MessageError, match="all rings to be in the same directory"):
             await Votequorum.initialize(address=cluster.address(1))
         assert (await first.getinfo()).node_id == 1
         await first.finalize()

@@ -23,7 +23,7 @@ def in_32_bits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_client_of_32_bits_refuses_before_it_connects(in_32_bits: None) -> None:
-    with pytest.raises(NotSupported, match=r"32-bit Python.*with any qb_ipc_type"):
+    with pytest.raises(NotSupported, match=r"32-bit Python.*regardless of qb_ipc_type"):
         await Votequorum.initialize(address="@nobody-is-here")
 
 

@@ -5,7 +5,7 @@
 | `buffer` | libqb's ring buffer |
 | `semaphore` | atomic counters in shared memory |
 | `memory` | access to a shared file, through a mapping or through system calls |
-| `files` | safely open, create and remove shared files |
-| `platform` | check that the memory layouts are valid on this machine |
-| `sockets` | messages with credentials, and named datagram sockets |
+| `files` | safe opening, creation and removal of shared files |
+| `platform` | a check that the memory layouts are valid on this machine |
+| `sockets` | helpers for receiving the peer's credentials and for creating datagram sockets |
 """

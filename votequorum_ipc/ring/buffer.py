@@ -6,13 +6,14 @@ each chunk by posting a semaphore, so the semaphore's value is the length of the
 
 The peer can overwrite the ring or truncate its files at any time. Sizes are therefore read once and kept in
 private memory, and every pointer, length and magic number is validated each time it is read. A `trusted` ring
-is memory-mapped, so the caller must check the lengths of its `files` before using it. If a file is truncated
-between that check and an access, the process crashes. An untrusted ring is accessed through system calls, and
-tolerates anything the peer does. See `memory` and `semaphore`.
+is memory-mapped, so before each use, the caller must check that none of the ring's `files` has been
+truncated. If a file is truncated between that check and an access, the process crashes. An untrusted ring is
+accessed through system calls, and tolerates anything the peer does. See `memory` and `semaphore`.
 
-The semaphore operations act as memory barriers, but the reader's final store to `read_pt` comes after them.
-That store hands the chunk's space back to the writer, so the chunk must have been copied by then. Processors
-such as aarch64 can reorder the store before the loads; `_barrier` prevents that.
+The reader first copies a chunk, and then stores a new `read_pt`, which lets the writer reuse the chunk's
+space. The semaphore operations act as memory barriers, but we don't touch the semaphore between these two
+steps. A processor such as aarch64 could therefore perform the store before the copy has finished. `_barrier`
+prevents that.
 
 libqb's reader also clears the chunk's size and marks the chunk as reclaimed. We omit those two stores,
 because nothing reads them: the writer only uses the pointers, and our reader checks the pointers before the
@@ -54,7 +55,8 @@ _PADDING: Final = (b"", bytes(3), bytes(2), bytes(1))
 
 _FORCED_ALIGNMENT: Final = max(mmap.PAGESIZE, 16 << 10)
 _ALIGNMENT: Final = _FORCED_ALIGNMENT if MACHINE.startswith("ppc") else mmap.PAGESIZE
-"""libqb rounds ring sizes up to the page size, or to more if it was built with QB_FORCE_SHM_ALIGN."""
+"""libqb rounds ring sizes up to a multiple of the page size. If it was built with QB_FORCE_SHM_ALIGN, it uses
+an alignment of at least 16 KiB."""
 
 _WRITE_PT: Final = offset_of(RING_HEADER, "write_pt") // WORD
 _READ_PT: Final = offset_of(RING_HEADER, "read_pt") // WORD
@@ -108,11 +110,11 @@ class Ring:
         self._post = semaphore.post
         self._try_wait = semaphore.try_wait
         self.queued = semaphore.value
-        """Returns the number of published chunks that the reader has not taken yet."""
+        """A function that returns the number of published chunks that the reader has not taken yet."""
         # Releasing this lock and acquiring it again acts as a memory barrier. Earlier loads must complete
         # before the release (a store-release), and later stores cannot start before the acquisition (a
-        # load-acquire). aarch64 never reorders those two operations. x86 needs no barrier, because it never
-        # moves a store ahead of a load.
+        # load-acquire). aarch64 never reorders a store-release with a later load-acquire. x86 needs no
+        # barrier, because it never moves a store ahead of a load.
         self._barrier: threading.Lock | None = None
         if MACHINE != "x86_64":
             barrier = original(threading, "Lock")()
@@ -186,7 +188,7 @@ class Ring:
     # --- chunks ---
 
     def write(self, message: bytes) -> bool:
-        """Write and publish one message. Returns False if the ring is full."""
+        """Write and publish one message. Return False if the ring is full."""
         if not self.put([message]):
             return False
         self.publish(1)
@@ -256,7 +258,8 @@ class Ring:
             raise MessageError(f"expected {CHUNK_COMMITTED:#x}, got {magic:#x}", field="chunk.magic")
         chunk_size = _HEADER_WORDS + (size + 3) // WORD
         if size > self.max_msg_size or chunk_size > used:
-            raise MessageError(f"{size} bytes is too large; {used} words are in use", field="chunk.size")
+            limit = min(self.max_msg_size, (used - _HEADER_WORDS) * WORD)
+            raise MessageError(f"expected at most {max(limit, 0)} bytes, got {size}", field="chunk.size")
         start = (read_pt + _HEADER_WORDS) % count * WORD
         end = start + size
         if end <= self._size:
@@ -296,13 +299,14 @@ class Ring:
         self._header[_FLOW_CONTROL] = value & 0xFFFFFFFF
 
     def check_length(self) -> None:
-        """Raise `MessageError` if a file was truncated, because accessing it could be fatal."""
+        """Raise `MessageError` if a file has been truncated. Accessing such a file can cause SIGBUS."""
         check_lengths(self.files)
 
     def close(self, *, count_out: bool = True) -> None:
         """Decrement the reference count and unmap the ring. The server removes the files with `unlink`.
 
-        The reference count is left alone if `count_out` is false, or if a file may have been truncated.
+        We skip the decrement if `count_out` is false. We also skip it if a file has been truncated, because
+        touching the shared memory could then crash the process.
         """
         if self.closed:
             return

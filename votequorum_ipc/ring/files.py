@@ -1,8 +1,9 @@
 """Opens, creates and removes shared-memory files.
 
-A path from the peer is only used if it is below /dev/shm and contains no symbolic link. Each directory is
-opened relative to its parent without following links, so the peer cannot redirect an operation to another
-location, even by racing with it. /dev/shm itself belongs to the system and may be a link.
+We only use a path from the peer if it is under /dev/shm and contains no symbolic links. We open each
+directory relative to its parent without following links. This way, the peer can't redirect us to another
+location, even if it swaps a directory for a link at just the right moment. We trust /dev/shm itself, so that
+directory may be a link.
 """
 
 from __future__ import annotations
@@ -26,14 +27,17 @@ _SYMLINK_ERRORS: Final = {errno.ELOOP, errno.ENOTDIR}
 
 
 def checked_path(path: str, field: str) -> str:
-    """Return `path` if it is normalized and below /dev/shm. Otherwise raise `MessageError` for `field`."""
+    """Return `path` if it is normalized and under /dev/shm, and raise `MessageError` otherwise.
+
+    `field` is the name of the message field that the path came from. It appears in the error message.
+    """
     if not path.startswith(SHM_DIRECTORY) or os.path.normpath(path) != path:
-        raise MessageError(f"{path!r} is not below {SHM_DIRECTORY}", field=field)
+        raise MessageError(f"{path!r} is not under {SHM_DIRECTORY}", field=field)
     return path
 
 
 class SharedFileMissing(Library):
-    """A file that the peer named does not exist in this process's /dev/shm."""
+    """The peer referred to a file that does not exist in this process's /dev/shm."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"the daemon's shared memory is gone: {path}")
@@ -42,13 +46,13 @@ class SharedFileMissing(Library):
 
 @contextlib.contextmanager
 def open_shared_file(path: str, size: int) -> Iterator[int]:
-    """Open a shared file that the peer has named, and yield its file descriptor.
+    """Open a shared file whose path came from the peer, and yield its file descriptor.
 
     Raises:
         SharedFileMissing: The file does not exist.
         Access: Permission was denied.
         TryAgain: Another process holds a lease on the file.
-        MessageError: The path is not below /dev/shm, or is not a regular file of exactly `size` bytes.
+        MessageError: The path is not under /dev/shm, or is not a regular file of exactly `size` bytes.
     """
     fd = _open(path)
     try:
@@ -76,10 +80,10 @@ def _open(path: str) -> int:
 
 @contextlib.contextmanager
 def _directory_of(path: str) -> Iterator[tuple[int, str]]:
-    """Open the directory that contains `path`. Yields its file descriptor and the file's name.
+    """Open the directory that contains `path`, and yield `(directory_fd, file_name)`.
 
     Raises:
-        MessageError: The path is not below /dev/shm, or contains a symbolic link.
+        MessageError: The path is not under /dev/shm, or contains a symbolic link.
         OSError: A directory could not be opened.
     """
     *directories, name = checked_path(path, "shared file")[len(SHM_DIRECTORY) :].split("/")
@@ -106,19 +110,20 @@ def _open_subdirectory(parent: int, name: str, path: str) -> int:
 
 
 def remove_shared(*paths: str) -> None:
-    """Remove files, and their directories if those are then empty. Ignores errors and unsafe paths."""
+    """Remove the files, and any directories that this leaves empty. Ignore errors and unsafe paths."""
     for path in paths:
         remove_shared_file(path)
     for directory in {path.rpartition("/")[0] for path in paths}:
-        # The peer cannot redirect a path directly below /dev/shm, so it is safe to call rmdir() on the path.
-        # That also works if we are out of file descriptors.
+        # If the directory is a direct child of /dev/shm, there is no path component that the peer could
+        # replace with a link, so we can safely pass the full path to rmdir(). This has the advantage that it
+        # works even if we are out of file descriptors.
         if f"{directory.rpartition('/')[0]}/" == SHM_DIRECTORY:
             with contextlib.suppress(OSError):
                 Path(directory).rmdir()
 
 
 def remove_shared_file(path: str) -> None:
-    """Remove a file. Ignores errors and unsafe paths."""
+    """Remove a file, ignoring errors and unsafe paths."""
     with contextlib.suppress(OSError, MessageError), _directory_of(path) as (directory, name):
         os.unlink(name, dir_fd=directory)
 

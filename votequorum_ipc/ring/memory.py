@@ -1,15 +1,15 @@
 """Access to a shared file, either through a mapping or through system calls.
 
-A mapping is fast, but accessing it after the file was truncated raises SIGBUS, which Python cannot catch.
-`MappedMemory` is therefore only used if the server runs as root, because such a server could kill this
-process anyway.
+A mapping is fast, but if the peer truncates the file, the next access raises SIGBUS, which Python cannot
+catch. We therefore use `MappedMemory` only when the server runs as root, because such a server could kill
+this process anyway.
 
 `GuardedMemory` is used for all other peers. It calls pread() and pwrite(), which don't raise SIGBUS if the
-file was truncated; a read just returns fewer bytes. It only maps the file to get an address for futex(),
-which fails with EFAULT after a truncation. We never dereference that address, so nothing the peer does to the
-file can kill this process.
+file has been truncated; a read just returns fewer bytes. It does map the file, but only because futex() needs
+an address. We never dereference that address ourselves, and futex() just fails with EFAULT if the file has
+been truncated. So nothing the peer does to the file can kill this process.
 
-A pread() or pwrite() takes 0.6 to 0.8 us, and an access through a mapping takes 0.04 us.
+A pread() or pwrite() takes 600 to 800 ns, and an access through a mapping takes 40 ns.
 """
 
 from __future__ import annotations
@@ -38,16 +38,16 @@ class Words(Protocol):
 
 
 class Memory(Protocol):
-    """A shared file. An access that detects a truncation raises `MessageError`."""
+    """A shared file. Reads and writes raise `MessageError` if they find that it has been truncated."""
 
     words: Words
-    """The content as words."""
+    """The contents of the file, as an array of 32-bit words."""
     content: Any
-    """The content as bytes. Reading a slice returns a copy."""
+    """The contents of the file, as bytes. Reading a slice returns a copy."""
     min_length: int
-    """The minimum file size at which all mapped pages exist."""
+    """If the file is truncated to less than this many bytes, part of the mapping becomes invalid."""
     length: Callable[[], int]
-    """Returns the current file size."""
+    """A function that returns the current file size."""
 
     def address(self, word: int) -> int:
         """Return the address of a word, for use in C calls. It is valid until `close`."""
@@ -57,7 +57,7 @@ class Memory(Protocol):
 
 
 class MappedMemory(Memory):
-    """Implements `Memory` with a mapping."""
+    """A shared file that is accessed through a memory mapping."""
 
     def __init__(self, fd: int, size: int) -> None:
         """Map the file. The caller keeps ownership of `fd`."""
@@ -76,7 +76,10 @@ class MappedMemory(Memory):
 
 
 class GuardedMemory(Memory):
-    """Implements `Memory` with system calls. Index it with an integer for a word, or a slice for bytes."""
+    """A shared file that is accessed through system calls.
+
+    Index it with an integer to get a word, or with a slice to get bytes.
+    """
 
     def __init__(self, fd: int, size: int) -> None:
         """Duplicate `fd`. The caller keeps ownership of the original."""
@@ -128,7 +131,7 @@ class GuardedMemory(Memory):
 
 
 def check_lengths(files: Iterable[Memory]) -> None:
-    """Raise `MessageError` if a file was truncated, because accessing it could be fatal."""
+    """Raise `MessageError` if a file has been truncated. Accessing such a file can cause SIGBUS."""
     for file in files:
         length = file.length()
         if length < file.min_length:
@@ -147,7 +150,7 @@ def open_memory(path: str, size: int, *, trusted: bool) -> Memory:
 
 
 def create_memory(path: str, size: int) -> Memory:
-    """Create a file with mode 0600. On failure, raises `CsError` and leaves no file behind."""
+    """Create a file with mode 0600. On failure, raise `CsError` and leave no file behind."""
     try:
         fd = create_shared_file(path, size)
     except OSError as error:
@@ -162,7 +165,7 @@ def create_memory(path: str, size: int) -> Memory:
 
 
 def map_shared(fd: int, size: int) -> mmap.mmap:
-    """Map a shared file for reading and writing. Raises `CsError` on failure."""
+    """Map a shared file for reading and writing, or raise `CsError` on failure."""
     try:
         return mmap.mmap(fd, size)
     except OSError as error:

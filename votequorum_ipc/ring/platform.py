@@ -30,8 +30,8 @@ def check_platform() -> None:
     bits = struct.calcsize("P") * 8
     if bits != 64:
         raise NotSupported(
-            f"{bits}-bit Python (on {MACHINE}) is not supported with any qb_ipc_type; use a 64-bit Python "
-            "and a 64-bit corosync"
+            f"{bits}-bit Python (on {MACHINE}) is not supported, regardless of qb_ipc_type; both Python and "
+            "corosync must be 64-bit"
         )
     if MACHINE not in _FUTEX_NUMBERS:
         raise NotSupported(f"unsupported architecture {MACHINE}; supported: {', '.join(_FUTEX_NUMBERS)}")

@@ -1,13 +1,14 @@
 """Atomic counters in shared memory: a ring's semaphore, and the message counters of the socket transport.
 
-With a trusted peer, we use the C library's `sem_post` and `sem_trywait`, which take 0.14 us each. They are
-unsafe with any other peer: glibc aborts or hangs if the words that follow the semaphore's value are corrupt,
-and accessing a truncated file raises SIGBUS.
+With a trusted peer, we use the C library's `sem_post` and `sem_trywait`, which take 140 ns each. These
+functions are unsafe with an untrusted peer: glibc aborts or hangs if the words that follow the semaphore's
+value are corrupt, and accessing a truncated file raises SIGBUS.
 
-With an untrusted peer, we use `futex(FUTEX_WAKE_OP)` instead, which takes 1.0 us. It adds to the value and
-wakes a waiter in one call, reads no other word, and reports EFAULT for a truncated file. To decrement, we
-check the value and then add -1. That needs no compare-and-swap, because each counter has a single reader, and
-only the reader decrements it. A futex operation is a full memory barrier on every architecture.
+With an untrusted peer, we use `futex(FUTEX_WAKE_OP)` instead. This system call takes one microsecond. It adds
+to the value and wakes a waiter in one step, reads no other word, and reports EFAULT for a truncated file. To
+decrement, we check the value and then add -1. That needs no compare-and-swap, because each counter has a
+single reader, and only the reader decrements it. A futex operation is a full memory barrier on every
+architecture.
 
 The futex method also works for counters that are not a `sem_t`, and across C libraries. In contrast, musl's
 `sem_post` increments a glibc semaphore but does not wake its waiter.
@@ -48,23 +49,24 @@ def value_offset() -> int:
     """Return the byte offset of the value in a `sem_t`: 0, or 4 with glibc on a big-endian machine."""
     semaphore = ctypes.create_string_buffer(SEM_T_SIZE)
     _libc.sem_init(semaphore, 1, _VALUE_PATTERN)
-    # 32-bit C libraries shift the value, but `check_platform` rejects those.
+    # On 32-bit platforms, the C library stores the value bit-shifted, so this search would fail. That's fine,
+    # because `check_platform` rejects 32-bit platforms.
     return max(semaphore.raw.find(struct.pack("=I", _VALUE_PATTERN)), 0)
 
 
 class Semaphore(NamedTuple):
-    """The operations of a process-shared `sem_t`. As in C, `post` and `try_wait` return 0 on success."""
+    """The operations on a process-shared `sem_t`. As in C, `post` and `try_wait` return 0 on success."""
 
     post: Callable[[], int]
     """Increments the count and wakes a waiter."""
     try_wait: Callable[[], int]
-    """Decrements the count, if it is above 0."""
+    """Decrements the count if it is positive. Otherwise, returns -1 without waiting."""
     value: Callable[[], int]
     """Returns the count."""
 
 
 def trusted_semaphore(memory: Memory, word: int) -> Semaphore:
-    """Return the C library's semaphore operations. They are only safe if the peer never corrupts memory."""
+    """Return the C library's semaphore operations. They are only safe with a trusted peer."""
     address = memory.address(word)
     return Semaphore(
         functools.partial(_libc.sem_post, address),
@@ -100,9 +102,9 @@ def atomic_adder(memory: Memory, word: int, amount: int) -> Callable[[], int]:
     That function returns 0, or raises `MessageError` if the file was truncated.
     """
     address = memory.address(word)
-    # Convert the arguments up front, because converting them takes as long as the system call itself. The
-    # call wakes a waiter even when it decrements, but that is harmless: the waiter checks the value and waits
-    # again.
+    # Convert the arguments up front, because converting them takes as long as the system call itself.
+    # FUTEX_WAKE_OP wakes a waiter even if `amount` is negative. That is harmless, because the waiter checks
+    # the value and goes back to sleep.
     arguments = (
         futex_number(),
         address,

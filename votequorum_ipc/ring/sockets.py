@@ -52,9 +52,10 @@ def receive(sock: socket.socket, size: int) -> tuple[bytes, Credentials | None]:
 async def receive_all(
     sock: socket.socket, size: int, readable: Wait, check: Callable[[Credentials | None], Any]
 ) -> bytes:
-    """Receive exactly `size` bytes, or fewer if the peer disconnects.
+    """Receive `size` bytes. The result is only shorter if the peer disconnects first.
 
-    `check` is called with the sender's credentials for each piece, before that piece is used.
+    The data may arrive in several chunks. Before accepting a chunk, we call `check` with the credentials of
+    its sender.
     """
     received = b""
     while len(received) < size:
@@ -83,10 +84,14 @@ def datagram_socket(max_msg_size: int, name: str, peer: str | None = None) -> so
     """Return a non-blocking datagram socket that is bound to `name` and optionally connected to `peer`."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
-        sock.setblocking(False)  # the sockets of gevent and eventlet ignore SOCK_NONBLOCK
-        # libqb treats a name that begins with "/" as abstract, even with filesystem sockets. We connect
-        # before binding. Otherwise, any process that knows the name could send us a datagram between the two
-        # calls.
+        # gevent and eventlet sockets ignore SOCK_NONBLOCK.
+        sock.setblocking(False)
+
+        # Both addresses are abstract, because libqb treats a name that begins with "/" as abstract even when
+        # it is using filesystem sockets.
+        #
+        # We have to connect before we bind. If we bound the socket first, any process that knows the name
+        # could send us a datagram before we connect.
         if peer is not None:
             sock.connect(abstract(peer))
         sock.bind(abstract(name))
@@ -100,6 +105,6 @@ def datagram_socket(max_msg_size: int, name: str, peer: str | None = None) -> so
 
 
 def hang_up(setup_socket: socket.socket) -> None:
-    """Disconnect from the peer without closing the socket. Ignores errors."""
+    """Disconnect from the peer without closing the socket, ignoring any errors."""
     with contextlib.suppress(OSError):
         setup_socket.shutdown(socket.SHUT_RDWR)
