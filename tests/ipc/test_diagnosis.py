@@ -67,7 +67,7 @@ async def test_a_corosync_without_a_provider_is_not_called_stopped(start_daemon:
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), pytest.raises(Library) as caught:
         await connect("votequorum")
-    assert tells(caught.value, "running without", "quorum, cmap, cfg", "provider: corosync_votequorum")
+    assert tells(caught.value, "service is not", "quorum, cmap, cfg", "provider: corosync_votequorum")
 
 
 async def test_sockets_in_another_place_are_named_instead_of_a_missing_provider(
@@ -112,7 +112,7 @@ def test_in_another_network_namespace_the_error_says_that_sockets_do_not_cross(r
     done = subprocess.run(
         [*argv, sys.executable, "-c", program], env=ENVIRONMENT, capture_output=True, text=True, check=True
     )
-    assert tells(done.stdout, "Library", "nothing listens", "different network namespace"), done
+    assert tells(done.stdout, "Library", "nothing is listening", "different network namespace"), done
 
 
 @pytest.mark.parametrize(

@@ -41,7 +41,7 @@ def ask_as(daemon: Daemon, uid: int, gid: int) -> str:
 
 def test_a_user_without_the_right_is_refused_with_access_and_advice(daemon: Daemon) -> None:
     said = ask_as(daemon, NOBODY, NOBODY)
-    assert said.startswith("Access the abstract socket 'votequorum' refuses uid 65534, gid 65534.")
+    assert said.startswith("Access the abstract socket 'votequorum' denied access to uid 65534, gid 65534.")
     assert "'uidgid {', 'uid: 65534' and '}', each on its own line" in said
 
 
@@ -55,10 +55,10 @@ def test_a_user_listed_in_the_configuration_is_accepted(start_daemon: StartDaemo
 async def test_if_nothing_listens_the_error_names_the_service_and_the_next_step(daemon: Daemon) -> None:
     with nothing_left():
         with pytest.raises(
-            Library, match=r"nothing listens on the abstract socket 'nobody-is-here'.*\{service\}"
+            Library, match=r"nothing is listening on the abstract socket 'nobody-is-here'.*\{service\}"
         ):
             await Votequorum.initialize(address="@nobody-is-here")
-        with pytest.raises(Library, match=r"nothing listens on the socket /no/such/socket"):
+        with pytest.raises(Library, match=r"nothing is listening on the socket /no/such/socket"):
             await Votequorum.initialize(address="/no/such/socket")
 
 
@@ -68,7 +68,7 @@ async def test_without_a_provider_there_is_no_votequorum_and_quorum_is_free(
 ) -> None:
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace():
-        with pytest.raises(Library, match="corosync is running without votequorum"):
+        with pytest.raises(Library, match="corosync is running, but its votequorum service is not"):
             await Votequorum.initialize()
         async with await Quorum.initialize() as quorum:
             assert quorum.quorum_type == QuorumType.FREE

@@ -1,7 +1,8 @@
 """The asyncio backend. It also works with compatible loops such as uvloop.
 
-A suspended task waits for a future. A connection's epoll object stays registered with the loop between waits.
-If the epoll object becomes readable while no task is waiting, we unregister it until the next wait.
+To suspend a task, we have it await an `asyncio.Future`. To wait for I/O, we register the connection's epoll
+object with the loop, and leave it registered between waits. If the epoll object becomes readable while no
+task is waiting, we unregister it until the next wait.
 
 asyncio can throw `CancelledError` into a task that has been woken but has not run yet. So even if a future
 has completed, the code here never assumes that awaiting it will return normally.
@@ -17,14 +18,17 @@ import types
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hashable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from .backend_protocol import INFINITY, Event, TaskGroup, wait_for_first_news
+from .backend_protocol import INFINITY, Event, TaskGroup, wait_for_any_with_tasks
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno
 
 
 class _Scope:
-    """Implements `Scope`. Like `asyncio.timeout`, it pairs each `Task.cancel` with a `Task.uncancel`."""
+    """A cancel scope for asyncio.
+
+    Like `asyncio.timeout`, it pairs each `Task.cancel` with a `Task.uncancel`.
+    """
 
     def __init__(self, seconds: float) -> None:
         self.cancelled_caught = False
@@ -44,7 +48,7 @@ class _Scope:
         return self
 
     def cancel(self) -> None:
-        """Cancel the block the next time it waits."""
+        """Cancel the code inside this scope as soon as it yields to the event loop."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(0, self._expire)
@@ -69,7 +73,7 @@ def _complete(future: asyncio.Future[None]) -> None:
 
 
 class _Edges:
-    """Implements `Edges`."""
+    """Waits on a connection's epoll object by registering it with the asyncio loop."""
 
     def __init__(self, epoll: select.epoll) -> None:
         self._epoll = epoll
@@ -137,7 +141,7 @@ class _ShieldedTask(asyncio.Task[None]):
 
 
 class AsyncioBackend:
-    """Implements `Backend`."""
+    """The asyncio implementation of `Backend`."""
 
     name: Final = "asyncio"
     edges: Final = _Edges
@@ -161,7 +165,8 @@ class AsyncioBackend:
     let_others_run = checkpoint
 
     async def checkpoint_if_cancelled(self) -> None:
-        # asyncio only delivers cancellations when a task waits, so just check that the loop is running.
+        # asyncio has no way to check for cancellation without yielding to the event loop. All we can do here
+        # is check that the loop is running.
         asyncio.get_running_loop()
 
     def move_on_after(self, seconds: float) -> _Scope:
@@ -214,7 +219,7 @@ class AsyncioBackend:
                 yield lambda function, *args: group.create_task(function(*args)), scope.cancel
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
-        await wait_for_first_news(self, connections, interrupt)
+        await wait_for_any_with_tasks(self, connections, interrupt)
 
     def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):

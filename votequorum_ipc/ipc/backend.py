@@ -1,4 +1,4 @@
-"""Detect whether trio, asyncio or the blocking runner is running, and wait through the matching `Backend`.
+"""Detects whether the caller is running under trio, asyncio or `run_blocking`, and picks the `Backend`.
 
 The functions in this module detect the backend on each call. A connection detects it once, when it is opened.
 
@@ -32,23 +32,25 @@ class BlockingRun:
         self.backend = backend
         self.lock = lock
         self.outer = outer
-        """The run that this one is nested in. Runs usually nest because a signal handler made a call."""
+        """The enclosing `run_blocking` call, if any. Calls are rarely nested, except when a signal handler
+        uses the library."""
         self.outer_loops = running_loops()
         """The event loops that were already running in this thread."""
         self.scope: Any = None
         """The innermost cancel scope."""
         self.is_waiting = False
-        """Whether the run has released its lock in order to wait."""
+        """True while the thread is waiting and has released `lock`."""
         self.is_finished = False
         self.postponed: Callable[[], None] | None = None
-        """Work that a signal handler has postponed until this run releases the lock."""
+        """A function to call as soon as the thread releases `lock`. A signal handler sets this when it can't
+        close the handle right away."""
 
 
 BLOCKING_RUNS: Final[dict[int, BlockingRun]] = {}
-"""The innermost run of each thread, by `threading.get_ident()`.
+"""The state of each thread's innermost `run_blocking` call, keyed by `threading.get_ident()`.
 
-A `threading.local` would be shared by all greenlets if this module were imported before monkey patching, as
-it is under `gunicorn --preload`.
+We can't use a `threading.local`. If this module is imported before monkey patching, which happens with
+`gunicorn --preload`, all greenlets would see the same value.
 """
 
 
@@ -63,15 +65,15 @@ _loop_backends: Final[dict[str, Backend]] = {}
 
 
 def current() -> Backend:
-    """Return the backend that runs the caller.
+    """Return the backend that the caller is running under.
 
     Raises:
         RuntimeError: No backend is running.
         Library: The backend could not be imported on first use, for example because the process is out of
             file descriptors. The next call retries.
     """
-    # The blocking runner can be called from an event loop, and a signal handler can start an event loop
-    # inside the blocking runner. The innermost one wins.
+    # `run_blocking` can be called from an event loop, and a signal handler can start an event loop inside
+    # `run_blocking`. We pick whichever was entered last.
     run = BLOCKING_RUNS.get(threading.get_ident())
     for loop in running_loops():
         if run is None or loop not in run.outer_loops:

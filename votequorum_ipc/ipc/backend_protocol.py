@@ -45,7 +45,7 @@ TaskGroup = tuple[Callable[..., object], Callable[[], object]]
 
 
 class Edges(Protocol):
-    """Lets a connection's I/O task wait for the connection's edge-triggered epoll object."""
+    """The interface that the I/O task uses to wait on a connection's edge-triggered epoll object."""
 
     async def wait(self, seconds: float | None) -> None:
         """Wait for an epoll event, a call to `interrupt`, or the timeout. May return spuriously."""
@@ -54,23 +54,26 @@ class Edges(Protocol):
         """Make `wait` return. Only called while a task is waiting."""
 
     def close(self) -> None:
-        """Release resources. Call this after interrupting any waiter, before closing the epoll object."""
+        """Release resources. Call this after waking any waiting task and before closing the epoll object."""
 
 
 class Backend(Protocol):
-    """The operations that the library needs from an event loop. Cancellation raises the loop's exception."""
+    """The operations that the library needs from an event loop.
+
+    A cancelled operation raises the backend's own cancellation exception, such as `trio.Cancelled`.
+    """
 
     @property
     def name(self) -> str:
-        """One of "trio", "asyncio" and "blocking"."""
+        """The name of the backend: "trio", "asyncio" or "blocking"."""
 
     @property
     def lock(self) -> Callable[[], AbstractAsyncContextManager[object]]:
-        """Factory for a fair lock between tasks."""
+        """A callable that creates a fair lock, like `trio.Lock`."""
 
     @property
     def event(self) -> Callable[[], Event]:
-        """Factory for an event."""
+        """A callable that creates a new `Event`."""
 
     def current_task(self) -> Hashable:
         """Return an object that identifies the calling task, thread or greenlet."""
@@ -84,7 +87,10 @@ class Backend(Protocol):
         """Let other tasks run, and deliver a pending cancellation."""
 
     async def checkpoint_if_cancelled(self) -> None:
-        """Deliver a pending cancellation. Raises `RuntimeError` if this backend is not running."""
+        """Raise the backend's cancellation exception if the calling task has been cancelled.
+
+        If this backend is not running in the current thread, raise `RuntimeError`.
+        """
 
     async def let_others_run(self) -> None:
         """Let other tasks run. trio never delivers a cancellation here, but asyncio may."""
@@ -92,7 +98,10 @@ class Backend(Protocol):
     def move_on_after(self, seconds: float) -> Scope: ...
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Run an async function to completion, and postpone any cancellation until then."""
+        """Run an async function, shielded from cancellation.
+
+        If the caller is cancelled in the meantime, the cancellation is delivered after the function returns.
+        """
 
     async def wait_readable(self, sock: HasFileno) -> None: ...
 
@@ -121,7 +130,9 @@ class Backend(Protocol):
         """Notify the event loop that a file descriptor is about to be closed."""
 
 
-async def wait_for_first_news(backend: Backend, connections: Sequence[Any], interrupt: Event | None) -> None:
+async def wait_for_any_with_tasks(
+    backend: Backend, connections: Sequence[Any], interrupt: Event | None
+) -> None:
     """Implement `Backend.wait_for_any` with one task per connection."""
 
     async def wait_then_cancel(wait: Callable[[], Awaitable[object]]) -> None:

@@ -1,8 +1,8 @@
 """The backend for programs without an event loop.
 
-A coroutine that waits through this backend never yields. It blocks the calling thread instead, so a single
-`send()` runs it to completion. When a deadline passes, `DeadlinePassed` propagates to the scope that set it,
-like a cancellation under trio.
+Under this backend, a coroutine never yields when it has to wait. It blocks the calling thread instead, so a
+single `send()` runs it to completion. When a deadline passes, `DeadlinePassed` propagates to the scope that
+set it, like a cancellation under trio.
 
 Threads that pass the same `RunLock` to `run_blocking` behave like the tasks of one event loop. A signal
 handler is different: the call that it interrupted cannot continue until the handler returns, so the handler
@@ -54,7 +54,7 @@ def run_blocking(
     """Run a coroutine to completion in the calling thread, and return its result.
 
     Args:
-        coroutine: A coroutine that only waits through this backend.
+        coroutine: The coroutine to run. It must not await anything that needs trio or asyncio.
         timeout: Timeout in seconds, or None for no limit. If this call is nested in another one, the outer
             timeout does not apply to it.
         lock: Held while the coroutine runs, and released while it waits. Connections that the coroutine opens
@@ -100,7 +100,7 @@ def timeout_error(timeout: float) -> Timeout:
 
 
 def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[BlockingRun]:
-    """Search `run` and its enclosing runs, and return the ones that use `lock`."""
+    """Return the `run_blocking` calls that use `lock`, starting at `run` and working outward."""
     runs = []
     while run is not None and lock is not None:
         if run.lock is lock:
@@ -134,8 +134,9 @@ def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: Blocking
         coroutine.close()
         raise RuntimeError("a blocking call awaited something that requires an event loop")
     finally:
-        # Python only runs signal handlers around calls and in loops. These statements are ordered so that all
-        # of them take effect even if a handler raises an exception.
+        # CPython only checks for signals at function calls and when a loop jumps back to its start. The
+        # statements below are ordered so that all of them take effect even if a signal handler raises an
+        # exception at one of those points.
         run.is_finished = True
         try:
             if lock is not None:
@@ -165,7 +166,7 @@ def _current_run() -> BlockingRun:
 
 
 class _Scope:
-    """Implements `Scope`."""
+    """A cancel scope for blocking calls. Waits inside it raise `DeadlinePassed` after the deadline."""
 
     def __init__(self, deadline: float) -> None:
         self.cancelled_caught = False
@@ -190,12 +191,12 @@ class _Scope:
 def _block(
     poll: Callable[[float | None], object], seconds: float = INFINITY, wake: Callable[[], None] | None = None
 ) -> None:
-    """Release the run's lock, and wait.
+    """Block until `poll` succeeds, releasing the current `RunLock` in the meantime.
 
     Args:
-        poll: Waits for a number of milliseconds, or forever if given None. Returns a false value on timeout.
+        poll: Waits for a number of milliseconds, or forever if given None. Returns a falsy value on timeout.
         seconds: Return after this long, even if `poll` has not succeeded.
-        wake: Makes `poll` succeed. Other threads may call it to cause a spurious return.
+        wake: A function that makes `poll` succeed. Other threads may call it to wake us early.
 
     Raises:
         DeadlinePassed: The deadline of an enclosing scope has passed.
@@ -245,7 +246,7 @@ def _sleep(milliseconds: float | None) -> None:
 
 
 class _Edges:
-    """Implements `Edges` for a connection that belongs to one thread."""
+    """Waits on the epoll object of a connection that only one thread uses."""
 
     def __init__(self, epoll: select.epoll) -> None:
         # Calling epoll.poll() here would consume events that the connection needs to see, so we only wait for
@@ -263,7 +264,7 @@ class _Edges:
 
 
 class _SharedEdges:
-    """Implements `Edges` for a connection that threads share."""
+    """Waits on the epoll object of a connection that is shared between threads."""
 
     def __init__(self, epoll: select.epoll) -> None:
         self._interrupted = PollableFlag()
@@ -287,8 +288,8 @@ class _SharedEdges:
 
     def close(self) -> None:
         self._is_closed = True
-        # Closing a file descriptor does not wake a thread that is polling it. If a thread is waiting, we
-        # leave the flag open, and that thread closes it after waking up.
+        # Closing a file descriptor does not wake a thread that is polling it. So if a thread is waiting, we
+        # keep the file descriptor of `_interrupted` open, and let that thread close it after waking up.
         if not self._is_waiting:
             self._interrupted.close()
 
@@ -317,7 +318,8 @@ def _suspend(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None
         # that the handler interrupted. That would deadlock.
         raise Busy(_REENTRANT_CALL)
     if _runs_with_lock(run.outer, run.lock):
-        # A signal handler is closing the handle. The interrupted call cannot run to wake us, so we poll.
+        # A signal handler is closing the handle. The call that it interrupted can't wake us, because that
+        # call won't resume until the handler returns. We have to poll instead.
         _block(_sleep, _POLL_INTERVAL)
         return
     sleeper = _Sleeper()
@@ -329,7 +331,7 @@ def _suspend(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None
 
 
 class _Event:
-    """Implements `Event` for the threads that share a `RunLock`."""
+    """A one-shot event for the threads that share a `RunLock`."""
 
     def __init__(self) -> None:
         self._is_set = False
@@ -349,7 +351,10 @@ class _Event:
 
 
 class _Lock:
-    """A fair lock for the threads that share a `RunLock`. Unlike a `RunLock`, it is held during waits."""
+    """A fair lock for the threads that share a `RunLock`.
+
+    A thread releases the `RunLock` whenever it waits, but keeps holding this lock.
+    """
 
     def __init__(self) -> None:
         self._queue: list[BlockingRun] = []
@@ -378,7 +383,7 @@ class _Lock:
 
 
 class BlockingBackend:
-    """Implements `Backend`."""
+    """The implementation of `Backend` that blocks the calling thread."""
 
     name: Final = "blocking"
     lock: Final = _Lock
@@ -452,8 +457,8 @@ def _wait_for_edges(connections: Sequence[Any], interrupt: _Event | None) -> Non
     if run.lock is None:
         _block(new_poller(fds).poll)
         return
-    # Another thread may consume the epoll event before we see it. If that thread receives an event from the
-    # daemon or notices a disconnect, it sets this flag to wake us.
+    # Another thread may poll the connection first, in which case epoll won't wake us. If that thread receives
+    # an event from the daemon or notices a disconnect, it wakes us by setting this flag.
     try:
         flag = PollableFlag()
     except OSError:
@@ -462,7 +467,7 @@ def _wait_for_edges(connections: Sequence[Any], interrupt: _Event | None) -> Non
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(flag.close)
         for connection in connections:
-            cleanup.enter_context(connection._calling_on_news(flag.set))
+            cleanup.enter_context(connection._notify_on_activity(flag.set))
         if interrupt is not None:
             cleanup.callback(interrupt.waiters.pop, run, None)
             interrupt.waiters[run] = flag.set

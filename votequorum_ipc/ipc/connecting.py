@@ -59,8 +59,8 @@ def connecting(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Con
 class _ConnectingFunction(functools.partial[Any]):
     """Wraps the result of an async function in `Connecting`.
 
-    This is a `partial` because `inspect.iscoroutinefunction` unwraps those. The decorated function therefore
-    still counts as async, and mocks of it are awaitable.
+    This is a `partial` because `inspect.iscoroutinefunction` looks through `partial` objects. The decorated
+    function therefore still counts as async, and mocks of it are awaitable.
     """
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:

@@ -1,7 +1,9 @@
-"""A connection to a libqb service. Any number of tasks can share it, and it starts no tasks or threads.
+"""A connection to a libqb service.
 
-`Connection` provides the public API, and delegates to three objects: `Exchange` tracks requests, responses
-and events, `Waiting` schedules the tasks that wait for them, and `Lifetime` owns the resources.
+Any number of tasks can share a connection. The connection itself doesn't start any tasks or threads.
+
+`Connection` provides the public API, and delegates to three objects. `Exchange` tracks requests, responses
+and events. `Waiting` schedules the tasks that are waiting on the connection. `Lifetime` owns the resources.
 """
 
 from __future__ import annotations
@@ -53,7 +55,7 @@ class Connection:
 
     @property
     def transport(self) -> TransportName:
-        """The transport that the daemon chose, named as in `system.qb_ipc_type` in corosync.conf."""
+        """The transport that the daemon chose. The names match corosync's `system.qb_ipc_type` setting."""
         return self._transport.name
 
     @property
@@ -82,11 +84,13 @@ class Connection:
                 is, the more requests can be in flight.
             deferred: Whether the daemon may respond to later requests first.
             undo: For requests that create something in the daemon, such as an iterator. If the call is
-                cancelled, `undo` is called with the dropped response, and returns a request that deletes the
-                object, or None. That request is sent the next time a task waits on this connection.
-            rollback: Use this for a deferred request that the daemon will respond to even if the client has
-                disconnected. It makes `aclose` wait for the response. If the call was cancelled and the
-                response arrives while `aclose` is waiting, `rollback` is called in the same way as `undo`.
+                cancelled, we call `undo` with the response when it arrives. `undo` returns a request that
+                deletes the object, or None. That request is sent the next time a task waits on this
+                connection.
+            rollback: Like `undo`, but only used while the connection is being closed. It is for deferred
+                requests that the daemon responds to even after the client has disconnected. If you pass
+                `rollback`, `aclose` waits for the response. If the call was cancelled and the response
+                arrives during that wait, `rollback` is called with the response.
 
         Raises:
             TooBig: The message is larger than `max_msg_size`.
@@ -244,7 +248,7 @@ class Connection:
     ) -> PendingCall:
         limit = self.max_msg_size
         if len(message) > limit:
-            raise TooBig(f"the message has {len(message)} bytes, but the limit is {limit}")
+            raise TooBig(f"the message is {len(message)} bytes long, but the limit is {limit}")
         if response_size is None or response_size > limit:
             response_size = limit
         return PendingCall(message, self._transport.cost(response_size), deferred, undo)
@@ -263,7 +267,7 @@ class Connection:
             BadHandle: The connection is closed, or belongs to another thread or process.
         """
         while True:
-            # Checkpoint before taking the event from the queue, so that we can't lose it if we're cancelled.
+            # Checkpoint before taking the event from the queue, so that it isn't lost if we're cancelled.
             await self.wait_for_news()
             event = self.next_event_nowait()
             if event is not None:
@@ -283,7 +287,10 @@ class Connection:
         return self._exchange.events[0]
 
     def queued_events(self) -> int:
-        """Return the number of unread events. If there are none, raises the same errors as `next_event`."""
+        """Return the number of unread events.
+
+        If the queue is empty and the connection has failed, raise the same error as `next_event`.
+        """
         self._lifetime.check_open()
         self._waiting.poll()
         count = len(self._exchange.events)
@@ -292,12 +299,14 @@ class Connection:
         return count
 
     def leave_events(self) -> None:
-        """Keep the connection open when unread events exceed `MAX_UNREAD_EVENT_BYTES`.
+        """Let the daemon queue the events that exceed `MAX_UNREAD_EVENT_BYTES`.
 
-        The daemon then keeps further events in its own memory, without a limit, until the program catches up.
-        Use this if events carry application data.
+        Normally, we close the connection when unread events exceed that limit. After you call this method, we
+        stop reading instead, and resume when your program has consumed some events. In the meantime, the
+        daemon keeps new events in its own memory, without any limit. Use this if the events carry application
+        data.
         """
-        self._exchange.leaves_events = True
+        self._exchange.pause_when_full = True
 
     def has_news(self) -> bool:
         """Return True if an event is pending or the connection is unusable. Doesn't consume the event."""
@@ -308,7 +317,10 @@ class Connection:
         return bool(exchange.events) or exchange.error is not None
 
     async def wait_for_news(self) -> None:
-        """Wait until `has_news` is true. To wait for several connections, use `wait_for_any`."""
+        """Wait until an event is pending or the connection becomes unusable.
+
+        This doesn't consume the event. To wait on several connections, use `wait_for_any`.
+        """
         await self._checkpoint_if_cancelled()
         if self.has_news():
             await self._backend.checkpoint()
@@ -321,8 +333,11 @@ class Connection:
             self._exchange.event_waiters.pop(waiter, None)
 
     @contextlib.contextmanager
-    def _calling_on_news(self, callback: Callable[[], None]) -> Iterator[None]:
-        """Call a function if another thread receives an event or closes the connection during the block."""
+    def _notify_on_activity(self, callback: Callable[[], None]) -> Iterator[None]:
+        """Call `callback` if another thread receives an event or closes the connection.
+
+        The callback is only registered for the duration of the `with` block.
+        """
         waiter = CallbackWaiter(callback)
         try:
             self._exchange.event_waiters[waiter] = None
@@ -370,7 +385,8 @@ class Connection:
 
     def _wrong_backend(self) -> BadHandle:
         return BadHandle(
-            f"{self!r} was opened under {self._backend.name}, which is not running here; connect again"
+            f"{self!r} was opened under {self._backend.name}, which is not running in this thread; open a "
+            "new connection"
         )
 
     def check_thread(self) -> None:

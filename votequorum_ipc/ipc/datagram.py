@@ -4,14 +4,15 @@ Requests and responses share one pair of connected datagram sockets, and events 
 only signals a disconnect. Only the peer can send to a connected datagram socket (others get EPERM). We
 connect the client's sockets before binding them, so no other process ever has a chance to send to them.
 
-The control block counts the messages that have been sent but not yet received. For each message that it
-receives, the client has the kernel decrement the counter atomically. The server only increments a counter
-after it has sent the message, so the counter can briefly be -1. The same happens with libqb's client.
+The control block has three counters, one each for requests, responses and events. They count the messages
+that have been sent but not yet received. Whenever we receive a response or an event, we decrement its counter
+atomically, using a system call. The server only increments these two counters after it has sent the message,
+so they can briefly be -1. The same happens with libqb's client.
 
-We don't increment the request counter for every request. If no requests are in flight, no other process can
-be modifying the counter, so we set it to 1. Otherwise we leave it alone. The server treats the counter as the
-length of the queue. If the count is too low, the server still reads the remaining requests, one at a time. If
-it were too high, the server would wait for requests that don't exist.
+The server treats the request counter as the length of its queue. Undercounting is harmless, because the
+server still reads the remaining requests, one at a time. Overcounting would make it wait for requests that
+don't exist. So we don't increment this counter for every request. If no requests are in flight, no other
+process can be modifying the counter, and we set it to 1. Otherwise we leave it alone.
 
 See libqb's lib/ipc_socket.c and `protocol_specs/libqb-ipc.md`.
 """
@@ -43,7 +44,7 @@ _DATAGRAM_OVERHEAD: Final = 1024
 
 
 class SocketTransport(Transport):
-    """Implements `Transport`."""
+    """A transport that sends each message as a datagram on a Unix socket."""
 
     name = "socket"
     max_unanswered = 128
@@ -140,8 +141,8 @@ class SocketTransport(Transport):
 
     def close(self, *, server_gone: bool) -> None:
         self.close_copy()
-        # Like libqb's client, remove the control file and its directory even if the server is alive. Neither
-        # side opens them again.
+        # Like libqb's client, remove the control file and its directory even if the server is alive. The
+        # server has already opened the file, so it no longer needs the path.
         remove_shared(self._control_path)
 
 

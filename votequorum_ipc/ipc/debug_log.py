@@ -1,8 +1,10 @@
 """Logs every message of a connection at DEBUG level.
 
-The logging wrapper is only installed if that level is enabled when the connection is opened, so it costs
-nothing otherwise. Programs often enable DEBUG for all loggers, so we redact fields that can hold keys,
-passwords or application data, and log the size of the message instead.
+We check the log level once, when the connection is opened. If DEBUG is disabled, we don't install the logging
+wrapper, so there is no overhead.
+
+Programs often enable DEBUG for all loggers, so we redact fields that can hold keys, passwords or application
+data. For messages with such fields, the log shows the size but not the values.
 """
 
 from __future__ import annotations
@@ -67,7 +69,8 @@ def _summarize(service: str, message: bytes, *, from_server: bool) -> str:
     try:
         decoded = layout.decode(message)
     except CsError:
-        return describe(layout, message)  # names the error code or the invalid field
+        # The description includes the error code, or says which field is invalid.
+        return describe(layout, message)
     secret_fields = [name for name in _SECRET_FIELDS if hasattr(decoded, name)]
     is_failure = layout.title.endswith("response") and decoded.error not in (0, CsErrorCode.OK)
     if is_failure or not secret_fields:

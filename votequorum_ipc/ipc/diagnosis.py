@@ -32,8 +32,8 @@ _INITIAL_PID_NAMESPACE: Final = "pid:[4026531836]"
 _COROSYNC_CONF: Final = Path("/etc/corosync/corosync.conf")
 
 _NETWORK_NAMESPACE_HINT: Final = (
-    "Abstract sockets do not cross network namespaces, so run this program in corosync's namespace (for a "
-    "container, use host networking)"
+    "Abstract sockets do not cross network namespaces, so this program and corosync must be in the same "
+    "namespace (for a container, use host networking)."
 )
 
 
@@ -55,45 +55,47 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
             if _listens(service, candidate, listening):
                 template = candidate.replace(service, "{service}")
                 return (
-                    f"corosync is listening on {candidate}, but this program tried {where}, because only one "
-                    f"of the two processes sees the file {FORCE_FILESYSTEM_SOCKETS}. Make it visible to both "
-                    f"or neither, or use the address {template!r}"
+                    f"corosync is listening on {candidate}, but this program tried {where}. This happens "
+                    f"when only one of them can see {FORCE_FILESYSTEM_SOCKETS}. Make that file visible to "
+                    f"both or neither, or use the address {template!r}"
                 )
 
     others = [name for name in KNOWN_SERVICES if name != service and _listens(name, address, listening)]
     if others:
-        hint = "It may still be starting"
+        hint = "corosync may still be starting up"
         if service == "votequorum":
             hint = (
-                "Unless it is still starting, set 'provider: corosync_votequorum' in the quorum section of "
-                "corosync.conf and restart it"
+                "If corosync has finished starting up, set 'provider: corosync_votequorum' in the quorum "
+                "section of corosync.conf and restart corosync"
             )
         return (
-            f"corosync is running without {service}: nothing listens on {where} (available services: "
-            f"{', '.join(others)}). {hint}"
+            f"corosync is running, but its {service} service is not: nothing is listening on {where} "
+            f"(available services: {', '.join(others)}). {hint}"
         )
 
     if address is not None:
         return (
-            f"nothing listens on {where}; check that the daemon is running ({{service}} in an address is "
-            f"replaced with {service!r})"
+            f"nothing is listening on {where}; check that the daemon is running and that the address is "
+            f"correct. You can write '{{service}}' in an address as a placeholder for {service!r}"
         )
-    return f"corosync is not running here: nothing listens on {where}. {_not_running_hint()}"
+    return f"corosync is not running here: nothing is listening on {where}. {_not_running_hint()}"
 
 
 def _not_running_hint() -> str:
     if _shares_network_with_init() is False:
         return (
-            f"This process is in a different network namespace than pid 1. {_NETWORK_NAMESPACE_HINT}, or "
-            "start corosync in this namespace"
+            f"This process is in a different network namespace than pid 1. {_NETWORK_NAMESPACE_HINT} Either "
+            "move this program to corosync's namespace, or start corosync in this one"
         )
     if _is_in_a_container():
-        # Here pid 1 belongs to the container, so the check above couldn't show whether we share the host's
-        # network.
-        return f"This process is in a container. {_NETWORK_NAMESPACE_HINT}, and make sure corosync is started"
+        # In a container, pid 1 isn't the host's init process, so the check above can't tell whether we're in
+        # the host's network namespace.
+        return (
+            f"This process is in a container. {_NETWORK_NAMESPACE_HINT} Also check that corosync is running"
+        )
     if os.path.exists(_COROSYNC_CONF):  # noqa: PTH110 - Path.exists() can raise PermissionError
-        return "Start it (systemctl start corosync)"
-    return "Start it; or, to experiment, run a simulated cluster (votequorum-ipc serve)"
+        return "Start corosync with 'systemctl start corosync'"
+    return "Start corosync, or run 'votequorum-ipc serve' to try a simulated cluster"
 
 
 def _listens(service: str, address: Address, listening: Container[str]) -> bool:
@@ -152,7 +154,7 @@ def refusal(service: str, where: str, number: int) -> CsError:
     if number == errno.EACCES:
         message = _explain_access_denied(where)
     elif number == errno.EAGAIN:
-        message = f"corosync is still starting and does not accept connections on {where} yet; try again"
+        message = f"corosync is still starting up and is not accepting connections on {where} yet; try again"
     elif number == errno.EMFILE:
         message = f"corosync is out of file descriptors and refused the connection on {where}"
     elif number in errno.errorcode:
@@ -176,13 +178,16 @@ def _explain_access_denied(where: str) -> str:
         user = f"uid {outer_uid}, gid {outer_gid} (uid {uid}, gid {gid} inside this user namespace)"
         advice = "Allow that user"
     return (
-        f"{where} refuses {user}. {advice}: add 'uidgid {{', 'uid: {outer_uid}' and '}}', each on its own "
-        "line, to corosync.conf or a file in /etc/corosync/uidgid.d, then run 'corosync-cfgtool -R'"
+        f"{where} denied access to {user}. {advice}: add 'uidgid {{', 'uid: {outer_uid}' and '}}', each on "
+        "its own line, to corosync.conf or a file in /etc/corosync/uidgid.d, then run 'corosync-cfgtool -R'"
     )
 
 
 def _id_in_parent_namespace(number: int, map_name: str) -> int:
-    """Translate a uid or gid to the parent user namespace. Returns it unchanged if /proc has no mapping."""
+    """Translate a uid or gid to the parent user namespace.
+
+    If /proc has no mapping for the id, return the id unchanged.
+    """
     try:
         lines = proc_text(f"/proc/self/{map_name}").splitlines()
     except OSError:
@@ -195,7 +200,7 @@ def _id_in_parent_namespace(number: int, map_name: str) -> int:
 
 
 def shared_memory_missing(setup: socket.socket, path: str) -> CsError:
-    """Return the exception for a handshake response that names a file which does not exist."""
+    """Return the exception for a handshake response that refers to a missing file."""
     try:
         is_connected = setup.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) != b""
     except BlockingIOError:
@@ -203,7 +208,7 @@ def shared_memory_missing(setup: socket.socket, path: str) -> CsError:
     except OSError:
         is_connected = False
     if not is_connected:
-        return Library(f"the daemon closed the connection during setup, and removed its shared file {path}")
+        return Library(f"the daemon closed the connection during setup and removed the shared file {path}")
     return Library(
         f"the daemon is running, but its shared memory is not in this process's /dev/shm: {path} does not "
         "exist. In a container or mount namespace, share the host's IPC namespace or mount its /dev/shm"

@@ -1,14 +1,14 @@
 """Tracks the requests, responses and events of a connection. Nothing here waits or uses an event loop.
 
-Requests are sent in order. We pipeline them for as long as the transport has space for their responses.
-Responses carry no request id, so each one belongs to the oldest call in `unanswered`. There are three special
-cases:
+Requests are sent in order. We don't wait for a response before sending the next request, provided that the
+transport has space for all of the responses. Responses carry no request id, so each response belongs to the
+oldest call in `unanswered`. There are three special cases:
 
-| call | handling |
-|---|---|
-| `deferred`: the response waits for the cluster | nothing else is sent until its response arrives |
-| `cost` is 0: the service sends no response | it is complete once it is sent |
-| not `wanted`: cancelled, or sent by `post` | its response is dropped, and passed to `undo` if there is one |
+- If a call is `deferred`, the daemon may have to hear from the cluster before it can respond. We send nothing
+  else until the response arrives.
+- If a call's `cost` is 0, the service won't respond. The call is complete as soon as the request is sent.
+- If a call is not `wanted`, it was cancelled or was sent by `post`. We pass the response to the call's `undo`
+  function if it has one, and otherwise discard the response.
 
 Events are moved from the transport to a local queue whenever a task polls the connection. If we let the event
 ring fill up, corosync would queue further events in its own memory, without a limit, and try to send them 20
@@ -38,8 +38,9 @@ _EVENT_OVERHEAD: Final = 48
 """CPython's overhead for a `bytes` object and its slot in a deque, in bytes."""
 
 LENGTH_CHECK_INTERVAL: Final = 200e-6
-"""Seconds between checks for truncated shared files. A check takes 2 to 3 us, so this costs a busy connection
-about 1% of its time. If a connection is used less often than this, we check on every use."""
+"""Seconds between checks for truncated shared files. A check takes 2 to 3 microseconds, which adds about 1%
+overhead on a busy connection. If operations are further apart than this interval, we check before every
+operation."""
 
 Undo = Callable[[bytes], bytes | None]
 """Given the response to a cancelled request, returns a request that reverts its effect, or None."""
@@ -100,7 +101,10 @@ class PendingCall(Waiter):
 
 
 class Exchange:
-    """The calls and events of one connection. A transport error fails all pending calls."""
+    """Sends a connection's requests, matches them with their responses, and queues incoming events.
+
+    If the transport raises an error, all pending calls fail with that error.
+    """
 
     def __init__(self, transport: Transport, wake: Callable[[Waiter], None]) -> None:
         """Create an exchange that calls `wake` for each waiter that becomes ready."""
@@ -109,9 +113,9 @@ class Exchange:
         self.unanswered: collections.deque[PendingCall] = collections.deque()
         self.events: collections.deque[bytes] = collections.deque()
         self._event_bytes = 0
-        self.leaves_events = False
-        """If true, we stop reading when `events` is full, and let the daemon queue further events. With the C
-        library, the daemon queues all unread events."""
+        self.pause_when_full = False
+        """If true, we stop reading when `events` is full, and let the daemon queue further events. This is
+        close to the behavior of the C libraries, which leave all unread events queued in the daemon."""
         self._check_lengths_at = 0.0
         self.event_waiters: dict[Waiter, None] = {}
         """The tasks waiting for an event or a disconnect. We wake them all, and the first to run gets the
@@ -160,7 +164,7 @@ class Exchange:
         return event
 
     def abandon(self, call: PendingCall) -> None:
-        """Drop the response of a call that was cancelled."""
+        """Give up on a cancelled call. If the request has already been sent, undo it if possible."""
         call.wanted = False
         if call.ready:
             self._undo(call)
@@ -170,7 +174,7 @@ class Exchange:
             self._pending_undos += 1
 
     def schedule_rollback(self, call: PendingCall) -> None:
-        """Arrange for an abandoned call in flight to be rolled back when its response arrives."""
+        """Arrange to roll back an abandoned call when its response arrives."""
         call.undo = call.rollback
         self._pending_undos += 1
 
@@ -253,7 +257,8 @@ class Exchange:
     def _send(self) -> None:
         level = self._transport.flow_control()
         if level == FLOW_CONTROL_TRY_AGAIN:
-            # If no task is waiting for a call, nobody would retry it, so we keep it queued.
+            # Only reject the calls that a task is waiting for. The others stay in the queue, since there's no
+            # task to retry them.
             self._reject([call for call in self.unsent if call.wanted])
             return
         if level == FLOW_CONTROL_PAUSED:
@@ -294,7 +299,7 @@ class Exchange:
             del self.unsent[call]
 
     def _next_batch(self) -> list[bytes]:
-        """Return the requests at the head of the send queue whose responses will fit."""
+        """Return the queued requests that we can send now without overflowing the response buffer."""
         batch: list[bytes] = []
         if self.unanswered and (self._pending_undos or self.unanswered[-1].deferred):
             return batch
@@ -321,7 +326,7 @@ class Exchange:
                 break
             self.events.append(event)
             self._event_bytes += len(event) + _EVENT_OVERHEAD
-        if self._event_bytes > MAX_UNREAD_EVENT_BYTES and not self.leaves_events:
+        if self._event_bytes > MAX_UNREAD_EVENT_BYTES and not self.pause_when_full:
             raise QueueFull(
                 f"unread events exceeded {MAX_UNREAD_EVENT_BYTES} bytes; reconnect and start tracking again"
             )

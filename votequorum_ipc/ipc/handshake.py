@@ -77,8 +77,8 @@ async def set_up(
             raise Library(f"the connection to {where} broke during setup: {error.strerror}") from error
         if len(raw) < CONNECTION_RESPONSE.least_size:
             raise Library(
-                f"{where} closed the connection during the handshake; it is shutting down, or it is not the "
-                f"libqb service {service!r}"
+                f"{where} closed the connection during the handshake; either the server is shutting down, or "
+                f"it is not the libqb service {service!r}"
             )
         response = CONNECTION_RESPONSE.decode(raw)
         if response.error:
@@ -99,7 +99,7 @@ def _open(service: str, address: str | os.PathLike[str] | None) -> tuple[socket.
     except OSError as error:
         raise error_from_errno(error.errno, f"cannot open a socket: {error.strerror}") from error
     try:
-        sock.setblocking(False)  # the sockets of gevent and eventlet ignore SOCK_NONBLOCK
+        sock.setblocking(False)  # gevent and eventlet sockets ignore SOCK_NONBLOCK
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         # connect() on a Unix socket is never asynchronous. It succeeds, is refused, or fails with EAGAIN if
         # the backlog is full.

@@ -6,14 +6,14 @@ With `address=None`, the server must run either as root (as corosync does) or as
 test double does). Any other server is rejected before its response is parsed. If the caller passes an
 explicit address, we trust that choice, and only check the server against `server_uids`.
 
-Checking the sender is not enough. Any user can accept a connection and start a setuid program such as sudo
-with that socket as its output, and the data would then appear to come from root. We therefore also check the
-user who called listen() (SO_PEERCRED). Root is always accepted as the listener, since a server may drop its
-privileges after it starts listening.
+Checking the sender is not enough. An attacker could accept our connection, then run a setuid program such as
+sudo with its output redirected to the socket. Whatever that program wrote would appear to come from root. We
+therefore also check which user called listen() (SO_PEERCRED). If that user is root, this check always passes,
+because a server may drop its privileges after it starts listening.
 
-In a user namespace, the kernel reports every unmapped user as the overflow uid (65534), which could be the
-host's root or anyone else. It reports the same uid for a message without credentials. In both cases, we only
-trust the server if `server_uids` contains 65534.
+In a user namespace, the kernel reports every unmapped user as the overflow uid (65534). A server with that
+uid could be running as root on the host, or as any other user. The kernel reports the same uid for a message
+that has no credentials. In both cases, we only trust the server if `server_uids` contains 65534.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _IDENTITY_UID_MAP: Final = ["0", "0", "4294967295"]
 
 
 def unknown_server() -> Credentials:
-    """Return what the kernel reports for a message without credentials."""
+    """Return the placeholder credentials that the kernel reports when a message carries none."""
     return Credentials(0, _overflow_uid(), _overflow_uid())
 
 
@@ -79,8 +79,8 @@ def _describe(server: Credentials, where: str) -> str:
     process = f"pid {server.pid}" if server.pid else "in another pid namespace"
     if is_unmapped(server.uid):
         return (
-            f"the server on {where} ({process}) runs as an unknown user: uid {server.uid} represents every "
-            "user who is not mapped into this user namespace"
+            f"the server on {where} ({process}) runs as an unknown user: the kernel reports uid {server.uid} "
+            "for any user who is not mapped into this user namespace"
         )
     return f"the server on {where} ({process}) runs as uid {server.uid}{_user_name_suffix(server.uid)}"
 
@@ -88,15 +88,15 @@ def _describe(server: Credentials, where: str) -> str:
 def _advice(server: Credentials) -> str:
     if is_unmapped(server.uid):
         return (
-            f"If only the host's corosync can listen in this network namespace, connect with "
-            f"server_uids={{{server.uid}}}, or use the address '@{{service}}'; otherwise run this program "
-            f"outside the user namespace"
+            "If you are sure that nothing but the host's corosync can listen in this network namespace, "
+            f"connect with server_uids={{{server.uid}}}, or use the address '@{{service}}'. Otherwise, run "
+            "this program outside the user namespace"
         )
-    identify = f"Identify it (ps -p {server.pid})" if server.pid else "Identify it"
+    identify = f"Identify this server with 'ps -p {server.pid}'" if server.pid else "Identify this server"
     return (
-        f"That is neither root nor this program's user (uid {os.geteuid()}), so it is not corosync. "
-        f"{identify} and stop it. To use it anyway, pass its address explicitly, or pass "
-        f"server_uids={{{server.uid}}}"
+        f"Only servers that run as root or as this program's user (uid {os.geteuid()}) are trusted to be "
+        f"corosync. {identify} and stop it. To connect to it anyway, pass its address explicitly, "
+        f"or pass server_uids={{{server.uid}}}"
     )
 
 
@@ -122,5 +122,5 @@ def _maps_all_users() -> bool:
 
 
 def proc_text(path: str) -> str:
-    """Return the content of a file in /proc. Raises `OSError`."""
+    """Return the contents of a file in /proc, or raise `OSError` if the file can't be read."""
     return Path(path).read_text(errors="replace")

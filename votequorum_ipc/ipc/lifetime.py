@@ -3,7 +3,7 @@
 | cause | effect |
 |---|---|
 | the program closes the connection | waiting tasks get `BadHandle`, and all resources are released |
-| it is garbage collected, or the program exits | the same, after a `ResourceWarning` |
+| the connection is garbage collected, or the program exits | we emit a `ResourceWarning`, then close it |
 | the daemon disconnects | calls raise `Library`; the program must still close the connection |
 | the process forks | calls in the child raise `BadHandle`; the child only releases its own copies |
 
@@ -34,9 +34,10 @@ from .transport import Transport
 from .waiting import Waiting
 
 _EXIT_CHECKS: Final = 3
+"""How many times to check whether the server has exited. libqb uses the same number."""
+
 _POLL_INTERVAL: Final = 0.01
-"""How many times to check whether the server has exited, and how many seconds to wait between checks. libqb
-uses the same values."""
+"""Seconds between checks while a connection is closing. libqb uses the same interval."""
 
 MAX_LINGER: Final = 60.0
 """When closing, how many seconds to wait for the response to a request that has a `rollback`. This is long
@@ -119,7 +120,7 @@ class Lifetime:
             self.close()
 
     def close(self) -> None:
-        """Wake all tasks with `BadHandle`, and release all resources."""
+        """Raise `BadHandle` in all waiting tasks, and release all resources."""
         if not self.is_open:
             return
         server_gone = self._is_lost() and self._server_is_dead()
@@ -137,7 +138,10 @@ class Lifetime:
         self._transport.close(server_gone=server_gone)
 
     def close_leaked(self) -> None:
-        """Emit a `ResourceWarning`, and close the connection even if warnings are errors."""
+        """Emit a `ResourceWarning` and close the connection.
+
+        The connection is closed even if a warnings filter turns the warning into an exception.
+        """
         try:
             warnings.warn(f"unclosed {self!r}", ResourceWarning, source=self, stacklevel=1)
         finally:
@@ -173,7 +177,11 @@ class Lifetime:
             await sleep(delay)
 
     def _linger_steps(self) -> Iterator[float]:
-        """Poll until the request with a `rollback` completes and is rolled back. Yields how long to sleep."""
+        """Wait for a call that has a `rollback` to complete, and roll the call back if it was cancelled.
+
+        This generator polls the connection. Between polls, it yields the number of seconds that the caller
+        should sleep.
+        """
         exchange = self._exchange
         if not self._has_pending_rollback():
             return
@@ -185,9 +193,9 @@ class Lifetime:
             if not (exchange.unanswered or exchange.unsent):
                 return
             if was_read and not call.ready and not call.wanted and call.undo is None:
-                # The daemon has read the request without responding, so it really has deferred the response.
-                # If it had responded immediately, the request would have changed nothing, and there would be
-                # nothing to roll back.
+                # The daemon has read the request but hasn't responded, so it must be carrying the request
+                # out. This is the only case that needs a rollback: the daemon only responds immediately when
+                # the request changes nothing.
                 exchange.schedule_rollback(call)
             was_read = was_read or self._transport.server_has_read_requests()
             is_discardable = not was_read and self._transport.name == "shm"
@@ -214,7 +222,10 @@ class Lifetime:
 
 
 def _has_exited(pid: int) -> bool:
-    """Return whether a process is gone or is a zombie. Avoids pidfd_open(), which is often unavailable."""
+    """Return whether a process is gone or is a zombie.
+
+    We don't use pidfd_open(), because it is often unavailable.
+    """
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

@@ -15,12 +15,13 @@ async def wait_for_any(
 ) -> bool:
     """Wait until one of the connections has an event or is disconnected.
 
-    No event is consumed, so check each connection afterwards. Nothing keeps running after this returns.
+    No event is consumed, so check each connection afterwards. No background tasks or threads outlive the
+    call.
 
     Args:
         connections: The connections to wait for.
         seconds: The timeout.
-        interrupt: An event object for the running backend, such as a `trio.Event`. Set it to make this
+        interrupt: A `trio.Event`, or its equivalent for the backend that you are using. Set it to make this
             function return early.
 
     Returns:

@@ -1,4 +1,4 @@
-"""File descriptor primitives that also work after gevent or eventlet have monkey patched the process.
+"""File descriptor primitives that keep working after monkey patching by gevent or eventlet.
 
 gevent removes `select.epoll` and replaces `select.poll` with a cooperative version. eventlet removes both,
 and only offers a cooperative `select.select`.
@@ -30,7 +30,7 @@ class Poller(Protocol):
     """The part of `select.poll` that the blocking backend uses."""
 
     def poll(self, milliseconds: float | None, /) -> object:
-        """Wait until a file descriptor is ready. Returns a false value on timeout."""
+        """Wait until a file descriptor is ready. Return a falsy value if the timeout expires first."""
 
 
 def new_poller(fds: Iterable[int], events: int = select.POLLIN) -> Poller:
@@ -57,9 +57,12 @@ class _GreenPoller:
 
     def poll(self, milliseconds: float | None, /) -> object:
         with new_epoll() as epoll:
+            # We can pass the poll() flags to epoll, because POLLIN and POLLOUT have the same values as
+            # EPOLLIN and EPOLLOUT.
             for fd in self._fds:
-                epoll.register(fd, self._events)  # POLLIN and POLLOUT equal EPOLLIN and EPOLLOUT
-            # Prefer poll(): gevent's select() rejects file descriptors above FD_SETSIZE.
+                epoll.register(fd, self._events)
+
+            # Use poll() if we can, because gevent's select() rejects file descriptors above FD_SETSIZE.
             if hasattr(select, "poll"):
                 poller = select.poll()
                 poller.register(epoll.fileno(), select.POLLIN)
@@ -70,7 +73,10 @@ class _GreenPoller:
 
 
 class PollableFlag:
-    """A boolean with a file descriptor that is readable while it is true. Callers must serialize access."""
+    """A flag whose file descriptor is readable while the flag is set.
+
+    This class is not thread-safe, so callers must serialize access.
+    """
 
     def __init__(self) -> None:
         """Create a cleared flag.

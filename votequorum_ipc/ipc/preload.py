@@ -1,7 +1,7 @@
-"""Keeps long-running programs working when the package is upgraded underneath them.
+"""Support for upgrading this package while a program that uses it is still running.
 
-After an upgrade, the package's files are missing or belong to another version, so a lazy import would fail.
-The event loop's backend is the only module that a client imports lazily.
+After an upgrade, the package's files may be missing or may belong to a different version, so a lazy import
+could fail. The clients only import one module lazily: the backend for the event loop.
 """
 
 from __future__ import annotations
@@ -12,6 +12,6 @@ from .backend import current
 
 
 def survive_upgrades() -> None:
-    """Import the backend of the running event loop now, instead of on first use."""
+    """Import the current event loop's backend now, because the import could fail after an upgrade."""
     with contextlib.suppress(RuntimeError):  # no event loop is running
         current()

@@ -1,8 +1,8 @@
 """The lock that lets threads share a blocking handle.
 
-The clients are written as coroutines, and assume that no other task can run until they wait. A `RunLock`
-gives threads the same guarantee: a thread holds it while it runs a coroutine, and releases it whenever the
-coroutine waits. No code above the backend needs a lock of its own.
+The clients are written as coroutines, and rely on the fact that an event loop only switches tasks at an
+`await`. A `RunLock` gives threads the same guarantee: a thread holds the lock while running a coroutine, and
+releases the lock whenever the coroutine waits. No code above the backend needs a lock of its own.
 
 A signal handler can raise `KeyboardInterrupt` after any function call, including the one that acquires a
 lock. The locks here are `RLock`s because an `RLock` records its owner atomically, so cleanup code can always
@@ -44,7 +44,7 @@ class RunLock:
         """A wake-up function for each call that has released the lock in order to wait."""
 
     def acquire(self, timeout: float | None = None) -> bool:
-        """Acquire the lock. Returns False if that takes more than `timeout` seconds."""
+        """Acquire the lock and return True, or return False after `timeout` seconds."""
         if not self._is_contended and self._lock.acquire(False):
             return True
         if timeout is None or timeout > threading.TIMEOUT_MAX:
@@ -64,7 +64,10 @@ class RunLock:
                 pass
 
     def ensure_acquired(self) -> None:
-        """Acquire the lock, whether or not this thread already holds it. For use after an exception."""
+        """Make sure that this thread holds the lock.
+
+        Use this after an exception, when you can't tell whether the lock is still held.
+        """
         with contextlib.suppress(RuntimeError):
             self.release()
         self.acquire()

@@ -27,11 +27,11 @@ _MAPPED_BY_BOTH_ENDS: Final = 2
 """The reference count of a ring that is in use."""
 
 _RESERVED_WORDS: Final = 2
-"""The words of a ring that its writer always leaves free."""
+"""The number of words that the writer always leaves free in a ring."""
 
 
 class ShmTransport(Transport):
-    """Implements `Transport`."""
+    """A transport that passes messages through three ring buffers in shared memory."""
 
     name = "shm"
     # After taking a request from the ring, the server blocks until it receives that request's notification
@@ -44,7 +44,7 @@ class ShmTransport(Transport):
         """Open the rings.
 
         Args:
-            setup_socket: The socket on which the handshake was made.
+            setup_socket: The socket that was used for the handshake.
             response: The decoded `CONNECTION_RESPONSE`.
             epoll: The connection's epoll object.
             trusted: Whether the server runs as root.
@@ -56,8 +56,10 @@ class ShmTransport(Transport):
         stems = (response.request, response.response, response.event)
         directories = {stem.rpartition("/")[0] for stem in stems}
         if len(directories) != 1:
-            # libqb creates one directory per connection, so some of these belong to another connection.
-            raise MessageError(f"the rings are in several directories: {stems}", field="connection response")
+            # libqb keeps all of a connection's rings in the same directory, so at least one of these rings
+            # must belong to another connection.
+            message = f"expected all rings to be in the same directory, got {stems}"
+            raise MessageError(message, field="connection response")
         with contextlib.ExitStack() as cleanup:
             self._rings = []
             for stem in stems:
@@ -96,7 +98,8 @@ class ShmTransport(Transport):
     def receive_event(self) -> bytes | None:
         event = self._event.read()
         if event is not None:
-            # The server sends the byte after the event, so it may not have arrived yet.
+            # The server writes the event first and sends the notification byte afterwards, so the byte may
+            # not have arrived yet.
             self._bytes_to_receive += 1
         return event
 

@@ -16,7 +16,7 @@ from .backend_protocol import INFINITY
 T = TypeVar("T")
 
 BackgroundTask = Callable[[Callable[[], object]], Coroutine[Any, Any, None]]
-"""An async function that takes one argument: a callback that cancels the main work."""
+"""An async function that takes one argument: a callback that cancels the main task."""
 
 
 async def run_with_background_task(work: Callable[[], Awaitable[T]], background: BackgroundTask) -> T | None:
@@ -25,7 +25,7 @@ async def run_with_background_task(work: Callable[[], Awaitable[T]], background:
     An exception from either function propagates.
 
     Returns:
-        The result of `work`, or None if the background task cancelled it.
+        The result of `work`, or None if `background` cancelled `work`.
     """
     backend = current()
     result = None

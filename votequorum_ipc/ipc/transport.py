@@ -1,8 +1,8 @@
 """The interface that a connection needs from a transport.
 
 No transport method blocks. A transport registers its sockets with the connection's epoll object in
-edge-triggered mode, and tasks only ever wait on that object. Whatever the epoll event was, the woken task
-checks for responses, events and disconnects. This is how a task notices a response in shared memory, even
+edge-triggered mode, and tasks only ever wait on that object. Every time a task wakes up, for whatever reason,
+it checks for responses, events and disconnects. This is how a task notices a response in shared memory, even
 though the server sends no notification for it.
 """
 
@@ -29,19 +29,23 @@ corosync sets during synchronization, requests are sent and wait in the ring."""
 FLOW_CONTROL_PAUSED: Final = 2
 """The flow control level at which the server leaves requests unread.
 
-Of the C clients, only libcpg's mcast refuses to send at this level.
+The C libraries still send requests at this level. The only exception is libcpg, which refuses to multicast.
 """
 
 DAEMON_GONE_HINT: Final = "corosync has stopped or crashed; check its log, restart it and reconnect"
 
 _BEING_FREED: Final = 1
 """The value that TIOCOUTQ reports if the data has been read but not freed yet. The kernel's `sock_wfree`
-leaves the count at 1 while it wakes the sender. This cannot be mistaken for an unread byte, which adds the
-size of its whole buffer (several hundred bytes) to the count."""
+leaves the count at 1 while it wakes the sender. We can't confuse this with one unread byte, because the count
+includes the kernel's overhead for each buffer. Even a single unread byte counts as several hundred."""
 
 
 class Transport(Protocol):
-    """Carries the messages of one connection. The default methods assume that messages wake the peer."""
+    """Carries the messages of one connection.
+
+    With shared memory, writing a message doesn't wake the peer, so that transport also sends notification
+    bytes. The default implementations in this class are for transports that don't need such notifications.
+    """
 
     name: TransportName
     """The value of `system.qb_ipc_type` in corosync.conf that selects this transport."""
@@ -57,22 +61,26 @@ class Transport(Protocol):
     files: Sequence[Memory]
     """The shared-memory files."""
     cost: Callable[[int], int]
-    """Returns how much of `response_capacity` a response of the given size in bytes needs."""
+    """A function that takes the size of a response in bytes, and returns how much of `response_capacity` the
+    response uses."""
     receive: Callable[[], bytes | None]
-    """Returns the next response, or None if none has arrived."""
+    """A function that returns the next response, or None if none has arrived."""
 
     def check_lengths(self) -> None:
-        """Raise `MessageError` if a shared file was truncated, because accessing it would cause SIGBUS."""
+        """Raise `MessageError` if a shared file has been truncated.
+
+        Accessing such a file can cause SIGBUS.
+        """
         check_lengths(self.files)
 
     def flow_control(self) -> int:
-        """Return the server's flow control level. Raises `Library` if the server has released the rings."""
+        """Return the server's flow control level, or raise `Library` if the server has released the rings."""
 
     def send(self, messages: Sequence[bytes]) -> int:
         """Send as many of the requests as possible, and return the number sent."""
 
     def expect_no_answer(self) -> None:
-        """Record that one of the requests just sent has no response."""
+        """Record that the server won't respond to one of the requests that we just sent."""
         return
 
     def receive_event(self) -> bytes | None:

@@ -9,11 +9,11 @@ from typing import Any, Final
 
 import trio
 
-from .backend_protocol import Event, TaskGroup, wait_for_first_news
+from .backend_protocol import Event, TaskGroup, wait_for_any_with_tasks
 
 
 class _Edges:
-    """Implements `Edges`."""
+    """Waits on a connection's epoll object with `trio.lowlevel.wait_readable`."""
 
     def __init__(self, epoll: select.epoll) -> None:
         self._epoll = epoll
@@ -36,7 +36,7 @@ class _Edges:
 
 
 class TrioBackend:
-    """Implements `Backend`."""
+    """The trio implementation of `Backend`."""
 
     name: Final = "trio"
     edges: Final = _Edges
@@ -74,7 +74,7 @@ class TrioBackend:
             yield nursery.start_soon, nursery.cancel_scope.cancel
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
-        await wait_for_first_news(self, connections, interrupt)
+        await wait_for_any_with_tasks(self, connections, interrupt)
 
     def closing(self, file: Any) -> None:
         with contextlib.suppress(RuntimeError):  # trio is not running, so no task is waiting

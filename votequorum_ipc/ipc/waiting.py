@@ -4,16 +4,18 @@ One of the waiting tasks does the I/O for all of them, so no background task is 
 backend, the tasks are threads.
 
 The first task that has to wait becomes the I/O task. It lets the other tasks queue their requests, sends them
-as a batch, and checks for its own response. It spins briefly at first, and then checks again after each event
-on the connection's epoll object. The other tasks are suspended until their response arrives or it is their
-turn to do the I/O.
+as a batch, and checks for its own response. If the response isn't there yet, it busy-waits for a moment.
+After that, it sleeps on the connection's epoll object, and checks again each time it wakes up. The other
+tasks are suspended until their response arrives or it is their turn to do the I/O.
 
-| state of a waiter | stored in | next state |
-|---|---|---|
-| suspended | `suspended` | woken, because it is ready or is the next I/O task |
-| woken | the event loop's run queue | ready, I/O task, or suspended again |
-| I/O task | `io_task` | ready or cancelled |
-| ready | nowhere; the waiter holds its result | returns to the caller |
+A waiting task is always in one of four states:
+
+- Suspended. The task is listed in `suspended`. We wake it when its result is ready, or when it has to take
+  over the I/O.
+- Woken. The task is in the event loop's run queue. If its result isn't ready when it runs, it either becomes
+  the I/O task or is suspended again.
+- Doing the I/O. The task is recorded in `io_task` until its own result is ready or it is cancelled.
+- Ready. The result is stored in the task's `Waiter`, and the task is about to return to its caller.
 
 When a task stops waiting and there is no I/O task, it wakes the first suspended task to take over. This
 guarantees that some task is doing the I/O for as long as any task is waiting.
@@ -30,10 +32,10 @@ from .backend_protocol import Backend, Edges
 from .exchange import CallbackWaiter, Exchange, PendingCall, Waiter
 from .transport import DAEMON_GONE_HINT, EDGES, Transport
 
+# If a response won't trigger an epoll event, we poll for it. The delay between polls starts at _MIN_DELAY
+# seconds, and doubles until it reaches _MAX_DELAY.
 _MIN_DELAY: Final = 0.0005
 _MAX_DELAY: Final = 0.02
-"""The minimum and maximum delay, in seconds, when polling for a response that won't trigger an epoll
-event."""
 
 _SPIN_ITERATIONS: Final = 30
 _MAX_FAILED_SPINS: Final = 3
@@ -43,7 +45,7 @@ _SPIN_RETRY_PERIOD: Final = 100
 
 
 class Waiting:
-    """The waiting tasks of one connection."""
+    """Keeps track of the tasks that are waiting on a connection, and picks one of them to do the I/O."""
 
     def __init__(self, transport: Transport, epoll: select.epoll, edges: Edges, backend: Backend) -> None:
         self.exchange = Exchange(transport, self.wake)
@@ -84,8 +86,8 @@ class Waiting:
                     continue
                 await self._backend.suspend(waiter, self.suspended)
                 if self._io_task_is_asleep and not waiter.ready:
-                    # This was a spurious wake-up. A signal handler may be blocking the I/O task's thread, so
-                    # we poll the connection ourselves.
+                    # We woke up without a result. Normally we would leave the I/O to the I/O task, but its
+                    # thread might be stuck in a signal handler, so we poll the connection ourselves.
                     self.poll()
         finally:
             self._waiter_count -= 1
@@ -112,8 +114,8 @@ class Waiting:
             raise
         self.exchange.send()
         if self.exchange.unanswered and self.io_task is not None:
-            # We may have consumed the only epoll event for a response that has not arrived yet. Wake the I/O
-            # task, so that it can switch to polling on a timer if it needs to.
+            # Some responses are still missing, and the epoll events that we just consumed may have been the
+            # last ones. Wake the I/O task, so that it can switch to polling on a timer if it needs to.
             self.wake(self.io_task)
 
     def wake(self, waiter: Waiter) -> None:
@@ -127,7 +129,10 @@ class Waiting:
             waiter.callback()
 
     def close(self) -> None:
-        """Prepare for the epoll object to be closed. All waiters must have been woken."""
+        """Stop watching the epoll object.
+
+        Call this after waking all waiters and before closing the epoll object.
+        """
         self._edges.close()
         del self.exchange  # break the reference cycle
 
@@ -157,10 +162,10 @@ class Waiting:
             self.io_task = None
 
     def _spin(self, waiter: Waiter) -> None:
-        """Busy-wait about 30 us for a response, unless that has failed recently.
+        """Busy-wait for about 30 microseconds in case the response arrives quickly.
 
         If the daemon is running on another CPU, it responds within that time. Going to sleep and waking up
-        again would take longer.
+        again would take longer. If the last few attempts timed out, we skip the busy-wait.
         """
         failures = self._calls_since_successful_spin % _SPIN_RETRY_PERIOD
         self._calls_since_successful_spin += 1
@@ -176,7 +181,7 @@ class Waiting:
         """Wait for an epoll event, or until it is time to poll for a deferred response.
 
         Raises:
-            NoMemory, NoSpace: The kernel cannot register another file descriptor.
+            NoMemory, NoSpace: No more file descriptors can be registered with epoll.
         """
         delay = self._next_poll_delay()
         self._io_task_is_asleep = True
