@@ -446,5 +446,5 @@ async def test_unfinished_messages_of_many_senders_do_not_fill_the_memory(daemon
     async with Cpg.initialize() as cpg:
         for pid in range(5):
             cpg._decode_event(wire.PARTIAL_DELIVER_CALLBACK.encode(pid=pid, message=bytes(900), **fields))
-        with pytest.raises(MessageError, match="partly received messages exceed"):
+        with pytest.raises(MessageError, match="partially received messages exceed"):
             cpg._decode_event(wire.PARTIAL_DELIVER_CALLBACK.encode(pid=5, message=bytes(900), **fields))

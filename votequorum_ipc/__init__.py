@@ -115,7 +115,7 @@ else:
 
 __version__ = "0.1.0"
 
-# Keep modules that have moved importable under their old names.
+# Some modules have moved. The aliases in `_compat` let programs keep importing them under their old names.
 __path__.append(f"{__path__[0]}/_compat")
 
 __all__ = [

@@ -46,7 +46,8 @@ def abstract(name: str) -> bytes:
     raw = os.fsencode(name)
     if not raw or len(raw) >= SUN_PATH_LENGTH or b"\0" in raw:
         raise InvalidParam(
-            f"abstract socket name must be 1 to {SUN_PATH_LENGTH - 1} bytes without NUL, got {name!r}"
+            f"abstract socket name must be 1 to {SUN_PATH_LENGTH - 1} bytes long and must not contain NUL, "
+            f"got {name!r}"
         )
     return (b"\0" + raw).ljust(SUN_PATH_LENGTH, b"\0")
 
@@ -66,7 +67,10 @@ def locate(service: str, address: str | os.PathLike[str] | None) -> tuple[bytes 
     if text.startswith("@"):
         return abstract(text[1:]), f"the abstract socket {text[1:]!r}"
     if not text or "\0" in text or len(os.fsencode(text)) >= SUN_PATH_LENGTH:
-        raise InvalidParam(f"socket path must be 1 to {SUN_PATH_LENGTH - 1} bytes without NUL, got {text!r}")
+        raise InvalidParam(
+            f"socket path must be 1 to {SUN_PATH_LENGTH - 1} bytes long and must not contain NUL, "
+            f"got {text!r}"
+        )
     return text, f"the socket {text}"
 
 

@@ -1,9 +1,9 @@
-"""Client for the cfg service: link status and node addresses, configuration reloads, and shutting nodes down.
+"""Client for the cfg service: query links and addresses, reload the configuration, and shut nodes down.
 
-Each function of libcfg has a method of the same name, and its structs are named tuples in `types`. Strings
-from corosync are returned unchanged. Most calls involve only the local daemon, but `reload_config` waits for
-a message to travel around the totem ring, and `try_shutdown` waits for replies from the clients that track
-shutdowns. See corosync's include/corosync/cfg.h and include/corosync/ipc_cfg.h.
+For each libcfg function, there is a method with the same name. The C structs are represented by named tuples
+in `types`. Strings from corosync are returned unchanged. Most calls involve only the local daemon, but
+`reload_config` waits for a message to travel around the totem ring, and `try_shutdown` waits for replies from
+the clients that track shutdowns. See corosync's include/corosync/cfg.h and include/corosync/ipc_cfg.h.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ _HINTS: Final = {
     "tryshutdown EXIST": "another shutdown is in progress",
     "tryshutdown BUSY": (
         "a client refused the shutdown or did not reply in time; use ShutdownFlags.REGARDLESS to ignore "
-        "refusals, or ShutdownFlags.IMMEDIATE to skip asking"
+        "refusals, or ShutdownFlags.IMMEDIATE to shut down without asking the clients"
     ),
     "replytoshutdown ACCESS": "no shutdown is in progress; it may have been aborted",
     "trackstart INVALID_PARAM": _TRACKING_REQUIREMENT,
@@ -71,8 +71,8 @@ class Cfg(Handle[ShutdownNotification]):
     """A connection to the local daemon's cfg service.
 
     Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls that were added in
-    corosync 3 raise `NotSupported` on corosync 2.x. To find out the version, the first such call briefly
-    connects to cmap.
+    corosync 3 raise `NotSupported` on corosync 2.x. The first time you make one of these calls, the handle
+    briefly connects to cmap to check the corosync version.
     """
 
     def __init__(
@@ -98,8 +98,8 @@ class Cfg(Handle[ShutdownNotification]):
 
         Args:
             shutdown_callback: Called by `dispatch` for each shutdown request after `trackstart`.
-            address: As for `Votequorum.initialize`.
-            server_uids: As for `Votequorum.initialize`.
+            address: See `Votequorum.initialize`.
+            server_uids: See `Votequorum.initialize`.
 
         Raises:
             CsError: The connection failed; see `Votequorum.initialize`.
@@ -142,7 +142,7 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             FailedOperation: The node is not configured.
             NotSupported: The version is unknown, or the daemon is corosync 2.x.
-            InvalidParam: The daemon is corosync 3.0.0 to 3.1.0.
+            InvalidParam: The corosync version is between 3.0.0 and 3.1.0.
         """
         await self._probe.reject_version_2(_NODE_STATUS_REQUIREMENT)
         response = await self._call(
@@ -198,8 +198,9 @@ class Cfg(Handle[ShutdownNotification]):
         return [RingStatus(*pair) for pair in pairs][:count]
 
     async def _ring_status_would_crash(self) -> bool:
-        # With udp and udpu, corosync 3 has only one status string, but tries to read one for each of the
-        # node's addresses. If the node has neither a nodeid nor a name, its address is listed twice.
+        # corosync 3 reads a status string for each of the node's addresses. The udp and udpu transports only
+        # provide a single string, so corosync crashes if there is a second address. This can happen by
+        # accident: if the node has neither a nodeid nor a name, its address is listed twice.
         try:
             addresses = await self.get_node_addrs(0)
         except NotExist:
@@ -263,8 +264,8 @@ class Cfg(Handle[ShutdownNotification]):
             if reason is None:
                 raise
             raise InvalidParam(f"the configuration was not reloaded: {reason}") from error
-        # corosync responds with OK even if knet rejected a setting, so we look for an error message in cmap,
-        # as corosync-cfgtool does.
+        # corosync returns CS_OK even if knet rejected a setting, so we look for an error message in cmap, as
+        # corosync-cfgtool does.
         reason = await self._reload_error_message()
         if reason is not None:
             raise FailedOperation(f"the configuration was only partly applied: {reason}; see corosync's log")
@@ -285,9 +286,9 @@ class Cfg(Handle[ShutdownNotification]):
     async def try_shutdown(self, flags: ShutdownFlags = ShutdownFlags.REQUEST) -> None:
         """Shut down the local corosync, unless another client objects (corosync_cfg_try_shutdown).
 
-        Returns once all clients that track shutdowns have agreed; the daemon exits shortly afterwards. They
-        must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while replies are
-        outstanding aborts the shutdown, but cancelling this call does not.
+        Returns once all clients that track shutdowns have agreed; the daemon exits shortly afterwards. The
+        clients must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while
+        replies are outstanding aborts the shutdown, but cancelling this call does not.
 
         Raises:
             Busy: A client refused, or did not reply in time.

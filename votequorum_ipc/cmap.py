@@ -65,7 +65,8 @@ _INITIAL_BUFFER_SIZE: Final = 256
 """The buffer size of the first get request. Longer values need additional requests."""
 
 _MAX_GET_ATTEMPTS: Final = 5
-"""Maximum number of attempts to read a value, which may grow between querying its size and fetching it."""
+"""How many times we try to read a value. We may need to retry because the value can grow after we query its
+size but before we fetch it."""
 
 _NO_KEY: Final = "key {key_name!r} does not exist"
 _READ_ONLY: Final = "{key_name!r} is read-only while corosync is running; change corosync.conf instead"
@@ -78,7 +79,7 @@ _HINTS: Final = {
     "delete ACCESS": _READ_ONLY,
     "adjust_int ACCESS": _READ_ONLY,
     "set NAME_TOO_LONG": "invalid key name {key_name!r}; use 3 to 255 letters, digits, or any of . _ - / :",
-    "track_add NOT_SUPPORTED": "tracking a prefix of the statistics requires both ADD and DELETE",
+    "track_add NOT_SUPPORTED": "to track a key prefix in the stats map, you must specify both ADD and DELETE",
 }
 
 
@@ -116,9 +117,9 @@ class Cmap(Handle[KeyChange]):
 
         Args:
             map: "cmap" for the configuration and runtime keys, or "stats" for the statistics.
-            notify: Called by `dispatch` for each change of a key that is tracked with `track_add`.
-            address: As for `Votequorum.initialize`.
-            server_uids: As for `Votequorum.initialize`.
+            notify: Called by `dispatch` whenever a tracked key changes; see `track_add`.
+            address: See `Votequorum.initialize`.
+            server_uids: See `Votequorum.initialize`.
 
         Raises:
             NotExist: The daemon has no such map.
@@ -184,7 +185,7 @@ class Cmap(Handle[KeyChange]):
         self._iterations += 1
         try:
             async with self._iteration_lock:
-                items = await self._iteration(begin, _iter_next, _iter_finalize, most=MAX_LISTED_KEYS)
+                items = await self._iteration(begin, _iter_next, _iter_finalize, limit=MAX_LISTED_KEYS)
         finally:
             self._iterations -= 1
         if len(items) > MAX_LISTED_KEYS:
@@ -304,7 +305,8 @@ class Cmap(Handle[KeyChange]):
     async def track_add(self, key: str, changes: TrackType) -> int:
         """Track a key or a prefix, so that each change produces a `KeyChange` event (cmap_track_add(3)).
 
-        A cancelled call leaves no tracker in the daemon, but may already have produced events.
+        If this call is cancelled, the tracker is removed from the daemon, but you may still receive events
+        that it has already produced.
 
         Args:
             key: The name of a key, or a prefix if `changes` includes PREFIX.
@@ -315,8 +317,8 @@ class Cmap(Handle[KeyChange]):
 
         Raises:
             InvalidParam: `changes` is invalid.
-            NotSupported: `key` is a prefix in the statistics map and `changes` lacks ADD or DELETE. For such
-                prefixes, corosync only reports added and deleted keys.
+            NotSupported: `key` is a prefix in the statistics map, and `changes` doesn't include both ADD and
+                DELETE. For such prefixes, corosync only reports added and deleted keys.
         """
         self._events_started = True
         number = next(self._track_numbers)
@@ -342,7 +344,7 @@ class Cmap(Handle[KeyChange]):
         # Remove the entry first, so that a concurrent call for the same number is rejected.
         handle = self._track_handles.pop(number, None)
         if handle is None:
-            raise InvalidParam(f"unknown tracker {number}; it was never added or is already deleted")
+            raise InvalidParam(f"unknown tracker {number}; it was never added or has already been deleted")
         try:
             await self._call(_track_delete(handle))
         except BaseException:
@@ -381,7 +383,7 @@ def _default_type(value: Value | Buffer) -> ValueType:
         return ValueType.STRING
     if isinstance(value, numbers.Number):
         raise InvalidParam(
-            f"a number needs a type; specify one for {value!r} (for example, ValueType.UINT32)"
+            f"cannot infer the cmap type of the number {value!r}; specify a type such as ValueType.UINT32"
         )
     return ValueType.BINARY
 

@@ -1,14 +1,16 @@
 """Client for the cpg service: closed process groups with totally ordered multicast.
 
-Each function of libcpg has a corresponding method. As in corosync, a handle can join only one group, and only
-once. Messages and membership changes are events, which all members see in the same order. The sender learns
-a message's position in that order when it receives the message itself, not when `mcast` returns.
+There is a method for each libcpg function. As in corosync, a handle can join only one group, and only once.
+Messages and membership changes are delivered as events, and all members see them in the same order. The
+sender learns a message's position in that order when it receives the message itself, not when `mcast`
+returns.
 
 A message that does not fit in one request is sent in fragments, and is delivered completely or not at all. If
 the group changes between two fragments, corosync rejects the next one and the sender starts over. Receivers
 reassemble fragments per sender, and discard the fragments of a sender that leaves.
 
-See corosync's include/corosync/cpg.h, lib/cpg.c and exec/cpg.c, cpg_*(3) and cpg_overview(3).
+See corosync's include/corosync/cpg.h, lib/cpg.c and exec/cpg.c. The C API is documented in cpg_overview(3)
+and the other cpg_*(3) man pages.
 """
 
 from __future__ import annotations
@@ -52,10 +54,10 @@ MAX_MESSAGE_SIZE: Final = 64 << 20
 have to buffer a whole message for each sender."""
 
 MAX_UNFINISHED_SIZE: Final = 16 * MAX_MESSAGE_SIZE
-"""Maximum total size of the partly received messages that a handle buffers, in bytes."""
+"""Maximum number of bytes that a handle will buffer for partially received messages."""
 
 _REASSEMBLY_OVERHEAD: Final = 1024
-"""Bytes charged against `MAX_UNFINISHED_SIZE` for each partly received message, in addition to its data."""
+"""Each partially received message counts this many extra bytes toward `MAX_UNFINISHED_SIZE`."""
 
 _FRAGMENT_SIZE: Final = wire.MAX_MSG_SIZE - 1024
 """Maximum payload of one request, as in libcpg."""
@@ -72,8 +74,8 @@ _PID_MAX_LIMIT: Final = 1 << 22
 
 _HINTS: Final = {
     "join EXIST": (
-        "a handle can join only once, and a process can have only one handle per group; finalize the handle "
-        "that joined earlier, even if it has left, and initialize a new one"
+        "a handle can join a group only once, and a process can have only one handle per group. Leaving the "
+        "group is not enough: finalize the old handle, then initialize a new one"
     ),
     "leave NOT_EXIST": "this handle is not in a group",
 }
@@ -83,12 +85,12 @@ class Cpg(Handle[CpgEvent]):
     """A connection to the local daemon's cpg service.
 
     Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. While the daemon
-    is busy or the cluster is synchronizing, calls wait and retry until they are cancelled. In addition to the
-    errors it lists, every call can raise `Library` if the connection is lost, `BadHandle` if the handle has
-    been finalized, and `MessageError` if a response is malformed.
+    is busy or the cluster is synchronizing, calls wait and retry until they are cancelled. Besides the errors
+    listed for each method, any call can raise `Library` if the connection is lost, `BadHandle` if the handle
+    has been finalized, and `MessageError` if a response is malformed.
 
-    Leaving an `async with` block waits up to five seconds for the daemon to accept pending messages, and
-    raises `Timeout` if some may have been lost.
+    At the end of an `async with` block, the handle waits up to five seconds for the daemon to accept any
+    pending messages. If the time runs out and messages may have been lost, it raises `Timeout`.
     """
 
     member: CpgAddress | None = None
@@ -107,7 +109,7 @@ class Cpg(Handle[CpgEvent]):
         super().__init__(connection, events, callbacks, _HINTS)
         self._flags = flags
         self._group: str | None = None
-        """The group that this handle has joined, or may have joined."""
+        """The group that was passed to `join`. If that call was cancelled, we may or may not be a member."""
         self._pid = os.getpid()
         self._join_in_progress = False
         self._leave_requested = False
@@ -140,10 +142,11 @@ class Cpg(Handle[CpgEvent]):
             deliver: Called for each message to the group.
             confchg: Called when processes join or leave the group.
             totem_confchg: Called when the cluster's membership changes.
-            deliver_initial_totem_conf: Whether to send a `CpgTotemConfchg` with the current membership right
-                after the `CpgConfchg` for this handle's join.
-            address: As for `Votequorum.initialize`.
-            server_uids: As for `Votequorum.initialize`.
+            deliver_initial_totem_conf: If true, you receive a `CpgTotemConfchg` with the cluster's current
+                membership when you join a group. It arrives right after the `CpgConfchg` that reports the
+                join.
+            address: See `Votequorum.initialize`.
+            server_uids: See `Votequorum.initialize`.
 
         Raises:
             CsError: The connection failed; see `Votequorum.initialize`.
@@ -217,15 +220,15 @@ class Cpg(Handle[CpgEvent]):
     async def join(self, group: str) -> None:
         """Join a group (cpg_join(3)). The next `CpgConfchg` lists this process in `joined`.
 
-        If this call is cancelled, call it again to finish joining.
+        If you are cancelled while joining, call `join` again to finish.
 
         Args:
             group: The group name, 1 to 128 bytes. Many C programs include the terminating NUL in the name;
                 use "name\\0" to join their group.
 
         Raises:
-            Exist: This handle has joined a group before, even if it has since left, or another handle in this
-                process has joined this group.
+            Exist: This handle has already joined a group; it can't join again, even after `leave`. Also
+                raised if another handle in this process has joined the same group.
         """
         if not group:
             # corosync accepts an empty name, but then does not notify the others when this member exits.
@@ -274,8 +277,8 @@ class Cpg(Handle[CpgEvent]):
     async def leave(self) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Once this has been called, `mcast` raises `NotExist`. If this call is cancelled, call it again to
-        finish leaving. To rejoin, initialize a new handle.
+        Once you have called `leave`, `mcast` raises `NotExist`. If you are cancelled while leaving, call
+        `leave` again to finish. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
@@ -288,7 +291,8 @@ class Cpg(Handle[CpgEvent]):
             await self._retry(self._call, call)
         except NotExist:
             if self.member is None:
-                # A cancelled join never reached corosync, so the handle can still join.
+                # The earlier join was cancelled before it reached corosync, so this handle is still allowed
+                # to join a group.
                 self._leave_requested = False
                 raise
             if self._has_left:
@@ -334,9 +338,9 @@ class Cpg(Handle[CpgEvent]):
     async def mcast(self, message: Buffer) -> None:
         """Send a message to all members of the group, including this one (cpg_mcast_joined(3)).
 
-        Waits while corosync applies flow control. The message has been delivered when it comes back as an
-        event, not when this call returns. If the call is cancelled, the message may or may not be delivered,
-        but it is never delivered in part.
+        This method waits while corosync applies flow control. When it returns, the message has not
+        necessarily been delivered yet. You only know that it has been delivered once you receive it yourself
+        as an event. If the call is cancelled, the message is either delivered in full or not at all.
 
         Args:
             message: Any bytes-like object.
@@ -436,7 +440,7 @@ class Cpg(Handle[CpgEvent]):
         buffered = sum(len(partial) + _REASSEMBLY_OVERHEAD for partial in self._partial_messages.values())
         if buffered > MAX_UNFINISHED_SIZE:
             del self._partial_messages[sender]
-            text = f"partly received messages exceed {MAX_UNFINISHED_SIZE} bytes"
+            text = f"partially received messages exceed {MAX_UNFINISHED_SIZE} bytes"
             raise MessageError(text, field="partial_deliver_callback")
 
         is_last = event.type == wire.PARTIAL_LAST

@@ -178,7 +178,7 @@ class Exist(CsError):
 
 
 class NoSpace(CsError):
-    """No space is left (CS_ERR_NO_SPACE)."""
+    """Out of space (CS_ERR_NO_SPACE)."""
 
     code = CsErrorCode.NO_SPACE
 
@@ -341,10 +341,13 @@ def is_system_error(error: BaseException) -> bool:
 
 
 def error_from_errno(number: int | None, message: str = "") -> CsError:
-    """Return the exception for a positive errno, as `qb_to_cs_error` in corosync's common_lib maps it.
+    """Convert a positive errno to an exception.
 
-    An errno without a corresponding code yields `Library`. If `number` is None, no system call has failed
-    (see `is_system_error`), and the exception that is currently being handled, if any, is re-raised.
+    We use the same mapping as `qb_to_cs_error` in corosync's common_lib. An errno that has no corresponding
+    code becomes `Library`.
+
+    If `number` is None, the error didn't come from a system call (see `is_system_error`). In that case, we
+    re-raise the current exception, if there is one.
     """
     if number is None and sys.exc_info()[0] is not None:
         raise

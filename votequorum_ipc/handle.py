@@ -1,8 +1,10 @@
 """The base class of all clients. It implements calls, events, dispatching and finalizing.
 
-A handle is a connection plus two tables: a decoder for each event id, and a hint for each error that a
-request can return. Events are decoded when they are consumed, either by iteration or, as in C, by `dispatch`
-and callbacks. Both read from the same queue.
+A handle wraps a connection, and each client supplies two tables. One has a decoder for each event id. The
+other has hints, which we add to the message when a request fails.
+
+A program can consume events by iterating over the handle, or by calling `dispatch` to run callbacks as in the
+C API. Both read from the same queue, and an event is only decoded when it is consumed.
 """
 
 from __future__ import annotations
@@ -63,7 +65,7 @@ class Handle(Generic[EventT]):
             name = cls.__name__
             raise TypeError(
                 f"{name} cannot be instantiated directly: use `async with {name}.initialize()`, or "
-                f"votequorum_ipc.blocking.{name}.initialize() without an event loop"
+                f"`votequorum_ipc.blocking.{name}.initialize()` if you have no event loop"
             )
         return super().__new__(cls)
 
@@ -81,7 +83,7 @@ class Handle(Generic[EventT]):
             decoders: A decoder for each event id. A decoder returns None if the message is a fragment and the
                 event is not complete yet.
             callbacks: The callback for each event class.
-            hints: Explanations of errors.
+            hints: Extra text for error messages, keyed by request name and error code.
         """
         self.context: Any = None
         """Arbitrary data for the application. The library does not use it."""
@@ -94,8 +96,8 @@ class Handle(Generic[EventT]):
         self._is_iterated = False
         self._warned_about_sharing = False
         self._ready: collections.deque[tuple[EventT, Callback | None]] = collections.deque()
-        """The next event, decoded, with its callback. Callers remove it as their very last step, so that a
-        `KeyboardInterrupt` at any earlier point leaves it in place."""
+        """Holds the next decoded event and its callback. Callers take the event out as their very last step,
+        so that it isn't lost if `KeyboardInterrupt` is raised at any earlier point."""
         self._decode_started: bytes | None = None
         self._decode_finished: bytes | None = None
         """The last message that we started to decode, and the last one that we finished. They let us recover
@@ -110,8 +112,8 @@ class Handle(Generic[EventT]):
         """Close the connection and release all resources. Tasks waiting on this handle get `BadHandle`.
 
         Raises:
-            BadHandle: The handle has already been finalized, as in C. Exiting an `async with` block after
-                calling this method is not an error.
+            BadHandle: The handle has already been finalized. The C libraries report the same error. However,
+                exiting an `async with` block after calling this method is not an error.
         """
         if self._finalized:
             raise BadHandle("this handle has already been finalized")
@@ -137,8 +139,9 @@ class Handle(Generic[EventT]):
     def events(self) -> AsyncIterator[EventT]:
         """Return an endless iterator over the events, in order. `async for event in handle` is equivalent.
 
-        Each event goes to only one task; if two tasks need all events, use two handles. Iterating before
-        `trackstart` emits a warning, because no event would ever arrive.
+        If several tasks iterate over the same handle, each event goes to only one of them. If every task
+        needs to see every event, give each task its own handle. Iterating before `trackstart` emits a
+        warning, because no event would ever arrive.
 
         The handle only receives events while a task is waiting on it, either for an event or for a response.
         At other times the daemon holds the events, first in a 12 KiB ring and then in its own memory.
@@ -148,13 +151,14 @@ class Handle(Generic[EventT]):
             BadHandle: The handle was finalized.
             MessageError: An event could not be decoded. That event is skipped.
             QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
-                connection. `Cpg` never raises this, because it leaves the excess events with the daemon.
+                connection. `Cpg` never raises this, because it stops reading at that limit and lets the
+                daemon queue the rest.
         """
         return _EventIterator(self)
 
     async def next_event(self) -> EventT:
         """Wait for the next event. Raises the same errors as `events`, but never warns."""
-        # The checkpoint comes before the event is removed, so that a cancellation cannot lose it.
+        # Checkpoint before taking the event from the queue, so that the event isn't lost if we're cancelled.
         if self._ready:
             await checkpoint()
         else:
@@ -210,7 +214,7 @@ class Handle(Generic[EventT]):
     async def _fetch_event_to_dispatch(self, *, wait: bool) -> bool:
         """Put an event into `_ready`.
 
-        Returns False if there is no event, or if the handle is finalized while we wait for one.
+        Return False if there is no event, or if the handle is finalized while we wait for one.
         """
         if self._fetch_event():
             return True
@@ -230,7 +234,7 @@ class Handle(Generic[EventT]):
             await self._connection.wait_for_news()
 
     def _fetch_event(self) -> bool:
-        """Move the next event to `_ready` if it has arrived. Returns whether `_ready` holds an event.
+        """Move the next event to `_ready` if it has arrived, and return whether `_ready` holds an event.
 
         A signal handler may raise an exception after any function call in this method. We therefore leave a
         message in the connection's queue until it has been decoded, so that the next attempt can resume where
@@ -253,7 +257,7 @@ class Handle(Generic[EventT]):
         return False
 
     def _decode_event(self, message: bytes) -> None:
-        """Decode a message, and append its event to `_ready` unless it is only a fragment."""
+        """Decode a message. If that produces a complete event, append the event to `_ready`."""
         event_id = message_id(message)
         decode = self._decoders.get(event_id)
         if decode is None:
@@ -263,7 +267,8 @@ class Handle(Generic[EventT]):
         event = decode(message)
         if event is None:
             if was_interrupted:
-                # Reassembly has side effects, so the first attempt may have consumed the other fragments.
+                # Decoding a fragment isn't safe to repeat. If this was the last fragment, the interrupted
+                # attempt may already have reassembled the message and removed it from the buffer.
                 raise Interrupt(
                     "a signal handler interrupted the reassembly of a message; the message may be lost"
                 )
@@ -274,7 +279,11 @@ class Handle(Generic[EventT]):
         self._ready.append((event, callback))
 
     def _start_iteration_step(self) -> None:
-        """Warn about common mistakes before an iterator waits. The caller must reset `_is_iterated`."""
+        """Warn if the program is iterating in a way that is probably a mistake.
+
+        An iterator calls this each time it is about to wait for an event, and must reset `_is_iterated`
+        afterwards.
+        """
         if not self._events_started and not self._finalized:
             warn(f"no events are sent before {self.STARTS_EVENTS}() is called")
         if self._is_iterated and not self._warned_about_sharing:
@@ -313,14 +322,14 @@ class Handle(Generic[EventT]):
         Args:
             call: The request, and the layout of its response.
             response_size: The maximum size of the response, if its layout has no fixed size.
-            deferred: Whether the daemon may handle later requests before it responds.
+            deferred: True if the daemon might respond to later requests before it responds to this one.
             undo: Given the response, returns a call that deletes whatever the daemon created. It is used if
                 the original request is cancelled.
             rollback: Like `undo`, but only used while the handle is being finalized. See
                 `Connection.request`.
 
         Raises:
-            CsError: The error in the daemon's response.
+            CsError: The daemon responded with an error.
         """
         raw = await self._connection.request(
             call.data,
@@ -332,7 +341,7 @@ class Handle(Generic[EventT]):
         return self._decoded(call, raw)
 
     async def _call_all(self, calls: Sequence[Call[ResponseT]]) -> list[ResponseT | CsError]:
-        """Pipeline several requests. Return the decoded responses, with errors in place of failed ones."""
+        """Send several requests as a batch. For each request, return its decoded response or a `CsError`."""
         max_size = self._connection.max_msg_size
         responses = await self._connection.request_all(
             [call.data for call in calls],
@@ -352,11 +361,15 @@ class Handle(Generic[EventT]):
         step: Callable[[ResponseT], Call[ItemT]],
         end: Callable[[ResponseT], Call[Any]],
         *,
-        most: float = INFINITY,
+        limit: float = INFINITY,
     ) -> list[ItemT]:
-        """Return all items of an iterator in the daemon, stopping early if there are more than `most`.
+        """Create an iterator in the daemon, and return all of its items.
 
-        `step` and `end` create their calls from the response to `begin`, which has the iterator's handle.
+        Args:
+            begin: The call that creates the iterator. Its response contains the iterator's handle.
+            step: Takes the response to `begin`, and returns the call that fetches the next item.
+            end: Takes the response to `begin`, and returns the call that deletes the iterator.
+            limit: Stop early once we have more than this many items.
         """
         # corosync doesn't copy the prefix of a cmap iterator. It reads the prefix from the request buffer
         # during the first step, so no other request may come between `begin` and that step.
@@ -372,10 +385,11 @@ class Handle(Generic[EventT]):
                 items.append(self._decoded(step(iterator), responses[1]))
             except NoSections:
                 return items
-            while len(items) <= most:
+            while len(items) <= limit:
                 for response in await self._call_all([step(iterator)] * _ITERATION_BATCH_SIZE):
                     if isinstance(response, NoSections):
-                        # Later responses repeat this error, or start again with the first item.
+                        # Ignore the rest of the batch. After the last item, the daemon either repeats this
+                        # error or wraps around to the first item.
                         return items
                     if isinstance(response, CsError):
                         raise response
@@ -415,7 +429,11 @@ def _dependent_request(
 def event_decoder(
     layout: Message[..., ResponseT], convert: Callable[[ResponseT], EventT]
 ) -> dict[int, Callable[[bytes], EventT]]:
-    """Return one entry of a client's table of event decoders. `convert` turns the message into the event."""
+    """Return a dict that maps the id of one event to its decoder.
+
+    The decoder parses a message with `layout`, then calls `convert` to build the event object. A client
+    merges these dicts to get its table of decoders.
+    """
 
     def decode(raw: bytes) -> EventT:
         return convert(layout.decode(raw))
@@ -440,7 +458,7 @@ def parse_dispatch_flags(flags: DispatchFlags) -> tuple[bool, bool]:
     try:
         flags = DispatchFlags(flags)
     except ValueError:
-        raise InvalidParam(f"flags must be one of DispatchFlags, got {flags!r}") from None
+        raise InvalidParam(f"flags must be a DispatchFlags member, got {flags!r}") from None
     wait = flags in (DispatchFlags.ONE, DispatchFlags.BLOCKING)
     only_one = flags in (DispatchFlags.ONE, DispatchFlags.ONE_NONBLOCKING)
     return wait, only_one
@@ -449,7 +467,7 @@ def parse_dispatch_flags(flags: DispatchFlags) -> tuple[bool, bool]:
 def explain_callback_error(error: TypeError) -> None:
     """Add a hint to the error if it was raised because the callback takes the wrong arguments."""
     if error.__traceback__ is not None and error.__traceback__.tb_next is None:
-        error.add_note("a callback takes one argument: the event, whose attributes hold the values")
+        error.add_note("a callback takes one argument: the event object")
 
 
 def warn(text: str) -> None:

@@ -1,9 +1,9 @@
 """Client for the quorum service, which reports quorum and membership for any quorum provider.
 
-Each function of libquorum has a method of the same name. A handle uses one of two notification models. Model
-0 has a single notification, with the ring sequence number and the members. Model 1 (corosync 3.1.0 and later)
-adds full ring ids and a node list notification with the nodes that joined and left. See corosync's quorum.h
-and the quorum_*(3) man pages.
+For each libquorum function, there is a method with the same name. A handle uses one of two notification
+models. Model 0 has a single notification, with the ring sequence number and the members. Model 1 (corosync
+3.1.0 and later) adds full ring ids and a node list notification with the nodes that joined and left. See
+corosync's quorum.h and the quorum_*(3) man pages.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SERVICE: Final = "quorum"
 _MODEL_1_REQUIREMENT: Final = "quorum model 1 requires corosync 3.1.0 or later (use model=0)"
 
 _HINTS: Final = {
-    "trackstart EXIST": "this handle is already tracking; the current state was sent again",
+    "trackstart EXIST": "tracking is already enabled on this handle (the current state was resent anyway)",
     "model_gettype INVALID_PARAM": _MODEL_1_REQUIREMENT,
 }
 
@@ -40,9 +40,9 @@ _HINTS: Final = {
 class Quorum(Handle[QuorumEvent]):
     """A connection to the local daemon's quorum service.
 
-    Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. In addition to
-    the errors it lists, every call can raise `Library` if the connection is lost, `BadHandle` if the handle
-    has been finalized, and `MessageError` if a response is malformed.
+    Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. Besides the
+    errors listed for each method, any call can raise `Library` if the connection is lost, `BadHandle` if the
+    handle has been finalized, and `MessageError` if a response is malformed.
     """
 
     STARTS_EVENTS = "trackstart"
@@ -66,8 +66,8 @@ class Quorum(Handle[QuorumEvent]):
         The callbacks are run by `dispatch`. Each is a regular or async function that takes one event.
 
         Args:
-            model: The notification model. Model 1 requires corosync 3.1.0 or later. Requesting it would crash
-                corosync 2.x, so this method first connects to cmap briefly to check the version.
+            model: The notification model. Model 1 requires corosync 3.1.0 or later. corosync 2.x crashes if a
+                client asks for model 1, so this method briefly connects to cmap first to check the version.
             quorum_notify: Called with a `QuorumV0Notification` or a `QuorumV1Notification`, depending on the
                 model.
             nodelist_notify: Called when a new membership is formed. Model 1 only.
@@ -79,8 +79,8 @@ class Quorum(Handle[QuorumEvent]):
             Access: This user is not allowed to connect.
             Security: The server runs as an untrusted user.
             TryAgain: corosync is still starting.
-            InvalidParam: The model is invalid, or it is 1 and the daemon is corosync 3.0.x.
-            NotSupported: The model is 1 and the daemon is corosync 2.x.
+            InvalidParam: The model is invalid, or model 1 was requested from corosync 3.0.x.
+            NotSupported: Model 1 was requested from corosync 2.x.
         """
         if model not in (wire.MODEL_V0, wire.MODEL_V1):
             raise InvalidParam(f"model must be 0 or 1, got {model!r}")
@@ -124,13 +124,13 @@ class Quorum(Handle[QuorumEvent]):
                 only), then a quorum notification.
 
         Raises:
-            Exist: This handle is already tracking. The current state is sent anyway.
+            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
         """
         self._events_started = True
         await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=flags))
 
     async def trackstop(self) -> None:
-        """Unsubscribe from events (quorum_trackstop(3)). Does nothing if this handle is not tracking."""
+        """Unsubscribe from events (quorum_trackstop(3)). Does nothing if tracking is not enabled."""
         await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
 
 

@@ -20,13 +20,16 @@ T = TypeVar("T")
 INITIAL_DELAY: Final = 0.01
 MAX_DELAY: Final = 1.0
 
-# Former names.
+# Old names, kept for backward compatibility.
 FIRST_PAUSE: Final = INITIAL_DELAY
 LONGEST_PAUSE: Final = MAX_DELAY
 
 
 class Backoff:
-    """Exponential backoff: each delay is twice the previous one, less a random jitter of up to 50%.
+    """Exponential backoff with jitter.
+
+    The base delay doubles each time, up to a maximum. The actual delay is a random value between 50% and 100%
+    of the base delay.
 
     Args:
         first: The initial delay, in seconds.
@@ -73,8 +76,8 @@ async def retry(
             if already_expired:
                 # The caller probably passed a duration as the deadline.
                 raise TryAgain(
-                    f"{error}; not retried because deadline={deadline:g} had already passed; "
-                    "use timeout= for a duration in seconds"
+                    f"{error}; not retried because deadline={deadline:g} had already passed (a deadline is "
+                    "an absolute time; use timeout= for a duration in seconds)"
                 ) from error
             delay = backoff.pause()
             if current_time() + delay > end:

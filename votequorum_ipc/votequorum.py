@@ -1,7 +1,7 @@
 """Client for the votequorum service: query and change votes, track quorum, and act as a quorum device.
 
-Each function of libvotequorum has a method of the same name. See corosync's include/corosync/votequorum.h and
-the votequorum_*(3) man pages.
+For each libvotequorum function, there is a method with the same name. See corosync's
+include/corosync/votequorum.h and the votequorum_*(3) man pages.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ from .wire.text import encode_text
 SERVICE: Final = "votequorum"
 
 _NO_DEVICE = "no quorum device is registered on this node; call qdevice_register first"
-_OTHER_DEVICE = "the registered device is not named {name!r}; getinfo reports its name"
+_OTHER_DEVICE = "the registered device is not named {name!r}; call getinfo() to find its name"
 _NO_NODE = "unknown node {nodeid}; run 'votequorum-ipc status' to list the members"
 _DEVICE_NOT_ALLOWED = (
-    "corosync's configuration does not allow a quorum device; see 'configuration error' in its log. Possible "
-    "causes: two_node; last_man_standing, auto_tie_breaker or allow_downscale enabled at startup; missing or "
-    "too many device votes"
+    "corosync's configuration does not allow a quorum device; search the corosync log for 'configuration "
+    "error'. This happens if two_node is set, or if corosync was started with last_man_standing, "
+    "auto_tie_breaker or allow_downscale. It also happens if the device votes are not set or are too high"
 )
-_EXTRA_INFO_REQUIREMENT = "extra info requires a corosync newer than 3.1.10"
+_EXTRA_INFO_REQUIREMENT = "extra info requires a version of corosync newer than 3.1.10"
 
 _HINTS: Final = {
     "getinfo NOT_EXIST": _NO_NODE,
@@ -56,15 +56,19 @@ _HINTS: Final = {
     "setvotes INVALID_PARAM": (
         "the cluster would lose quorum if node {nodeid} had {votes} votes; start more nodes first"
     ),
-    "trackstart EXIST": "this handle is already tracking; the current state was sent again",
-    "trackstop NOT_EXIST": "this handle is not tracking",
+    "trackstart EXIST": "tracking is already enabled on this handle (the current state was resent anyway)",
+    "trackstop NOT_EXIST": "tracking is not enabled on this handle",
     "qdevice_register ACCESS": _DEVICE_NOT_ALLOWED,
-    "qdevice_register EXIST": "a device other than {name!r} is already registered; getinfo reports its name",
+    "qdevice_register EXIST": (
+        "a device other than {name!r} is already registered; call getinfo() to find its name"
+    ),
     "qdevice_register TRY_AGAIN": "another registration is in progress; try again",
     "qdevice_unregister NOT_EXIST": _NO_DEVICE,
     "qdevice_unregister INVALID_PARAM": _OTHER_DEVICE,
     "qdevice_update NOT_EXIST": _NO_DEVICE,
-    "qdevice_update INVALID_PARAM": "the registered device is not named {oldname!r}; see getinfo",
+    "qdevice_update INVALID_PARAM": (
+        "the registered device is not named {oldname!r}; call getinfo() to find its name"
+    ),
     "qdevice_poll ACCESS": _DEVICE_NOT_ALLOWED,
     "qdevice_poll NOT_EXIST": _NO_DEVICE,
     "qdevice_poll INVALID_PARAM": _OTHER_DEVICE,
@@ -90,9 +94,10 @@ class Votequorum(Handle[VotequorumEvent]):
         print(info.total_votes, info.quorum, InfoFlags.QUORATE in info.flags)
     ```
 
-    Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. In addition to
-    the errors it lists, every call can raise `Library` if the connection is lost, `TryAgain` if the daemon is
-    busy, `BadHandle` if the handle has been finalized, and `MessageError` if a response is malformed.
+    Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. Besides the
+    errors listed for each method, any call can raise `Library` if the connection is lost, `TryAgain` if the
+    daemon is busy, `BadHandle` if the handle has been finalized, and `MessageError` if a response is
+    malformed.
     """
 
     STARTS_EVENTS = "trackstart"
@@ -158,8 +163,9 @@ class Votequorum(Handle[VotequorumEvent]):
 
         Args:
             nodeids: The nodes to query.
-            context: If given, a `trackstart` request with this context and `TrackFlags.CURRENT` is inserted
-                after the request for the first node. corosync then sends its current state as two events.
+            context: If given, the batch also includes a `trackstart` request with this context and
+                `TrackFlags.CURRENT`, which makes corosync send its current state as two events. We send this
+                request right after the first `getinfo` request.
 
         Returns:
             For each node, its `NodeInfo` or the error that `getinfo` would have raised.
@@ -187,7 +193,8 @@ class Votequorum(Handle[VotequorumEvent]):
         """Set the cluster's expected votes (votequorum_setexpected(3)).
 
         Raises:
-            InvalidParam: The value is lower than the votes present, or would cause a loss of quorum.
+            InvalidParam: The value is lower than the number of votes currently present, or it would make the
+                cluster lose quorum.
         """
         await self._call(Call(wire.SETEXPECTED, wire.STATUS_RESPONSE, expected_votes=expected_votes))
 
@@ -209,7 +216,7 @@ class Votequorum(Handle[VotequorumEvent]):
                 quorum notification.
 
         Raises:
-            Exist: This handle is already tracking. The current state is sent anyway.
+            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
         """
         if isinstance(context, TrackFlags):
             warn(
@@ -223,7 +230,7 @@ class Votequorum(Handle[VotequorumEvent]):
         """Unsubscribe from events (votequorum_trackstop(3)).
 
         Raises:
-            NotExist: This handle is not tracking.
+            NotExist: Tracking is not enabled on this handle.
         """
         await self._call(Call(wire.TRACKSTOP, wire.STATUS_RESPONSE))
 
@@ -282,11 +289,11 @@ class Votequorum(Handle[VotequorumEvent]):
 
         The vote expires unless this call is repeated within quorum.device.timeout (10 s by default), or
         within quorum.device.sync_timeout (30 s) after a membership change.
-        `votequorum_ipc.qdevice.run_qdevice` polls on time and keeps track of the ring id.
+        `votequorum_ipc.qdevice.run_qdevice` takes care of polling and of tracking the ring id for you.
 
         Args:
             name: The name of the registered device.
-            cast_vote: A bool or, as in C, a uint32. The device votes unless this is 0.
+            cast_vote: Whether the device casts its vote. As in C, any nonzero uint32 counts as true.
             ring_id: The ring id from the latest `NodelistNotification`.
 
         Raises:
@@ -311,7 +318,7 @@ class Votequorum(Handle[VotequorumEvent]):
         )
 
     async def qdevice_master_wins(self, name: str, allow: bool) -> None:
-        """Let the device's vote alone make a partition quorate (votequorum_qdevice_master_wins(3)).
+        """Set whether the device's vote is enough for quorum (votequorum_qdevice_master_wins(3)).
 
         If `allow` is true, the partition that the device votes for is quorate even if it has too few votes.
         Raises `NotExist`, `InvalidParam` and `Access` in the same cases as `qdevice_poll`.
@@ -321,10 +328,12 @@ class Votequorum(Handle[VotequorumEvent]):
         )
 
     async def qdevice_set_extra_info(self, data: Buffer) -> None:
-        """Publish up to 4096 bytes about this node's device. Requires a corosync newer than 3.1.10.
+        """Publish up to 4096 bytes about this node's device.
+
+        This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The data is too long, or the daemon is corosync 3.0.0 to 3.1.10.
+            InvalidParam: The data is too long, or the corosync version is between 3.0.0 and 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         size = buffer_size(data, "extra info")
@@ -334,10 +343,12 @@ class Votequorum(Handle[VotequorumEvent]):
         await self._call(Call(wire.QDEVICE_SET_EXTRA_INFO, wire.STATUS_RESPONSE, extra_info=bytes(data)))
 
     async def qdevice_get_extra_info(self, nodeid: int) -> bytes:
-        """Return the data that a node's device has published. Requires a corosync newer than 3.1.10.
+        """Return the data that a node's device has published.
+
+        This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The daemon is corosync 3.0.0 to 3.1.10.
+            InvalidParam: The corosync version is between 3.0.0 and 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         await self._probe.reject_version_2(_EXTRA_INFO_REQUIREMENT)

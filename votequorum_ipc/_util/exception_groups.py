@@ -8,13 +8,15 @@ from collections.abc import Iterator
 
 @contextlib.contextmanager
 def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Iterator[None]:
-    """Unwrap an exception group that contains a single exception. The exception keeps its cause.
+    """If the block raises a group with a single exception in it, raise that exception instead.
+
+    The exception's `__cause__` is preserved.
 
     Args:
-        levels: The number of nested groups to unwrap, one for each internal nursery. A group that was raised
-            inside the innermost nursery stays a group.
-        alike: If true, also unwrap a group of several exceptions, and raise the first. Use this if all tasks
-            in the nursery do the same thing.
+        levels: The number of nested groups to unwrap, one for each internal nursery. We stop there, so that
+            if the caller's own code raises an exception group, the caller still sees a group.
+        alike: If true, a group with several exceptions is also unwrapped, and only its first exception is
+            raised. Use this if all tasks in the nursery do the same thing, and so fail in the same way.
     """
     try:
         yield

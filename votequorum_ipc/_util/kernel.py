@@ -60,7 +60,7 @@ class KillTimer:
         signum: The signal to send.
 
     Raises:
-        OSError: The user's timer limit is reached, or a seccomp filter denies timer_create(2).
+        OSError: The user has too many timers, or a seccomp filter denies timer_create(2).
     """
 
     def __init__(self, signum: int = signal.SIGKILL) -> None:
@@ -70,7 +70,9 @@ class KillTimer:
 
     def set(self, deadline: float) -> None:
         """Arm the timer for `deadline`, a `boottime` value, or disarm it if `deadline` is infinite."""
-        nanoseconds = 0  # Zero disarms the timer, whereas any other time in the past fires it immediately.
+        # To timer_settime(), 0 means "disarm". A deadline that has already passed must fire immediately, so
+        # we round it up to at least 1 ns.
+        nanoseconds = 0
         if math.isfinite(deadline):
             nanoseconds = max(int(deadline * 1e9), 1)
         spec = _ITIMERSPEC.pack(0, 0, *divmod(nanoseconds, 10**9))

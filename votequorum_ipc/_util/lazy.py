@@ -24,7 +24,7 @@ def lazy_attributes(
     """Return `__getattr__` and `__dir__` functions (PEP 562) that import names on first use.
 
     Args:
-        package: The `__name__` of the package that offers the names.
+        package: The `__name__` of the package that exports the names.
         sources: For each name, the relative name of the module that defines it. "." means that the name is
             itself a submodule of the package.
     """

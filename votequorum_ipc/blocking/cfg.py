@@ -35,8 +35,8 @@ class Cfg(Handle[ShutdownNotification]):
 
         Args:
             shutdown_callback: Called by `dispatch` for each shutdown request after `trackstart`.
-            address: As for `Votequorum.initialize`.
-            server_uids: As for `Votequorum.initialize`.
+            address: See `Votequorum.initialize`.
+            server_uids: See `Votequorum.initialize`.
 
         Raises:
             CsError: The connection failed; see `Votequorum.initialize`.
@@ -75,7 +75,7 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             FailedOperation: The node is not configured.
             NotSupported: The version is unknown, or the daemon is corosync 2.x.
-            InvalidParam: The daemon is corosync 3.0.0 to 3.1.0.
+            InvalidParam: The corosync version is between 3.0.0 and 3.1.0.
         """
         return run_blocking(self._handle.node_status_get(nodeid, version), timeout, self._lock)
 
@@ -144,9 +144,9 @@ class Cfg(Handle[ShutdownNotification]):
     ) -> None:
         """Shut down the local corosync, unless another client objects (corosync_cfg_try_shutdown).
 
-        Returns once all clients that track shutdowns have agreed; the daemon exits shortly afterwards. They
-        must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while replies are
-        outstanding aborts the shutdown, but cancelling this call does not.
+        Returns once all clients that track shutdowns have agreed; the daemon exits shortly afterwards. The
+        clients must reply within cfg.shutdown_timeout (5,000 ms by default). Finalizing this handle while
+        replies are outstanding aborts the shutdown, but cancelling this call does not.
 
         Raises:
             Busy: A client refused, or did not reply in time.

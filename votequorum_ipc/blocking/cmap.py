@@ -35,9 +35,9 @@ class Cmap(Handle[KeyChange]):
 
         Args:
             map: "cmap" for the configuration and runtime keys, or "stats" for the statistics.
-            notify: Called by `dispatch` for each change of a key that is tracked with `track_add`.
-            address: As for `Votequorum.initialize`.
-            server_uids: As for `Votequorum.initialize`.
+            notify: Called by `dispatch` whenever a tracked key changes; see `track_add`.
+            address: See `Votequorum.initialize`.
+            server_uids: See `Votequorum.initialize`.
 
         Raises:
             NotExist: The daemon has no such map.
@@ -136,7 +136,8 @@ class Cmap(Handle[KeyChange]):
     def track_add(self, key: str, changes: TrackType, *, timeout: float | None = None) -> int:
         """Track a key or a prefix, so that each change produces a `KeyChange` event (cmap_track_add(3)).
 
-        A cancelled call leaves no tracker in the daemon, but may already have produced events.
+        If this call is cancelled, the tracker is removed from the daemon, but you may still receive events
+        that it has already produced.
 
         Args:
             key: The name of a key, or a prefix if `changes` includes PREFIX.
@@ -147,8 +148,8 @@ class Cmap(Handle[KeyChange]):
 
         Raises:
             InvalidParam: `changes` is invalid.
-            NotSupported: `key` is a prefix in the statistics map and `changes` lacks ADD or DELETE. For such
-                prefixes, corosync only reports added and deleted keys.
+            NotSupported: `key` is a prefix in the statistics map, and `changes` doesn't include both ADD and
+                DELETE. For such prefixes, corosync only reports added and deleted keys.
         """
         return run_blocking(self._handle.track_add(key, changes), timeout, self._lock)
 

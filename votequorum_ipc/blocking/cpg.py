@@ -47,10 +47,11 @@ class Cpg(Handle[CpgEvent]):
             deliver: Called for each message to the group.
             confchg: Called when processes join or leave the group.
             totem_confchg: Called when the cluster's membership changes.
-            deliver_initial_totem_conf: Whether to send a `CpgTotemConfchg` with the current membership right
-                after the `CpgConfchg` for this handle's join.
-            address: As for `Votequorum.initialize`.
-            server_uids: As for `Votequorum.initialize`.
+            deliver_initial_totem_conf: If true, you receive a `CpgTotemConfchg` with the cluster's current
+                membership when you join a group. It arrives right after the `CpgConfchg` that reports the
+                join.
+            address: See `Votequorum.initialize`.
+            server_uids: See `Votequorum.initialize`.
 
         Raises:
             CsError: The connection failed; see `Votequorum.initialize`.
@@ -68,23 +69,23 @@ class Cpg(Handle[CpgEvent]):
     def join(self, group: str, *, timeout: float | None = None) -> None:
         """Join a group (cpg_join(3)). The next `CpgConfchg` lists this process in `joined`.
 
-        If this call is cancelled, call it again to finish joining.
+        If you are cancelled while joining, call `join` again to finish.
 
         Args:
             group: The group name, 1 to 128 bytes. Many C programs include the terminating NUL in the name;
                 use "name\\0" to join their group.
 
         Raises:
-            Exist: This handle has joined a group before, even if it has since left, or another handle in this
-                process has joined this group.
+            Exist: This handle has already joined a group; it can't join again, even after `leave`. Also
+                raised if another handle in this process has joined the same group.
         """
         run_blocking(self._handle.join(group), timeout, self._lock)
 
     def leave(self, *, timeout: float | None = None) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Once this has been called, `mcast` raises `NotExist`. If this call is cancelled, call it again to
-        finish leaving. To rejoin, initialize a new handle.
+        Once you have called `leave`, `mcast` raises `NotExist`. If you are cancelled while leaving, call
+        `leave` again to finish. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
@@ -110,9 +111,9 @@ class Cpg(Handle[CpgEvent]):
     def mcast(self, message: Buffer, *, timeout: float | None = None) -> None:
         """Send a message to all members of the group, including this one (cpg_mcast_joined(3)).
 
-        Waits while corosync applies flow control. The message has been delivered when it comes back as an
-        event, not when this call returns. If the call is cancelled, the message may or may not be delivered,
-        but it is never delivered in part.
+        This method waits while corosync applies flow control. When it returns, the message has not
+        necessarily been delivered yet. You only know that it has been delivered once you receive it yourself
+        as an event. If the call is cancelled, the message is either delivered in full or not at all.
 
         Args:
             message: Any bytes-like object.

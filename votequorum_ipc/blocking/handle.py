@@ -1,8 +1,8 @@
 """The base class of the blocking clients.
 
 A blocking handle wraps an async handle. Each call runs one of the async handle's coroutines in the calling
-thread. The thread holds the handle's `RunLock`, and releases it whenever the coroutine waits. A timeout
-cancels the coroutine, which leaves the handle usable.
+thread. The thread holds the handle's `RunLock`, and releases it whenever the coroutine waits. If the call
+times out, the coroutine is cancelled, and the handle remains usable.
 """
 
 from __future__ import annotations
@@ -62,8 +62,8 @@ class Handle(Generic[EventT]):
         Any `dispatch` call that is waiting in another thread returns. Other pending calls raise `BadHandle`.
 
         Raises:
-            BadHandle: The handle has already been finalized, as in C. Exiting a `with` block after calling
-                this method is not an error.
+            BadHandle: The handle has already been finalized. The C libraries report the same error. However,
+                exiting a `with` block after calling this method is not an error.
         """
         self._finalized_by = threading.get_ident()
         close_blocking(self._handle.finalize, timeout, self._lock)
@@ -113,8 +113,9 @@ class Handle(Generic[EventT]):
         deadline = _Deadline(timeout)
         while True:
             deadline.run(wait(), self._lock)
-            # We remove the event last, so that it isn't lost if KeyboardInterrupt is raised on the way out.
-            # We no longer hold the lock here, so another thread may take the event first.
+            # Taking the event from the queue is our very last step, so that a KeyboardInterrupt can't make us
+            # drop it. Since we no longer hold the lock, another thread might have taken the event already. In
+            # that case, we wait for the next one.
             try:
                 return self._handle._ready.popleft()[0]
             except IndexError:
@@ -126,7 +127,7 @@ class Handle(Generic[EventT]):
             try:
                 return self._handle._ready.popleft()[0]
             except IndexError:
-                continue  # another thread was faster
+                continue  # another thread got the event first
         return None
 
     def dispatch(
@@ -155,7 +156,7 @@ class Handle(Generic[EventT]):
             try:
                 event, callback = self._handle._ready.popleft()
             except IndexError:
-                continue  # another thread was faster
+                continue  # another thread got the event first
             if callback is not None:
                 try:
                     result = callback(event)
@@ -173,7 +174,7 @@ class Handle(Generic[EventT]):
             raise TryAgain("no event is pending")
 
     def _fetch_event_to_dispatch(self, wait: bool, deadline: _Deadline, has_dispatched: bool) -> bool:
-        """Return whether `dispatch` should continue with the next event."""
+        """Fetch the next event for `dispatch`. Return False if `dispatch` should stop instead."""
         try:
             has_event = deadline.run(self._handle._fetch_event_to_dispatch(wait=wait), self._lock)
         except BadHandle:
@@ -223,7 +224,7 @@ class _EventIterator(Iterator[EventT]):
 
 
 class _Deadline:
-    """One timeout that spans several calls of `run_blocking`."""
+    """A timeout that is shared by several calls to `run_blocking`."""
 
     def __init__(self, timeout: float | None) -> None:
         self._timeout = timeout

@@ -42,8 +42,8 @@ class Quorum(Handle[QuorumEvent]):
         The callbacks are run by `dispatch`. Each is a function that takes one event.
 
         Args:
-            model: The notification model. Model 1 requires corosync 3.1.0 or later. Requesting it would crash
-                corosync 2.x, so this method first connects to cmap briefly to check the version.
+            model: The notification model. Model 1 requires corosync 3.1.0 or later. corosync 2.x crashes if a
+                client asks for model 1, so this method briefly connects to cmap first to check the version.
             quorum_notify: Called with a `QuorumV0Notification` or a `QuorumV1Notification`, depending on the
                 model.
             nodelist_notify: Called when a new membership is formed. Model 1 only.
@@ -55,8 +55,8 @@ class Quorum(Handle[QuorumEvent]):
             Access: This user is not allowed to connect.
             Security: The server runs as an untrusted user.
             TryAgain: corosync is still starting.
-            InvalidParam: The model is invalid, or it is 1 and the daemon is corosync 3.0.x.
-            NotSupported: The model is 1 and the daemon is corosync 2.x.
+            InvalidParam: The model is invalid, or model 1 was requested from corosync 3.0.x.
+            NotSupported: Model 1 was requested from corosync 2.x.
         """
         coroutine = AsyncQuorum.initialize(
             model=model,
@@ -79,10 +79,10 @@ class Quorum(Handle[QuorumEvent]):
                 only), then a quorum notification.
 
         Raises:
-            Exist: This handle is already tracking. The current state is sent anyway.
+            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
         """
         run_blocking(self._handle.trackstart(flags), timeout, self._lock)
 
     def trackstop(self, *, timeout: float | None = None) -> None:
-        """Unsubscribe from events (quorum_trackstop(3)). Does nothing if this handle is not tracking."""
+        """Unsubscribe from events (quorum_trackstop(3)). Does nothing if tracking is not enabled."""
         run_blocking(self._handle.trackstop(), timeout, self._lock)

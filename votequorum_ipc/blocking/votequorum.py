@@ -89,8 +89,9 @@ class Votequorum(Handle[VotequorumEvent]):
 
         Args:
             nodeids: The nodes to query.
-            context: If given, a `trackstart` request with this context and `TrackFlags.CURRENT` is inserted
-                after the request for the first node. corosync then sends its current state as two events.
+            context: If given, the batch also includes a `trackstart` request with this context and
+                `TrackFlags.CURRENT`, which makes corosync send its current state as two events. We send this
+                request right after the first `getinfo` request.
 
         Returns:
             For each node, its `NodeInfo` or the error that `getinfo` would have raised.
@@ -101,7 +102,8 @@ class Votequorum(Handle[VotequorumEvent]):
         """Set the cluster's expected votes (votequorum_setexpected(3)).
 
         Raises:
-            InvalidParam: The value is lower than the votes present, or would cause a loss of quorum.
+            InvalidParam: The value is lower than the number of votes currently present, or it would make the
+                cluster lose quorum.
         """
         run_blocking(self._handle.setexpected(expected_votes), timeout, self._lock)
 
@@ -125,7 +127,7 @@ class Votequorum(Handle[VotequorumEvent]):
                 quorum notification.
 
         Raises:
-            Exist: This handle is already tracking. The current state is sent anyway.
+            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
         """
         run_blocking(self._handle.trackstart(context, flags), timeout, self._lock)
 
@@ -133,7 +135,7 @@ class Votequorum(Handle[VotequorumEvent]):
         """Unsubscribe from events (votequorum_trackstop(3)).
 
         Raises:
-            NotExist: This handle is not tracking.
+            NotExist: Tracking is not enabled on this handle.
         """
         run_blocking(self._handle.trackstop(), timeout, self._lock)
 
@@ -179,11 +181,11 @@ class Votequorum(Handle[VotequorumEvent]):
 
         The vote expires unless this call is repeated within quorum.device.timeout (10 s by default), or
         within quorum.device.sync_timeout (30 s) after a membership change.
-        `votequorum_ipc.qdevice.run_qdevice` polls on time and keeps track of the ring id.
+        `votequorum_ipc.qdevice.run_qdevice` takes care of polling and of tracking the ring id for you.
 
         Args:
             name: The name of the registered device.
-            cast_vote: A bool or, as in C, a uint32. The device votes unless this is 0.
+            cast_vote: Whether the device casts its vote. As in C, any nonzero uint32 counts as true.
             ring_id: The ring id from the latest `NodelistNotification`.
 
         Raises:
@@ -195,7 +197,7 @@ class Votequorum(Handle[VotequorumEvent]):
         run_blocking(self._handle.qdevice_poll(name, cast_vote, ring_id), timeout, self._lock)
 
     def qdevice_master_wins(self, name: str, allow: bool, *, timeout: float | None = None) -> None:
-        """Let the device's vote alone make a partition quorate (votequorum_qdevice_master_wins(3)).
+        """Set whether the device's vote is enough for quorum (votequorum_qdevice_master_wins(3)).
 
         If `allow` is true, the partition that the device votes for is quorate even if it has too few votes.
         Raises `NotExist`, `InvalidParam` and `Access` in the same cases as `qdevice_poll`.
@@ -203,19 +205,23 @@ class Votequorum(Handle[VotequorumEvent]):
         run_blocking(self._handle.qdevice_master_wins(name, allow), timeout, self._lock)
 
     def qdevice_set_extra_info(self, data: Buffer, *, timeout: float | None = None) -> None:
-        """Publish up to 4096 bytes about this node's device. Requires a corosync newer than 3.1.10.
+        """Publish up to 4096 bytes about this node's device.
+
+        This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The data is too long, or the daemon is corosync 3.0.0 to 3.1.10.
+            InvalidParam: The data is too long, or the corosync version is between 3.0.0 and 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         run_blocking(self._handle.qdevice_set_extra_info(data), timeout, self._lock)
 
     def qdevice_get_extra_info(self, nodeid: int, *, timeout: float | None = None) -> bytes:
-        """Return the data that a node's device has published. Requires a corosync newer than 3.1.10.
+        """Return the data that a node's device has published.
+
+        This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The daemon is corosync 3.0.0 to 3.1.10.
+            InvalidParam: The corosync version is between 3.0.0 and 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         return run_blocking(self._handle.qdevice_get_extra_info(nodeid), timeout, self._lock)

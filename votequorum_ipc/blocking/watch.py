@@ -36,12 +36,13 @@ class QuorumWatcher(Iterator[QuorumView]):
     """A thread-safe context manager and iterator that yields `QuorumView`s. Create it with `watch_quorum`.
 
     Any number of threads may call `current` concurrently, even while another thread iterates. Only one thread
-    may wait for the next view at a time. The iterating thread sees each change exactly once, either while
-    iterating or in one of its own calls to `current`. Calls by other threads never cause it to miss a change.
+    may wait for the next view at a time. The thread that iterates sees each change exactly once: if that
+    thread has already seen a change by calling `current`, the iterator doesn't repeat it. Calls from other
+    threads never cause the iterating thread to miss a change.
 
-    A daemon failure is reported as a view with the state UNKNOWN, not as an exception. A call that times out
-    loses no changes and does not affect other callers. A watcher that has connected cannot be used in a
-    forked child.
+    A daemon failure is reported as a view with the state UNKNOWN, not as an exception. If a call times out,
+    no changes are lost and other callers are not affected. Once a watcher has connected, it cannot be used in
+    a forked child.
     """
 
     def __init__(self, watcher: AsyncQuorumWatcher) -> None:
@@ -70,9 +71,10 @@ class QuorumWatcher(Iterator[QuorumView]):
     def current(self, *, timeout: float | None = None) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
 
-        Concurrent callers share a query, but a caller never gets the result of a query that started before
-        its call. Each query takes at most `patience` seconds. If an earlier query is still running, the call
-        has to wait for that one first, so it can take twice as long.
+        Concurrent callers can share a query, but the result always comes from a query that started after you
+        called this method. The time limit for each query is the `patience` argument of `watch_quorum`. If an
+        earlier query is still running, it has to finish first, so this method can take up to twice that
+        limit.
 
         Raises:
             Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads.
