@@ -1,7 +1,8 @@
-"""Reads a daemon's cmap on behalf of the other clients, mainly to avoid requests that would crash it.
+"""Lets our client classes look up cmap keys, mainly to avoid sending requests that would crash the daemon.
 
-corosync 2.x does not check request ids, so a request that was added in corosync 3 crashes it. The protocol
-has no version negotiation, so we recognize 2.x by a key under `runtime.totem.pg.`, which corosync 3 lacks.
+corosync 2.x does not check request ids, so it crashes if it receives a request that was added in corosync 3.
+The protocol has no version negotiation, so we recognize 2.x by a key under `runtime.totem.pg.`, which
+corosync 3 lacks.
 """
 
 from __future__ import annotations
@@ -30,7 +31,9 @@ class DaemonProbe:
         self._is_version_2: bool | None = None
 
     async def read(self, keys: Sequence[str]) -> dict[str, Value] | None:
-        """Return the values of the keys that exist, or None if we cannot locate this daemon's cmap service.
+        """Return the values of `keys`, omitting any keys that don't exist.
+
+        If we can't find this daemon's cmap service, the result is None.
 
         Raises:
             CsError: The cmap service exists but could not be queried.
@@ -40,7 +43,7 @@ class DaemonProbe:
         except InvalidParam:
             return None
         try:
-            # `Cmap.initialize` would allocate much larger rings, for which /dev/shm may have no space.
+            # Avoid `Cmap.initialize`, because it allocates much larger rings that might not fit in /dev/shm.
             connection = await connect("cmap", address=address, server_uids=self._server_uids)
         except Library as error:
             if nothing_listens(error):

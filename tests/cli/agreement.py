@@ -1,4 +1,4 @@
-"""The comparison that most tests of `status` make."""
+"""Compares the output of `status` with the output of corosync-quorumtool."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from .command import status, votequorum_ipc
 
 
 def assert_agrees(daemon: Daemon) -> None:
-    """Both `status` and `status --json` show the figures of corosync-quorumtool.
+    """Assert that `status` and `status --json` report the same values as corosync-quorumtool.
 
-    corosync-quorumtool runs before and after, and must say the same: on a busy machine a node may miss its
-    turn, and the cluster may form a new membership between the queries.
+    On a busy machine, the cluster may form a new membership between our queries. To detect that, we run
+    corosync-quorumtool both before and after, and retry if the results differ.
     """
     ours, theirs, figures, shape = eventually(
         lambda: _while_nothing_changes(daemon), otherwise="the cluster does not change during the comparison"
@@ -26,7 +26,7 @@ def assert_agrees(daemon: Daemon) -> None:
 
 
 def _while_nothing_changes(daemon: Daemon) -> Any:
-    """The outputs to compare; None if something changed meanwhile."""
+    """Return the outputs to compare, or None if the cluster changed while we were collecting them."""
     before = quorumtool.figures(daemon)
     ours, theirs, shape = votequorum_ipc(daemon, "status"), quorumtool.shown(daemon), status(daemon)
     return (ours, theirs, before, shape) if quorumtool.figures(daemon) == before else None

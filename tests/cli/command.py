@@ -1,8 +1,9 @@
 """Runs `votequorum-ipc` as a user would: as a separate process, on a daemon's host.
 
-`votequorum_ipc`, `without_daemon` and `as_nobody` run it to completion, and `start` starts it. These fork the
-process from a server that has already imported everything (see `forkserver`), which saves half a second of
-CPU. `COMMAND` is for tests of how Python starts, and of programs that start the command.
+`votequorum_ipc`, `without_daemon` and `as_nobody` run the command to completion, and `start` runs it in the
+background. These functions fork the process from a server that has already imported everything (see
+`forkserver`), which saves half a second of CPU. Use `COMMAND` if a test needs a fresh interpreter, or if
+another program has to start the command.
 """
 
 from __future__ import annotations
@@ -76,13 +77,13 @@ def start(
     more: Mapping[str, str] = {},
     **how: Any,
 ) -> Started:
-    """Start the command, with `more` variables in its environment. `how` is as in `ForkServer.start`."""
+    """Start the command, adding `more` to its environment. `how` is passed to `ForkServer.start`."""
     return _server().start(arguments, {**ENVIRONMENT, **more}, (stdin, stdout, stderr), **how)
 
 
 @functools.cache
 def _server() -> ForkServer:
-    """The fork server of this test run, started when first needed."""
+    """Return the fork server for this test run, starting it if necessary."""
     server = ForkServer(ENVIRONMENT)
     atexit.register(server.close)
     return server
@@ -97,7 +98,8 @@ def status(daemon: Daemon, *arguments: str) -> Line:
 class Monitor:
     """A running `monitor --json`. Its output goes to a file, so tests see only what it flushes.
 
-    By default its patience is long: a busy machine must not make it report a daemon as unknown.
+    We use a long timeout by default, so that `monitor` doesn't report an unknown state just because the
+    machine is busy.
     """
 
     def __init__(self, daemon: Daemon, directory: Path, *arguments: str) -> None:
@@ -124,9 +126,9 @@ class Monitor:
         return [json.loads(line) for line in text[: text.rfind("\n") + 1].splitlines()]
 
     def events(self) -> list[Line]:
-        """All lines but the first (the state at the start), without their times.
+        """Return the lines that follow the initial state, with their timestamps removed.
 
-        Link lines are left out: they depend on when monitor looks at the links.
+        We omit link changes, because they depend on when `monitor` happens to poll the links.
         """
         lines = [line for line in self.lines()[1:] if line["event"] != "link"]
         return [{key: value for key, value in line.items() if key != "time"} for line in lines]
@@ -152,14 +154,14 @@ class Monitor:
         return self.wait()
 
     def wait(self) -> int:
-        """Block until it exits; return the exit code."""
+        """Wait for the process to exit, and return its exit status."""
         try:
             return self._process.wait(DEADLINE)
         except subprocess.TimeoutExpired:
             raise DeadlineError(f"monitor has not ended: {self.lines()} {self.errors()}") from None
 
     def errors(self) -> str:
-        """What it wrote to stderr."""
+        """Return everything that the process has written to stderr."""
         return self._errors.read_text()
 
     def _end(self) -> None:

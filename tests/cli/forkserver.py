@@ -1,10 +1,10 @@
 """Starts the command in a separate process, without the cost of starting Python and importing the command.
 
-Strategy: a server, `python -m tests.cli.forkserver`, imports what every subcommand needs. For each command it
-forks twice. The grandchild sets its own descriptors, environment, directory, namespaces and user. It then
-runs `votequorum_ipc` as `python -m votequorum_ipc` would, with its own signal handlers and exit code. The
-child waits for it, and returns the exit code. It also kills the command if the test run is gone. The server
-exits when its standard input is closed.
+The server (`python -m tests.cli.forkserver`) imports everything that the subcommands need. For each command
+it forks twice. The grandchild sets up its own file descriptors, environment, directory, namespaces and user.
+It then runs `votequorum_ipc` as `python -m votequorum_ipc` would, with its own signal handlers and exit code.
+The child waits for the grandchild and reports its exit status. The child also kills the command if the test
+process dies. The server exits when its standard input is closed.
 
 Tests of imports and terminals start a new Python instead: see `command`.
 """
@@ -61,7 +61,7 @@ class Started:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        """Kill the command if it still runs, remove what a server leaves then, and close the pipes."""
+        """Kill the command if it is still running, remove any files it left behind, and close the pipes."""
         self.kill()
         self.wait()
         remove_files(self.pid)
@@ -127,8 +127,8 @@ class ForkServer:
     ) -> Started:
         """Start the command, optionally in a host's namespaces or as another user.
 
-        With `has_terminal` it belongs to the terminal that is its standard input.
-        `streams` are its standard input, output and error: files, descriptors or `subprocess.PIPE`.
+        If `has_terminal` is true, the command's standard input becomes its controlling terminal. `streams`
+        holds the standard input, output and error. Each is a file, a file descriptor or `subprocess.PIPE`.
         """
         if uid:
             require_real_root()
@@ -136,8 +136,8 @@ class ForkServer:
             "arguments": [*arguments],
             "environment": dict(environment),
             "directory": str(Path.cwd()),
-            # Without a host, this process's namespaces: the server may have been started during a visit to a
-            # host's network.
+            # If no host is given, use our own namespaces. We can't rely on the server's, because it may have
+            # been started while we were in a host's network namespace.
             "namespaces": host.pid if host else os.getpid(),
             "uid": uid,
             "has_terminal": has_terminal,
@@ -172,7 +172,7 @@ class ForkServer:
     ) -> subprocess.CompletedProcess[str]:
         """Run the command to completion, with `typed` as its standard input. `how` is as in `start`.
 
-        If it takes longer than `timeout` seconds, kills it and raises `subprocess.TimeoutExpired`.
+        If it takes longer than `timeout` seconds, kill it and raise `subprocess.TimeoutExpired`.
         """
         with (
             tempfile.TemporaryFile() as stdin,
@@ -200,10 +200,13 @@ def _all_of(file: IO[bytes]) -> str:
 
 
 def _serve(orders: socket.socket) -> dict[str, Any] | None:
-    """Take orders until input ends. In a process that must carry out an order, returns that order."""
+    """Fork for each request until end of input.
+
+    In the process that must run the command, this returns the request. In the server, it returns None.
+    """
     while True:
         text, descriptors, _, _ = socket.recv_fds(orders, _LARGEST_ORDER, _STREAMS + 1)
-        # Reap what has ended, so that its CPU time counts as the test run's.
+        # Reap any children that have exited, so that their CPU time is attributed to the test run.
         with contextlib.suppress(ChildProcessError):
             while os.waitpid(-1, os.WNOHANG)[0]:
                 pass
@@ -220,7 +223,7 @@ def _serve(orders: socket.socket) -> dict[str, Any] | None:
 
 
 def _is_the_command(streams: list[int], answer: int) -> bool:
-    """Returns True in the process that becomes the command; the process that waits for it never returns."""
+    """Fork, and return True in the child. The parent waits for the child and never returns."""
     pid = os.fork()
     if pid == 0:
         os.close(answer)
@@ -248,14 +251,15 @@ def _kill_when_abandoned(pid: int, answer: int) -> None:
 
 
 def _carry_out(order: Mapping[str, Any]) -> None:
-    """Become the command."""
+    """Set up this process as `order` describes, and run the command."""
     if order["has_terminal"]:
         os.login_tty(os.dup(0))
     _enter(order["namespaces"])
     os.chdir(order["directory"])
     os.environ.clear()
     os.environ.update(order["environment"])
-    # As at Python's start: whether a stream is buffered or can be positioned depends on where it leads.
+    # Recreate the streams as Python does at startup, because buffering and seekability depend on the
+    # underlying file.
     sys.stdin, sys.stdout = os.fdopen(0, closefd=False), os.fdopen(1, "w", closefd=False)
     sys.stderr = os.fdopen(2, "w", 1, errors="backslashreplace", closefd=False)
     if uid := order["uid"]:
@@ -270,7 +274,7 @@ def _carry_out(order: Mapping[str, Any]) -> None:
 
 
 def _end(code: int) -> NoReturn:
-    """End as Python does, but leave out the destruction of all modules, which takes 40 ms."""
+    """Exit the way Python does, but skip module teardown, which takes 40 ms."""
     for thread in threading.enumerate():
         if not thread.daemon and thread is not threading.current_thread():
             thread.join()
@@ -301,7 +305,8 @@ def _import_everything() -> None:
 
 if __name__ == "__main__":
     _import_everything()
-    # The imported objects are not the command's garbage, and a collection would copy their pages.
+    # Hide the imported objects from the garbage collector. Otherwise, a collection in a forked child would
+    # touch their pages and force the kernel to copy them.
     gc.freeze()
     with socket.socket(fileno=os.dup(0)) as _orders:
         _order = _serve(_orders)

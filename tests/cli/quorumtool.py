@@ -1,4 +1,4 @@
-"""corosync-quorumtool, whose output ours must agree with."""
+"""Runs corosync-quorumtool and parses its output, so that we can compare it with ours."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ _DEVICE = re.compile(r"^ *0 +(\d+) +(\S+?)(?: \(votes (\d+)\))?$")
 
 
 def shown(daemon: Daemon, *options: str) -> str:
-    """What `corosync-quorumtool -s` prints on a daemon's host."""
+    """Run `corosync-quorumtool -s` on the daemon's host, and return its output."""
     result = daemon.run(["corosync-quorumtool", "-s", *options])
     assert result.stdout, result.stderr
     return str(result.stdout)
 
 
 OURS_ALONE = ("Date:", "Reason:", "Missing:", "Margin:")
-"""Lines of a status that differ from corosync-quorumtool's, or that it does not print."""
+"""The labels of the lines that we don't compare, because corosync-quorumtool omits them or differs."""
 
 
 def words(text: str) -> list[list[str]]:
-    """The lines of a status that must be the same as corosync-quorumtool's, as lists of words."""
+    """Return the lines that must match corosync-quorumtool's output, each split into words."""
     text = re.split("\n(?:Link|Totem) information\n", text)[0]
     return [line.split() for line in text.rstrip().splitlines() if not line.startswith(OURS_ALONE)]
 
@@ -69,7 +69,7 @@ def figures(daemon: Daemon) -> Shape:
 
 
 def comparable(status: Shape) -> Shape:
-    """`votequorum-ipc status --json` without what corosync-quorumtool does not show."""
+    """Reduce the output of `status --json` to the fields that corosync-quorumtool also shows."""
     own_flags = [flag for flag in status["votequorum"]["flags"] if flag in FLAG_WORDS.values()]
     device_flags = {*DEVICE_WORDS.values(), "QDEVICE_REGISTERED"}
     members = [

@@ -42,7 +42,7 @@ def python(code: str, *arguments: str) -> Result:
 
 
 def call(name: str) -> list[str]:
-    """A subcommand with arguments that it accepts."""
+    """Return a valid argument list for the given subcommand."""
     return [name, *{"setexpected": ["1"], "setvotes": ["1", "1"]}.get(name, [])]
 
 
@@ -292,7 +292,7 @@ def test_zsh_completes_a_command_at_a_terminal(with_command: dict[str, str], tmp
 
 
 def writing_to(output: int, daemon: Daemon, *words: str) -> tuple[int, str]:
-    """The exit code and the complaints of the command, with its output to this descriptor."""
+    """Run the command with stdout redirected to `output`, and return its exit status and stderr."""
     with start(*words, stdout=output, stderr=subprocess.PIPE, host=daemon.host) as process:
         assert process.stderr
         return process.wait(DEADLINE), process.stderr.read()
@@ -316,7 +316,7 @@ def test_output_that_cannot_be_written_is_one_line(shm_daemon: Daemon, words: li
 
 @pytest.fixture
 def polish() -> Iterator[str]:
-    """The address of a cluster with a name that few character sets have, and one that is no text."""
+    """Yield the address of a cluster in which one node name is non-ASCII and another is invalid UTF-8."""
     names = ("łódź", "bad\udcff")
     nodes = tuple(NodeConfig(number, 1, name) for number, name in enumerate(names, 1))
     with simulated_cluster_in_thread(config=ClusterConfig(nodes=nodes)) as cluster:

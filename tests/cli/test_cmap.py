@@ -1,4 +1,4 @@
-"""`votequorum-ipc cmap` shows and does the same as corosync-cmapctl, on a real corosync."""
+"""Tests that `votequorum-ipc cmap` behaves like corosync-cmapctl, using a real corosync daemon."""
 
 from __future__ import annotations
 
@@ -191,7 +191,7 @@ def test_changes_are_followed_as_corosync_cmapctl_follows_them(shm_daemon: Daemo
     ):
 
         def change() -> bool:
-            """Set, change and delete a key; true once all three followers have reported a deletion."""
+            """Create, modify and delete a key. Return whether all three trackers have reported a deletion."""
             for words in (
                 ["-s", "followed.a", "u8", "1"],
                 ["-s", "followed.a", "u8", "2"],
@@ -218,7 +218,7 @@ def test_changes_are_followed_as_corosync_cmapctl_follows_them(shm_daemon: Daemo
         ]
         shapes = [("create", 1, None), ("modify", 2, 1), ("delete", 2, 2)]
         eventually(change)
-        change()  # the first one may have begun before all of them followed
+        change()  # the first round may have started before every tracker was ready
         eventually(lambda: last() == (lines, lines, shapes), otherwise=lambda: str(last()))
 
 

@@ -1,4 +1,4 @@
-"""The command in a container, without a container engine: a process in the namespaces that it lacks."""
+"""Tests for running the command in a container. We use namespaces instead of a container engine."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OWN_NETWORK = ["unshare", "--net"]
 
 
 def mounting(script: str) -> list[str]:
-    """A mount namespace in which `script` has run."""
+    """Return a command prefix that enters a new mount namespace and runs `script` first."""
     return ["unshare", "--mount", "sh", "-c", script + ' && exec "$@"', "sh"]
 
 
@@ -58,7 +58,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
     "uidgid": ([*POD, *AS_USER], f"refuses uid {USER}, gid {USER}. Run as root, or allow this user"),
     "visible root": ([*POD, *ROOTLESS], "connect with server_uids={65534}, or use the address '@{service}'"),
 }
-"""What a container may lack: a process like it, and what the error says."""
+"""For each thing that a container may lack, a command that simulates this and the expected error."""
 
 
 @pytest.mark.parametrize("lacking", LACKING)
@@ -86,7 +86,7 @@ for where in ([], ["--address", "@{service}"]):
     except SystemExit as end:
         print(f"exit {end.code}")
 """
-"""Asks the daemon that is found by itself, and the one at a given address."""
+"""A script that queries both the default daemon and the daemon at a given address."""
 
 
 @pytest.mark.parametrize("wrapper", [POD, NO_PROC], ids=["own pids", "no proc"])

@@ -54,7 +54,7 @@ def test_files_of_any_system_can_be_read(tmp_path, encoding):
     ("data", "problem"),
     [
         (SETEXPECTED + b"\1\2", "at 0x18: invalid message of 2 bytes: shorter than the 16-byte header"),
-        (SETEXPECTED[:-4], "invalid message of 20 bytes: the size in the header is 24"),
+        (SETEXPECTED[:-4], "invalid message of 20 bytes: its header declares a size of 24 bytes"),
         (cmap.SET_CURRENT_MAP.encode(map=1), "invalid message of 24 bytes: "),
         (b"\x63" + SETEXPECTED[1:], "invalid message of 24 bytes: unknown id 99"),
     ],

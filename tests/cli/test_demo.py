@@ -1,4 +1,4 @@
-"""`votequorum-ipc demo` runs by itself, and shows what a client of a simulated cluster gets."""
+"""Tests that `votequorum-ipc demo` runs unattended and prints the expected results."""
 
 from __future__ import annotations
 

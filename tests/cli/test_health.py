@@ -1,4 +1,4 @@
-"""`votequorum-ipc health`: states, thresholds and output, on simulated clusters and real corosyncs."""
+"""Tests for the states, thresholds and output of `votequorum-ipc health`, on simulated and real clusters."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ async def test_links_that_disagree_with_the_membership_are_a_warning() -> None:
     async with simulated_cluster(nodes=3) as cluster, Observer(cluster.address(1)) as observer:
         overview = await observer.read()
     assert overview.status
-    # Node 1 sees this when nodes 2 and 3 do not hear each other.
+    # Node 1 sees this when nodes 2 and 3 can't reach each other.
     without_3 = replace(overview.status, members=overview.status.members[:2])
     default = {"connectivity": FIGURES["connectivity"]}
     judgement = judged(replace(overview, reported=without_3), default, {})
@@ -133,7 +133,7 @@ async def test_a_device_that_does_not_vote_is_a_warning() -> None:
     async with simulated_cluster(nodes=3, device=DeviceConfig(votes=1), expected_votes=4) as cluster:
         result = await health(cluster)
     assert result.returncode == 1
-    assert "the quorum device does not vote on this node" in result.stdout
+    assert "the quorum device is not casting a vote for this node" in result.stdout
     assert "device_votes=0;1:;;0" in result.stdout
 
 

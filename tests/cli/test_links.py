@@ -1,4 +1,4 @@
-"""`votequorum-ipc links` on real corosyncs with two knet links each, beside corosync's own tools."""
+"""Compares `votequorum-ipc links` with corosync's own tools, on real nodes with two knet links each."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PAIR = Config(nodes=(Node(1, second_link=True), Node(2, second_link=True)), tote
 
 
 def links(daemon: Daemon, *expected: bool) -> tuple[int, list[Line]]:
-    """The exit code and the links, once they are connected as expected."""
+    """Wait until the links' `connected` values match `expected`, and return the exit status and links."""
 
     def found() -> tuple[int, list[Line]] | None:
         result = votequorum_ipc(daemon, "links", "--json")
@@ -46,7 +46,7 @@ def links(daemon: Daemon, *expected: bool) -> tuple[int, list[Line]]:
 
 
 def statistics(daemon: Daemon) -> dict[str, str]:
-    """What corosync-cmapctl -m stats prints: each key and its value."""
+    """Return the keys and values that `corosync-cmapctl -m stats` prints."""
     printed = daemon.run(["corosync-cmapctl", "-m", "stats"], check=True).stdout
     return dict(re.findall(r"^(\S+) \(\w+\) = (.*)$", printed, re.M))
 
@@ -210,7 +210,8 @@ def test_status_and_monitor_show_the_links_and_their_statistics(
     fixed = ("node_id", "name", "member", "link", "connected", "mtu", "local", "remote")
 
     def agreed() -> Line | None:
-        # A status waits only briefly for links, and knet is still measuring the MTU after they are connected.
+        # Retry, because `status` only waits briefly for the links, and knet keeps measuring the MTU for a
+        # while after a link connects.
         shape, (_, listed) = status(pair[1]), links(pair[1], True, True)
         ours, theirs = (
             [[link[key] for key in fixed] for link in them or []] for them in (shape["links"], listed)
@@ -230,7 +231,7 @@ def test_status_and_monitor_show_the_links_and_their_statistics(
     assert "\nLink information\n" in text
     assert f"\nToken losses:     {lost}\n" in text
     with Monitor(pair[1], tmp_path) as monitor:
-        at_first = monitor.lines()[0]["links"]  # it waits only briefly for them too
+        at_first = monitor.lines()[0]["links"]  # like `status`, it only waits briefly for the links
         assert at_first is None or [each["connected"] for each in at_first] == [True, True]
         cut_second_link(pair)
         down = monitor.wait_for("link", connected=False)
@@ -266,11 +267,14 @@ def metrics(daemon: Daemon) -> Scrape:
 
 
 def known(daemon: Daemon, until: Callable[[Line, Line], bool]) -> tuple[Line, dict[str, int]]:
-    """The second link once both are as expected, and corosync's own statistics of it right afterwards."""
+    """Wait until the two links satisfy `until`.
+
+    Return the second link, along with the statistics that corosync reports for it immediately afterwards.
+    """
 
     def found() -> tuple[Line, dict[str, int]] | None:
         shown = status(daemon)
-        if not shown.get("links"):  # a status waits only briefly for them
+        if not shown.get("links"):  # `status` only waits briefly for the links
             return None
         first, second = shown["links"]
         own = {key.removeprefix(SECOND): value for key, value in statistics(daemon).items()}
@@ -292,7 +296,8 @@ def test_delayed_lossy_and_flapping_links_are_reported_as_by_corosyncs_own_tools
     with FaultyCable(pair.switch, 1, 2) as cable, Monitor(node, tmp_path) as monitor:
         links(node, True, True)
 
-        # These are averages, so this takes some heartbeats; on a busy machine the first link is slow as well.
+        # The latencies are averages, so they take a few heartbeats to change. On a busy machine, the first
+        # link may be slow too.
         cable.set(1, Faults(delay=0.4))
         slow, counted = known(
             node, lambda one, two: (two["latency_ave"] or 0) - (one["latency_ave"] or 0) > 100_000
@@ -323,7 +328,8 @@ def test_delayed_lossy_and_flapping_links_are_reported_as_by_corosyncs_own_tools
         assert flapped["down_count"] == counted["down_count"]
         assert value(metrics(node), "link_down_total", **labels) == flapped["down_count"]
         assert status(node)["quorate"]
-        # A link starts down, which is counted; it was up before monitor looked.
+        # knet also counts the link's initial down state. `monitor` started too late to see that, so subtract
+        # 1.
         eventually(
             lambda: sum(line["times_down"] for line in told(monitor)) == flapped["down_count"] - 1,
             otherwise=lambda: f"{flapped['down_count'] - 1} times down in {told(monitor)}",
@@ -332,5 +338,5 @@ def test_delayed_lossy_and_flapping_links_are_reported_as_by_corosyncs_own_tools
 
 
 def told(monitor: Monitor) -> list[Line]:
-    """Monitor's lines about the second link."""
+    """Return the lines that `monitor` has printed about the second link."""
     return [line for line in monitor.lines() if line["event"] == "link" and line["link"] == 1]

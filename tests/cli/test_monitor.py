@@ -1,7 +1,7 @@
-"""`votequorum-ipc monitor` prints what corosync announces: all of it, once, in order.
+"""Tests that `votequorum-ipc monitor` prints every notification from corosync exactly once, and in order.
 
-The reference is corosync's own C library, which follows the same daemon meanwhile: totem may pass through
-intermediate memberships, and then both must report them.
+As a reference, we watch the same daemon with corosync's own C library. That way, if totem passes through
+intermediate memberships, we know that `monitor` must report them too.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ ANNOUNCED = ("membership", "quorum")
 
 @contextlib.contextmanager
 def reference(daemon: Daemon) -> Iterator[CQuorum]:
-    """libquorum, following a daemon; its first notifications are already consumed."""
+    """Yield a libquorum handle that tracks the daemon. Its initial notifications are already consumed."""
     with daemon.namespace():
         quorum = CQuorum()
     with quorum:
@@ -57,9 +57,10 @@ def test_a_full_disk_costs_lines_and_not_the_program(monkeypatch: pytest.MonkeyP
 
 
 def expected(events: list[tuple[Any, ...]], quorate: bool) -> list[Line]:
-    """The lines that monitor must print for libquorum's notifications: quorum only where it changed.
+    """Convert libquorum's notifications to the lines that `monitor` must print.
 
-    A membership that ended before quorum was decided has no line; the next one's has who joined or left then.
+    A quorum line is only printed when quorum changes. If a membership ends before quorum is decided, it gets
+    no line of its own, and the nodes that joined or left are included in the next membership's line.
     """
     lines: list[Line] = []
     joined: list[int] = []
@@ -125,7 +126,8 @@ def test_a_partition_and_its_healing_are_the_lines_that_corosync_announces(
         wait_until_told(minority, on_3, total_votes=3)
         assert announced(minority)[-1] == {"event": "quorum", "quorate": True}
         assert memberships(majority)[-1]["members"] == memberships(minority)[-1]["members"] == [1, 2, 3]
-        # corosync does not announce votes; they follow the announcement that they came with.
+        # corosync sends no notification for votes, so `monitor` prints them after the accompanying
+        # notification.
         assert majority.events()[-1]["event"] == minority.events()[-1]["event"] == "votes"
 
 

@@ -1,4 +1,4 @@
-"""`votequorum-ipc qdevice`, as people and programs use it, with an embedded cluster."""
+"""End-to-end tests for `votequorum-ipc qdevice`, using a simulated cluster."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Shell:
         self._directory = directory
 
     def words(self, *arguments: str) -> list[str]:
-        """The words of the subcommand, with the options for this node."""
+        """Return the argument list for a subcommand, including the options that select this node."""
         options = [] if arguments[0] == "unregister" else ["--state-dir", str(self._directory)]
         return ["qdevice", *arguments, *options, "--address", self.cluster.address(1)]
 
@@ -53,7 +53,7 @@ class Shell:
 
 
 def line(process: Started, text: str = "") -> str:
-    """The next output line of a process that contains this text."""
+    """Read the process's output until a line contains `text`, and return that line."""
     assert process.stdout
     printed = []
     for each in process.stdout:
@@ -64,7 +64,7 @@ def line(process: Started, text: str = "") -> str:
 
 
 def complaints(process: Started) -> str:
-    """What a process that has ended wrote to standard error."""
+    """Return the stderr output of a process that has exited."""
     assert process.stderr
     return process.stderr.read()
 
@@ -192,14 +192,14 @@ def test_wrong_usage_exits_with_64(arguments: list[str]) -> None:
 
 
 class Pipe:
-    """A pipe for a process's output, of one page."""
+    """A pipe with a capacity of one page, for use as a process's stdout."""
 
     def __init__(self) -> None:
         self.reading, self.writing = os.pipe()
         fcntl.fcntl(self.reading, fcntl.F_SETPIPE_SZ, 4096)
 
     def fill(self) -> None:
-        """Fill it."""
+        """Fill the pipe, so that the next write would block."""
         assert os.write(self.writing, b"\n" * 4096) == 4096
 
     def stop_reading(self) -> None:
@@ -208,7 +208,7 @@ class Pipe:
         self.reading = -1
 
     def close(self) -> None:
-        """Close what is still open."""
+        """Close whichever ends are still open."""
         for end in (self.reading, self.writing):
             if end >= 0:
                 os.close(end)
@@ -222,7 +222,7 @@ def pipe() -> Iterator[Pipe]:
 
 
 def until_votes(shell: Shell, flag: Path, votes: bool) -> None:
-    """Let the device vote or not, and wait until it does."""
+    """Make the device cast or withhold its vote, and wait until corosync reflects the change."""
     flag.touch() if votes else flag.unlink()
     eventually(lambda: ("QDEVICE_CAST_VOTE" in shell.status()["flags"]) == votes)
 
@@ -252,7 +252,7 @@ def test_a_device_whose_reader_is_stopped_keeps_voting(shell: Shell, tmp_path: P
             until_votes(shell, flag, votes)
         process.terminate()
         assert process.wait(DEADLINE) == 0
-        assert "cannot write to stdout: it is not being read" in complaints(process)
+        assert "cannot write to stdout: the output is not being read" in complaints(process)
 
 
 def test_a_device_started_without_an_output_votes(shell: Shell) -> None:

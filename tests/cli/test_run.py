@@ -21,7 +21,7 @@ from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_t
 
 
 def supervisor(run: Run) -> int:
-    """Its process id."""
+    """Return the process id of the supervisor."""
     pid = run.process.pid
     return int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
 
@@ -55,7 +55,7 @@ def test_nothing_is_left_of_a_command_that_does_not_want_to_end(cluster: Simulat
         run.says("waits: ")
         with pytest.raises(ProcessLookupError):
             os.kill(leader, 0)
-        # Whatever is left would keep the output open.
+        # If any process survived, it would keep the output pipe open.
         run.send(signal.SIGTERM)
         assert (run.rest(), run.exit_code()) == ("", 128 + signal.SIGTERM)
 
@@ -94,7 +94,7 @@ def test_the_command_goes_on_while_corosync_restarts(cluster: SimulatedClusterPr
         run.prints("works")
         cluster.kill(1)
         run.says("sh continues: quorum is unknown")
-        # A corosync that has just started is alone at first.
+        # Right after corosync starts, the node is the only member of its partition.
         cluster.up(1, groups=[{1}, {2, 3}])
         run.says("sh continues: no quorum")
         cluster.heal()

@@ -26,7 +26,8 @@ def test_the_command_ends_when_its_node_is_cut_off_or_corosync_is_frozen(cluster
 
 
 def test_a_restart_of_corosync_does_not_stop_the_command(start_cluster: StartCluster) -> None:
-    # After a clean stop the others go on at once, and here there is much time until a failover would be over.
+    # After a clean stop, the other nodes continue immediately. The long token timeout gives corosync plenty
+    # of time to restart before the failover period runs out.
     cluster = start_cluster(Config(nodes=three_nodes(), totem={"token": 5000}))
     with Run(cluster[1].host, *WORKS) as run:
         run.prints("works")

@@ -1,4 +1,4 @@
-"""`votequorum-ipc serve`: a process that clients take for corosync, controlled by typed commands."""
+"""Tests for `votequorum-ipc serve`, which stands in for corosync and is controlled through stdin."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class Served:
     """A running `serve`; the test writes its standard input."""
 
     def __init__(self, directory: Path, *options: str, **how: Any) -> None:
-        """Its output goes to files in `directory`. `how` is as in `start`."""
+        """Start `serve`, with its output redirected to files in `directory`. `how` is passed to `start`."""
         self._output = directory / "serve.out"
         self._errors = directory / "serve.err"
         with self._output.open("wb") as output, self._errors.open("wb") as errors:
@@ -96,7 +96,7 @@ class Served:
         self._end()
 
     def say(self, line: str) -> list[str]:
-        """Type a line; return the lines printed for the nodes after it was carried out."""
+        """Send a command, and return the node status lines that are printed in response."""
         before = len(self._shown())
         assert self._stdin.write(line + "\n")
         self._stdin.flush()
@@ -107,7 +107,7 @@ class Served:
         return self._shown()[-nodes:]
 
     def complain(self, line: str) -> str:
-        """Type a line that makes no sense; return the complaint."""
+        """Send an invalid command, and return the error message."""
         before = self.errors().count("\n")
         self._stdin.write(line + "\n")
         self._stdin.flush()
@@ -115,11 +115,11 @@ class Served:
         return self.errors().splitlines()[-1]
 
     def wait(self) -> int:
-        """Block until it exits; return the exit code."""
+        """Wait for the process to exit, and return its exit status."""
         return self.process.wait(DEADLINE)
 
     def close_input(self) -> None:
-        """Close its standard input."""
+        """Close the process's standard input."""
         self._stdin.close()
 
     def output(self) -> str:
@@ -154,7 +154,7 @@ def prefix(tmp_path: Path, worker_id: str) -> str:
 
 @pytest.fixture
 def served(tmp_path: Path, prefix: str) -> Iterator[Served]:
-    """Three nodes at addresses with that prefix."""
+    """A three-node cluster whose addresses start with `prefix`."""
     with Served(tmp_path, "--prefix", prefix) as served:
         yield served
 
@@ -247,8 +247,9 @@ def test_a_device_whose_votes_the_nodes_need_for_quorum_gets_a_warning(
 ) -> None:
     with Served(tmp_path, "--prefix", prefix, "--device", str(votes)) as served:
         assert quorate(served.say("show")) == [alone] * 3
-        warning = "warning: the quorum device has 3 of 6 votes, so the nodes have no quorum without it: "
-        assert served.errors() == ("" if alone else f"{warning}give it fewer votes than the nodes have\n")
+        warning = "warning: the quorum device has 3 of 6 votes, so the nodes cannot reach quorum without it"
+        advice = "give the device fewer votes than all the nodes combined"
+        assert served.errors() == ("" if alone else f"{warning}; {advice}\n")
 
 
 async def test_a_device_that_another_client_withdraws_can_be_started_again(
@@ -354,7 +355,7 @@ def test_cfgtool_reloads_the_changed_file(host_for_serve: Host, tmp_path: Path) 
 
 
 class Typist:
-    """A person at a terminal."""
+    """Runs the command on a pseudo-terminal and simulates a user typing."""
 
     def __init__(self, home: Path, *words: str) -> None:
         self._end, terminal = pty.openpty()
@@ -381,7 +382,7 @@ class Typist:
         return self._process.wait(DEADLINE)
 
     def _read(self) -> str:
-        with contextlib.suppress(OSError):  # what the kernel says when the command has ended
+        with contextlib.suppress(OSError):  # reading fails once the command has exited
             while select.select([self._end], [], [], 0)[0]:
                 self._seen += os.read(self._end, 4096).decode()
         return self._seen
@@ -396,7 +397,8 @@ def test_a_terminal_has_completion_and_the_history_of_earlier_runs(tmp_path: Pat
         assert typist.wait() == 0
     with Typist(tmp_path, "serve", "--prefix", prefix) as typist:
         typist.type("", until="> ")
-        # Wait for the next prompt: before it, the kernel handles the end of input.
+        # Wait for the next prompt. If we sent Ctrl-D any earlier, the kernel would handle it instead of
+        # readline.
         typist.type("\x1b[A\x1b[A\x1b[A\n", until="node 3  partition 0  down\r\n> ")
         typist.type("\x04", until="")
         assert typist.wait() == 0
@@ -453,7 +455,7 @@ def test_two_run_side_by_side_but_not_with_the_same_names(
     refused = without_daemon("serve", "--prefix", prefix)
     assert refused.returncode == 1
     assert f"the abstract socket '{prefix}-votequorum' is in use: is corosync" in refused.stderr
-    assert refused.stderr.endswith("serve --prefix NAME\n")
+    assert refused.stderr.endswith("serve --prefix NAME'\n")
 
 
 @pytest.mark.parametrize("ipc", ["shm", "socket"])
@@ -472,7 +474,7 @@ def test_the_names_of_a_real_corosync_cannot_be_taken(start_daemon: StartDaemon)
     refused = votequorum_ipc(daemon, "serve")
     assert refused.returncode == 1
     assert "the abstract socket 'votequorum' is in use: is corosync" in refused.stderr
-    assert refused.stderr.endswith("serve --prefix NAME\n")
+    assert refused.stderr.endswith("serve --prefix NAME'\n")
     assert daemon.answers()
 
 
@@ -503,7 +505,7 @@ def test_corosyncs_own_programs_take_it_for_corosync(
 
 @pytest.fixture
 def host_for_serve(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    """A host without corosync, where the well-known names are free."""
+    """A host without corosync, so the standard socket names are available."""
     host = Host(tmp_path_factory.mktemp("host"))
     try:
         yield host

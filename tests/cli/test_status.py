@@ -151,7 +151,7 @@ def test_a_node_without_a_name_is_shown_by_what_its_address_resolves_to(start_da
 def test_name_servers_that_do_not_answer_delay_the_text_by_a_moment_and_hide_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """None of the lookups ends before the status is shown."""
+    """The DNS lookups in this test block until the status has been printed."""
     shown = threading.Event()
 
     def never(*_: object) -> tuple[str, str]:
@@ -256,7 +256,8 @@ def test_a_slow_name_lookup_does_not_hide_the_other_names(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("address", ["@{service}", "@votequorum", "@quorum", "@cfg"])
 def test_an_address_of_one_service_leads_to_all_services(shm_daemon: Daemon, address: str) -> None:
-    # A busy machine adds to the statistics, and a status waits only briefly for links.
+    # On a busy machine, the statistics can change between runs, and `status` may not wait long enough for the
+    # links.
     moving = {"time": None, "totem": None, "scheduling_misses": None}
 
     def agree() -> bool:
@@ -311,7 +312,7 @@ async def test_a_program_may_ask_for_the_status_as_a_value(daemon: Daemon) -> No
 
 
 async def until(votequorum: Votequorum, condition: Callable[[InfoFlags], bool]) -> None:
-    """Wait until the node's flags meet a condition: they change once all nodes have been informed."""
+    """Wait until the node's flags satisfy `condition`. They only change once all nodes are informed."""
     with trio.fail_after(DEADLINE):
         while not condition((await votequorum.getinfo()).flags):
             pass

@@ -1,4 +1,4 @@
-"""`votequorum-ipc trace`: what programs say to corosync, live and from a recording."""
+"""Tests for `votequorum-ipc trace`, both live and replaying a recording."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from .command import as_nobody, start, votequorum_ipc, without_daemon
 
 
 def shown(name: str, *options: str) -> list[str]:
-    """The lines for a recorded conversation, without their times."""
+    """Replay a recording, and return the output lines without their timestamps."""
     result = CliRunner().invoke(app, ["trace", "--read", str(DIRECTORY / f"{name}.pcap.gz"), *options])
     assert result.exit_code == 0, result.output
     return [line[13:] for line in result.output.splitlines()]
@@ -173,7 +173,7 @@ class Tracing:
         self.process.wait()
 
     def wait_for(self, text: str) -> str:
-        """The first line with this text, once there is one."""
+        """Wait for a line that contains `text`, and return it."""
 
         def found() -> str:
             assert self.process.poll() is None, self.output.read_text()
@@ -182,7 +182,7 @@ class Tracing:
         return eventually(found, otherwise=lambda: f"{text!r} in {self.output.read_text()}")
 
     def end(self) -> int:
-        """Its exit code after Ctrl-C."""
+        """Send SIGINT, and return the exit status."""
         self.process.send_signal(signal.SIGINT)
         return self.process.wait(30)
 

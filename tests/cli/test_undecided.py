@@ -1,4 +1,4 @@
-"""While corosync does not decide about quorum, operators are told at once what is known."""
+"""Tests that the commands promptly report what they know while a quorum decision is pending."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NOBODY = "02:00:00:00:00:99"
 
 
 def part(cluster: Cluster, one: int, other: int) -> None:
-    """Two nodes no longer hear each other, while all others hear both."""
+    """Block the traffic between two nodes. All other nodes can still reach both of them."""
     for here, there in ((one, other), (other, one)):
         to = [address(there), "lladdr", NOBODY, "dev", "eth0", "nud", "permanent"]
         cluster[here].run(["ip", "neigh", "replace", *to], check=True)
@@ -34,7 +34,8 @@ def test_if_two_of_three_nodes_do_not_hear_each_other_every_command_says_so_at_o
 
     def asked() -> dict[str, Result] | None:
         told = {each: votequorum_ipc(cluster[1], *each.split(), "--timeout", "5") for each in codes}
-        # Between two memberships with node 2, node 1 may be alone for a moment, which is a decision.
+        # Between two memberships with node 2, node 1 may briefly be alone. That counts as a quorum decision
+        # and resets the number of memberships.
         several = all(re.search(r"\d+ memberships", told[each].stdout) for each in ("links", "health"))
         several = several and "corosync_undecided_memberships" in told["exporter --once"].stdout
         several = several and "cannot reach node3" in told["status"].stdout
@@ -57,7 +58,8 @@ def test_status_tells_at_once_that_a_quorum_device_decides_and_waits_for_it(
     start_cluster: StartCluster, votes: int, quorate: str, code: int
 ) -> None:
     device = Device(timeout=100_000, sync_timeout=100_000)
-    # If node 2 had three votes, votequorum counts too few at once, but decides only when the device votes.
+    # If node 2 had three votes, votequorum immediately sees that too few votes remain. Even so, it makes no
+    # decision until the device votes.
     cluster = start_cluster(Config(nodes=(Node(1), Node(2, votes=votes)), device=device))
     ring = status(cluster[1])["ring_id"]
     with cluster[1].namespace():
@@ -73,7 +75,7 @@ def test_status_tells_at_once_that_a_quorum_device_decides_and_waits_for_it(
         assert (hasty.returncode, '"quorate": null' in hasty.stdout) == (1, True)
         assert '"quorate_before": true' in hasty.stdout
         with cluster[1].namespace(), CQuorum() as newer:
-            assert newer.getquorate() == (CS_OK, 1)  # the last decision, on a connection made meanwhile
+            assert newer.getquorate() == (CS_OK, 1)  # a new connection gets the previous decision
         assert "device has not voted" in votequorum_ipc(cluster[1], "health").stdout
 
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}

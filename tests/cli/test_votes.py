@@ -1,4 +1,4 @@
-"""`setexpected` and `setvotes` change what corosync-quorumtool shows, or say why not."""
+"""Tests that `setexpected` and `setvotes` either take effect or explain why the change was rejected."""
 
 from __future__ import annotations
 

@@ -36,12 +36,16 @@ def main() -> None:
         # print a traceback.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if error.filename is None:
-            _abort(f"{error}; check that the output is writable")
+            _abort(f"{error}; check that standard output is writable")
         _abort(str(error))
 
 
 def _prepare_standard_streams() -> None:
-    """Reopen closed standard streams, and escape characters that the locale cannot encode."""
+    """Make the standard streams safe to use.
+
+    If a stream is closed, we point it at /dev/null. We also configure stdout and stderr so that any character
+    the locale can't encode is printed as a backslash escape.
+    """
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
             # If we left the file descriptor closed, the next file that we open would reuse its number and

@@ -118,7 +118,7 @@ def key_options(function: Callable[..., None]) -> Callable[..., None]:
 
 @click.group("cmap", cls=CommandGroup)
 def command() -> None:
-    """Read, modify and track corosync's keys.
+    """Read, modify and track corosync's cmap keys.
 
     See cmap_keys(7) for the meaning of the keys. Changes affect only this node, and are lost when corosync
     stops.
@@ -160,7 +160,10 @@ def _print_keys(
 @binary_option
 @key_options
 def list_keys(prefixes: tuple[str, ...], binary: bool, target: _Target) -> None:
-    """List all keys, or those that start with a PREFIX."""
+    """List keys and their values.
+
+    If you give one or more prefixes, only the keys that start with those prefixes are listed.
+    """
 
     async def read(cmap: Cmap) -> list[tuple[str, TypedValue]]:
         found = []
@@ -184,7 +187,7 @@ def set_key(key: str, kind: str, text: str, yes: bool, target: _Target) -> None:
     """Set KEY to VALUE, creating the key if necessary.
 
     TYPE is i8, u8, i16, u16, i32, u32, i64, u64, flt, dbl, str or bin. For bin, VALUE is a file name, or -
-    for standard input. If the change would affect the running corosync, you are asked to confirm it.
+    for standard input. This command asks for confirmation if the change would affect the running daemon.
     """
     type_ = TYPE_NAMES[kind]
     value = _parse_value(type_, text)
@@ -221,8 +224,8 @@ def _parse_value(kind: ValueType, text: str) -> Value:
 def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, target: _Target) -> None:
     """Delete keys.
 
-    If the change would affect the running corosync, you are asked to confirm it. Exits with status 1 if a key
-    does not exist.
+    Asks for confirmation if the change would affect the running daemon. Exits with status 1 if a key does not
+    exist.
     """
 
     async def expand_prefixes(cmap: Cmap) -> list[str]:
@@ -296,7 +299,7 @@ def _print_change(change: KeyChange, *, binary: bool, as_json: bool) -> None:
 
 
 def _confirm_live_keys(keys: Iterable[str], question: str) -> None:
-    """Prompt before modifying keys that affect the running corosync. Exit with status 1 unless confirmed."""
+    """Prompt before modifying keys that affect the running daemon. Exit with status 1 unless confirmed."""
     live_keys = [key for key in keys if _is_live(key)]
     if not live_keys:
         return
@@ -311,7 +314,7 @@ def _is_live(key: str) -> bool:
 
 
 def key_line(key: str, kind: ValueType, value: Value, *, binary: bool) -> str:
-    """Format a key and its value like corosync-cmapctl."""
+    """Format a key and its value the way corosync-cmapctl does."""
     head = f"{printable(key)} ({_NAME_OF_TYPE[kind]})"
     if kind is ValueType.BINARY and not binary:
         return head
@@ -319,7 +322,7 @@ def key_line(key: str, kind: ValueType, value: Value, *, binary: bool) -> str:
 
 
 def value_text(value: Value) -> str:
-    """Format a value like corosync-cmapctl."""
+    """Format a value the way corosync-cmapctl does."""
     if isinstance(value, bytes):
         return "".join(_escape_byte(byte) for byte in value) or "*empty*"
     if isinstance(value, float):
@@ -340,7 +343,10 @@ def key_json(key: str, kind: ValueType, value: Value) -> dict[str, Any]:
 
 
 def value_json(value: Value | None) -> Any:
-    """Convert a value for JSON. Bytes, infinity and NaN become strings, because JSON cannot express them."""
+    """Make a value JSON-serializable.
+
+    JSON can't represent bytes, infinity or NaN, so we convert them to strings.
+    """
     if isinstance(value, float) and not math.isfinite(value):
         return str(value)
     if isinstance(value, bytes):

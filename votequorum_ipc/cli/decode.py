@@ -1,4 +1,4 @@
-"""`votequorum-ipc decode`: decode messages from hex dumps, gdb or strace output."""
+"""`votequorum-ipc decode`: decode the messages in a hex dump, or in the output of gdb or strace."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class _Explanation(NamedTuple):
 @click.command("decode")
 @click.argument("arguments", metavar="[SERVICE] [FILE]", nargs=-1)
 def command(arguments: tuple[str, ...]) -> None:
-    """Decode messages from hex dumps, gdb or strace output.
+    """Decode messages in hex dumps or gdb/strace output.
 
     Reads up to 16 MiB from FILE or standard input. The input can be plain hex, a hex dump, or the output of
     gdb or `strace -xx`.
@@ -86,7 +86,7 @@ def _read_input(file: str) -> bytes:
 
 
 def _extract_bytes(raw: bytes) -> list[Pasted]:
-    """Find the bytes in the input, which is UTF-8 text, UTF-16 text or binary data."""
+    """Extract the message bytes from the input, which may be UTF-8 text, UTF-16 text or raw binary data."""
     if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return pasted(raw.decode("utf-16", "replace"))
     if b"\0" in raw[:_HEADER_SIZE]:
@@ -138,7 +138,7 @@ def _interpretations(services: Sequence[str], message: bytes, from_server: bool 
     if len(message) < _HEADER_SIZE:
         raise MessageError(f"shorter than the {_HEADER_SIZE}-byte header")
     if _declared_size(message) != len(message):
-        raise MessageError(f"the size in the header is {_declared_size(message)}")
+        raise MessageError(f"its header declares a size of {_declared_size(message)} bytes")
 
     directions = [False, True] if from_server is None else [from_server]
     last_error = MessageError(f"unknown id {message_id(message)}")

@@ -60,12 +60,12 @@ _EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False)
     type=_FILE,
     help="Write the metrics to FILE for node_exporter, instead of serving them.",
 )
-@seconds_option("--interval", 15.0, "How often to write the --textfile.", minimum=1)
+@seconds_option("--interval", 15.0, "How often to rewrite the file given by --textfile.", minimum=1)
 @click.option(
     "--once",
     is_flag=True,
-    help="Print the metrics once (or write them to the --textfile) and exit. "
-    "The exit status is 1 if quorum is unknown.",
+    help="Print the metrics once (or write them to the file given by --textfile) and exit. "
+    "The exit status is 1 if the quorum state is unknown.",
 )
 @seconds_option("--timeout", ANSWER_SECONDS, "How long each scrape waits for corosync to respond.")
 @click.option(
@@ -150,7 +150,7 @@ def _load_certificates(certificate: str, key: str, client_ca: str | None) -> Cer
 
 
 async def _export_once(observer: Observer, textfile: Path | None, ring_id: bool) -> bool:
-    """Print or write the metrics, and return whether quorum is known."""
+    """Print the metrics, or write them to `textfile` if given. Return whether the quorum state is known."""
     from prometheus_client import generate_latest, write_to_textfile
 
     from ..exporter.serving import Poller

@@ -16,7 +16,7 @@ _CHECKOUT = Path(__file__).parents[2]
 def command(arguments: tuple[str, ...]) -> None:
     """Run a fuzz target. This is an alias for `python -m fuzz`."""
     if not (_CHECKOUT / "fuzz" / "__main__.py").is_file():
-        raise click.UsageError("fuzzing needs a checkout of the project; run 'python -m fuzz' there")
+        raise click.UsageError("fuzzing requires a source checkout; run 'python -m fuzz' from its root")
     sys.path.insert(0, str(_CHECKOUT))
     sys.argv[1:] = arguments
     runpy.run_module("fuzz", run_name="__main__", alter_sys=True)

@@ -30,8 +30,8 @@ def command(context: click.Context, name: str, timeout: float, as_json: bool, ad
 
     The holder is the node on which `run --lock NAME` is running its command.
 
-    Exit status: 0 if this node holds the lock, 2 if another node holds it, 1 if there is no holder or this
-    node has no quorum.
+    Exit status: 0 if this node holds the lock, 1 if nobody holds it or this node is not quorate, 2 if another
+    node holds it.
     """
     try:
         group = LockGroup(name, address)
@@ -50,7 +50,7 @@ async def _find_holder(group: LockGroup) -> int:
     """Join the group without claiming the lock, and return the lock holder's node id.
 
     Raises:
-        NotExist: This node has no quorum, or no node reports holding the lock.
+        NotExist: If this node is not quorate, or no node claims to hold the lock.
     """
     listener = Contender("", Terms(0, 0), boottime())
     listener.on_work_stopped(boottime(), final=True)  # Never claim the lock.
@@ -63,7 +63,7 @@ async def _find_holder(group: LockGroup) -> int:
             if listener.quorate:
                 deadline = min(deadline, boottime() + _LISTEN_TIME)
             if boottime() >= deadline:
-                raise NotExist("no node reports holding the lock")
+                raise NotExist("no node claims to hold the lock")
             await group.wait(HEARTBEAT)
             group.dispatch(listener)
         return listener.holder

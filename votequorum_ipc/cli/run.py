@@ -37,8 +37,8 @@ EXIT_RUN_FAILED: Final = 125
 @click.option(
     "--cleanup",
     metavar="COMMAND",
-    help="A shell command to run each time the main command has stopped, for example to remove a container. "
-    "To leave time for the cleanup, the main command gets SIGKILL after half of the --stop-within time.",
+    help="A shell command to run whenever the main command stops, for example to remove a container. "
+    "To leave time for the cleanup, the main command gets SIGKILL halfway through the --stop-within period.",
 )
 @click.option(
     "--fenced",
@@ -94,7 +94,7 @@ class _Runner:
         self._output = LossyOutput()
         self._notifier = Notifier()
         self._exit_signal: int | None = None
-        """The signal that terminated `run`, if the command was not running at the time."""
+        """The signal that told us to exit, if it arrived while the command wasn't running."""
         job = Job(
             command,
             inherited_environment(),

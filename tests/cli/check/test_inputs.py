@@ -1,4 +1,4 @@
-"""Files with which `check` has nothing to check."""
+"""Tests for input files that give `check` nothing to analyze."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ TWO = (Node(1), Node(2, address="192.0.2.2"))
 
 
 def checked(daemon: Daemon) -> tuple[int, Line]:
-    """The exit code and the JSON of `check --running` on a daemon's host."""
+    """Run `check --running` on the daemon's host, and return its exit status and JSON report."""
     result = votequorum_ipc(daemon, "check", "--running", "--no-remedies", "--json")
     assert result.returncode in (0, 2), result.stderr
     (report,) = json.loads(result.stdout)

@@ -1,4 +1,4 @@
-"""The report of `check` for people."""
+"""Tests for the human-readable report that `check` prints."""
 
 from __future__ import annotations
 

@@ -57,8 +57,9 @@ class Recorded:
 async def monitoring(
     cluster: SimulatedCluster, text: str, *kinds: str, seconds: float = DEADLINE
 ) -> AsyncIterator[Recorded]:
-    """A monitor of node 1 with a shell command, in the test's event loop; it has already reported the first
-    state.
+    """Run `monitor` with a shell command against node 1, in the test's event loop.
+
+    The block is entered once the initial state has been reported.
     """
     on = frozenset().union(*(hook.KINDS[kind] for kind in kinds or hook.KINDS))
     printer = Recorded()
@@ -181,7 +182,8 @@ async def test_no_change_is_lost_while_the_command_runs_and_the_state_is_that_of
         await eventually_async(lambda: [r.event for r in printer.reports].count("quorum") == 7)
         assert log.read_text().splitlines() == ["status: quorate"]
         log.with_name("log.go").touch()
-        # Quorum was gained three times meanwhile, and that is reported; but the node is not quorate now.
+        # The node gained quorum three times while the command was blocked. The command runs for each change,
+        # but always sees the current state, which is "not quorate".
         await logged(log, "status: quorate", *["quorum: not quorate"] * 7)
         await eventually_async(lambda: len(printer.outcomes) == 8)
 
@@ -218,7 +220,7 @@ async def test_the_exit_status_is_reported(log: Path) -> None:
 
 
 def links_of(printer: Recorded) -> list[bool]:
-    """Whether the link was connected, for each report of it."""
+    """Return the `connected` value of each link change that was reported."""
     return [bool(told.values["connected"]) for told in printer.reports if told.event == "link"]
 
 
@@ -276,7 +278,7 @@ async def test_the_command_reads_the_change_and_the_state_as_json_from_standard_
 
 @contextlib.asynccontextmanager
 async def started(log: Path, **how: Any) -> AsyncIterator[tuple[Started, SimulatedCluster]]:
-    """A monitor as a process of its own, which has already run a command, and its cluster."""
+    """Start `monitor` in a subprocess. Once it has run its first command, yield it and its cluster."""
     async with simulated_cluster(nodes=1) as cluster:
         words = ("monitor", "--json", "--exec", LOG, "--shell", "--on", "quorum")
         with start(*words, "--address", cluster.address(1), more={"LOG": str(log)}, **how) as process:
@@ -350,7 +352,10 @@ def test_the_floating_address_is_present_only_with_quorum(start_daemon: StartDae
 
 @pytest.fixture
 def fake_ip(tmp_path: Path, log: Path) -> dict[str, str]:
-    """An environment with an `ip` that logs its arguments and shows the content of `log.has`."""
+    """Return an environment with a fake `ip` command that logs its arguments.
+
+    For `ip ... show`, the fake prints the contents of `log.has`.
+    """
     program = tmp_path / "bin" / "ip"
     program.parent.mkdir()
     program.write_text(
@@ -420,7 +425,7 @@ async def test_the_mail_has_the_change_and_the_current_state(
 
 @pytest.fixture
 def received() -> Iterator[tuple[str, list[dict[str, Any]]]]:
-    """A URL, and the requests posted to it."""
+    """Run an HTTP server, and yield its URL and a list that collects the posted requests."""
     posted: list[dict[str, Any]] = []
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -468,9 +473,9 @@ def test_after_a_killed_monitor_the_unit_runs_the_command_as_the_monitor_would()
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))
     variables = hook._variables(hook._payload(notice("stopped", ""), None, 0))
-    # The unit has no clock for the time of the event, and the event is QUORUM_CHANGE already.
+    # The unit doesn't set the timestamps, and QUORUM_CHANGE_EVENT would only duplicate QUORUM_CHANGE.
     expected = variables.keys() - {"QUORUM_TIME", "QUORUM_CHANGE_EVENT", "QUORUM_CHANGE_TIME"}
     assert told.keys() == expected
-    # The text for people is shorter.
+    # The unit uses shorter wording for the human-readable variables.
     for name in expected - {"QUORUM_TEXT", "QUORUM_REASON"}:
         assert told[name] == variables[name]

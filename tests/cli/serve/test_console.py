@@ -1,4 +1,4 @@
-"""Commands that `serve` refuses change nothing."""
+"""Tests that a command rejected by `serve` leaves the cluster unchanged."""
 
 from __future__ import annotations
 

@@ -37,7 +37,8 @@ class CommandGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        # click only makes suggestions since version 8.4, and only for commands that are already imported.
+        # We can't rely on click's own suggestions. They were added in click 8.4, and they only cover commands
+        # that have already been imported.
         name = args[0]
         if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             matches = get_close_matches(name, self.list_commands(ctx), n=1)

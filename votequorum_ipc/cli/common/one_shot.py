@@ -21,7 +21,7 @@ T = TypeVar("T")
 def run_without_loop(main: Coroutine[Any, Any, T], *, as_json: bool, timeout: float | None = None) -> T:
     """Run `main` in the calling thread and return its result.
 
-    If it raises `CsError` or takes longer than `timeout` seconds, print the error and exit with status 1.
+    If `main` raises `CsError` or takes longer than `timeout` seconds, print the error and exit with status 1.
     """
     if timeout is not None:
         main = _with_timeout(main, timeout)

@@ -43,7 +43,7 @@ def _try_write(stream: TextIO, text: str) -> str | None:
     poll.register(fd, select.POLLOUT)
     while remaining:
         if not poll.poll(0):
-            return "it is not being read"
+            return "the output is not being read"
         try:
             # A writable pipe is only guaranteed to accept PIPE_BUF bytes without blocking; see pipe(7).
             written = os.write(fd, remaining[: select.PIPE_BUF])

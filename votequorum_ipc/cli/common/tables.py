@@ -37,7 +37,9 @@ GroupMembers = Mapping[str, Iterable[Mapping[str, int]]]
 
 
 def status_text(overview: Overview, groups: GroupMembers | None = None) -> str:
-    """Return the output of `status`. It is like `corosync-quorumtool -s`, plus links and totem statistics.
+    """Return the text that the `status` command prints.
+
+    The format follows `corosync-quorumtool -s`, with extra sections for links and totem statistics.
 
     Args:
         overview: The state to show. `overview.reported` must not be None.
@@ -186,7 +188,11 @@ def _group_table(groups: GroupMembers, names: Mapping[int, str]) -> Table:
 
 
 def _totem_rows(status: ClusterStatus, overview: Overview) -> Iterator[Row]:
-    """Yield rows for totem's counters, and for any disagreement between the links and the membership."""
+    """Yield the rows of the "Totem information" section.
+
+    The section shows totem's counters. If the link status is inconsistent with the membership, we add a
+    remark that points this out.
+    """
     statistics = overview.statistics
     if statistics is not None:
         if statistics.totem is not None:

@@ -46,7 +46,8 @@ _HIGHLIGHTER: Final = Syntax("", "python", theme="ansi_dark", background_color="
 def command(pace: float) -> None:
     """Take a short tour of the library on a simulated cluster.
 
-    Shows calls, events, a frame, failures and a quorum device. Requires neither corosync nor root.
+    The tour covers API calls, events, the wire format, node failures and quorum devices. You don't need
+    corosync or root access to run it.
     """
     run(partial(until_interrupted, partial(demo, pace)), as_json=False)
 
@@ -94,7 +95,10 @@ async def _play(console: Console, scene: Scene, namespace: dict[str, Any]) -> No
 
 
 async def _execute(statement: str, namespace: dict[str, Any]) -> None:
-    """Run a statement like `python -m asyncio`: allow `await`, and print the value of an expression."""
+    """Run a statement the way the `python -m asyncio` REPL does.
+
+    The statement may use `await` at the top level. If it is an expression, its value is printed.
+    """
     code = compile(statement, "<demo>", "single", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
     result = eval(code, namespace)
     if inspect.iscoroutine(result):

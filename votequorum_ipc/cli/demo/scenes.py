@@ -17,19 +17,19 @@ class Scene:
     heading: str = ""
     """If this scene starts a new section of the demo, the section's title."""
     show_votes_of: str = ""
-    """If set, the name of a cluster. We show that cluster's votes after running the statements."""
+    """The name of the cluster whose votes are shown at the end of the scene, or "" to show no votes."""
 
 
 INTRODUCTION: Final = (
-    "corosync decides which part of a cluster has quorum and may keep running services. This tour uses the "
-    "library against simulated daemons, over corosync's own IPC protocol. The code below runs live."
+    "corosync decides which part of a cluster has quorum and may keep running services. In this tour, we "
+    "connect to simulated daemons that speak the same IPC protocol as corosync. The code below runs live."
 )
 
 SCENES: Final = (
     Scene(
         heading="Calls",
-        text="Connect to node 1 of a three-node cluster. The methods have the names of the C API. On a real "
-        "node, omit the address.",
+        text="Connect to node 1 of a three-node cluster. The methods are named after the functions in "
+        "corosync's C API. On a real node, omit the address.",
         statements=(
             "from votequorum_ipc import DispatchFlags, Votequorum",
             "vq = await Votequorum.initialize(address=cluster.address(1))",
@@ -64,8 +64,8 @@ SCENES: Final = (
     ),
     Scene(
         heading="Failures",
-        text="The network splits. Quorum requires more than half of the votes, so at most one side has it. "
-        "Node 1 must stop its services.",
+        text="The network splits. Quorum requires more than half of the votes, so at most one side can be "
+        "quorate. Node 1 must stop its services.",
         statements=(
             "cluster.partition({1}, {2, 3})",
             "await tracker.dispatch(DispatchFlags.ONE)",

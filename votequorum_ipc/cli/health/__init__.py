@@ -110,7 +110,7 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Report cluster health as a monitoring plugin.
+    """Check cluster health (a Nagios-compatible plugin).
 
     The state is CRITICAL if there is no quorum, and UNKNOWN if the quorum state cannot be determined. It is
     WARNING if one more failure would cause a loss of quorum, a node is missing, a link is down, the links

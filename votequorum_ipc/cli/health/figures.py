@@ -28,6 +28,8 @@ UNITS: Final = {"latency": "ms", "token_losses": "c"}
 
 
 class Figure(NamedTuple):
+    """The measured value of one metric."""
+
     name: str
     value: float | None
     """None if unknown."""
@@ -36,7 +38,7 @@ class Figure(NamedTuple):
 
 
 def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] = ()) -> Iterator[Figure]:
-    """Yield the metrics that apply to this cluster.
+    """Yield a `Figure` for each metric that applies to this cluster.
 
     Args:
         overview: The links and statistics.
@@ -59,7 +61,11 @@ def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] =
 
 
 def _margin(status: ClusterStatus) -> Iterator[Figure]:
-    """Yield the number of further failures that the partition can survive, if that applies here."""
+    """Yield the "margin" metric, which is the number of additional failures the partition can tolerate.
+
+    We skip this metric if the quorum device is on standby. We also skip it for a one-node cluster, unless the
+    node depends on the device for quorum.
+    """
     margin = status.margin
     is_multi_node = len(status.configured) > 1
     if margin is None:
@@ -85,11 +91,11 @@ def _device_votes(status: ClusterStatus) -> Iterator[Figure]:
         InfoFlags.QDEVICE_ALIVE in info.flags and InfoFlags.QDEVICE_CAST_VOTE not in info.flags
     )
     if alive_without_vote and status.margin is not None and status.margin.standby:
-        return  # The device is voting on another node, so it isn't expected to vote here.
+        return  # The device is voting for another node, so we don't expect a vote here.
     votes = 0
     if status.device and status.device.casts_vote:
         votes = status.device.votes
-    yield Figure("device_votes", votes, "the quorum device does not vote on this node")
+    yield Figure("device_votes", votes, "the quorum device is not casting a vote for this node")
 
 
 def _link_figures(overview: Overview, status: ClusterStatus, off_ids: Collection[int]) -> Iterator[Figure]:

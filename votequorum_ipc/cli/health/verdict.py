@@ -20,7 +20,7 @@ Ranges = Mapping[str, str]
 
 
 class HealthState(enum.IntEnum):
-    """A plugin state. The value is the exit status."""
+    """The states that a Nagios plugin can report. Each value is the corresponding exit status."""
 
     OK = 0
     WARNING = 1
@@ -31,9 +31,10 @@ class HealthState(enum.IntEnum):
 _BY_SEVERITY: Final = (HealthState.OK, HealthState.UNKNOWN, HealthState.WARNING, HealthState.CRITICAL)
 
 _ERRORS_WHILE_RUNNING: Final = (Access, Security, InvalidParam, TryAgain)
-"""Errors that don't mean that corosync is down.
+"""Errors that can occur even though corosync is running.
 
-They occur if the user or the address is wrong, or if a membership change is pending.
+For example, the user may lack permission, the address may be invalid, or a membership change may be in
+progress.
 """
 
 _COVERED_BY_QUORUM_LOSS: Final = frozenset({"margin", "missing", "device_votes"})
@@ -130,7 +131,7 @@ def _without_status(overview: Overview, warning: Ranges, critical: Ranges, down:
 
 
 def _is_covered(figure: Figure, quorum_loss: str) -> bool:
-    """Return whether the message about the loss of quorum already explains this metric's problem."""
+    """Return whether `figure.problem` would be redundant next to the `quorum_loss` message."""
     return figure.name in _COVERED_BY_QUORUM_LOSS or figure.problem in quorum_loss
 
 
@@ -138,11 +139,11 @@ def _summary(status: ClusterStatus) -> str:
     if status.info:
         summary = f"quorate with {status.info.total_votes} of {status.info.node_expected_votes} votes"
     else:
-        summary = "quorate with votes unknown"
+        summary = "quorate, but the vote count is unknown"
     margin = status.margin
     if margin is None or len(status.configured) <= 1:
         return summary
-    # Leave a margin of zero out of the summary, because it is reported separately as a problem.
+    # If the margin is zero, we report it separately as a problem, so don't repeat it in the summary.
     if not margin.nodes or (margin.device is False and not margin.standby):
         return summary
     return f"{summary}, {margin.text(status.names)}"

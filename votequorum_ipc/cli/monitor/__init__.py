@@ -67,8 +67,8 @@ def command(
 ) -> None:
     """Show the current state, then every change.
 
-    Runs until interrupted. If corosync stops, 'monitor' reports that, reconnects, and shows the state again.
-    It only exits with status 1 if corosync denies access.
+    Runs until interrupted. If corosync stops, 'monitor' reports the outage, reconnects, and shows the state
+    again. If corosync denies access at startup, 'monitor' exits with status 1.
 
     COMMAND receives the current state in QUORUM_STATE (quorate, not quorate or unknown), the change in
     QUORUM_CHANGE, and both as JSON on standard input. See votequorum-ipc-monitor(1) for all variables.
@@ -109,7 +109,7 @@ def _show(write: Callable[[str], None], as_json: bool, notice: Notice) -> None:
 async def monitor(
     address: str | None, patience: float, show: Callable[[Notice], None], hook: Hook | None
 ) -> None:
-    """Pass the state and every change to `show` and `hook`, until cancelled.
+    """Pass the initial state and every subsequent change to `show` and `hook`, until cancelled.
 
     Raises:
         Access: If corosync denies this user access the first time we connect.
@@ -135,7 +135,11 @@ async def monitor(
 
 
 def notice_text(notice: Notice) -> str:
-    """Format a notice. A change becomes one timestamped line, and a full state becomes `status` tables."""
+    """Format a notice as text.
+
+    A change is shown as a single line with a timestamp. If the notice carries the complete cluster state, we
+    show the same tables as the `status` command.
+    """
     if notice.overview is not None:
         return status_text(notice.overview) + "\n"
     now = time.strftime("%Y-%m-%d %H:%M:%S ")

@@ -1,9 +1,9 @@
 """`monitor --exec`: run a command for each change.
 
 Changes are queued, and one command runs at a time. The command receives both the change, which may be
-outdated by then, and the current state, which is queried just before the command starts. So if a command only
-acts on the current state, it does the right thing however long the queue is. When `monitor` exits, the
-command runs once more with the state "unknown".
+outdated by then, and the current state, which is queried just before the command starts. A command that acts
+only on the current state will therefore behave correctly no matter how long the queue gets. When `monitor`
+exits, the command runs once more with the state "unknown".
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ QUEUE_LIMIT: Final = 1000
 _STDERR_FD: Final = 2
 
 _UNEXPORTED_KEYS: Final = ("event", "quorate")
-"""Keys of a change that are not exported as environment variables.
+"""The fields of a change record that don't get their own QUORUM_CHANGE_* environment variable.
 
 `event` is already exported as QUORUM_CHANGE. We omit `quorate` because it may be out of date, and a command
 could mistake it for the current state.
@@ -95,10 +95,13 @@ class Hook:
                 await self._run_command(self._queue.popleft(), view)
 
     async def stop(self) -> None:
-        """Drop any queued changes, and run the command for the "stopped" event. Cancel `run` first."""
+        """Drop any queued changes, and run the command for the "stopped" event.
+
+        You must cancel `run` before calling this method.
+        """
         while self._queue:
             self._drop_oldest()
-        change = notice("stopped", "monitor has stopped: quorum is no longer monitored")
+        change = notice("stopped", "monitor has stopped: quorum changes will no longer be reported")
         if change.event in self._events:
             await self._run_command(change, None)
 

@@ -1,4 +1,4 @@
-"""Checks the prerequisites of `votequorum-ipc monitor --live`, and starts the screen."""
+"""Checks the prerequisites of `votequorum-ipc monitor --live`, and launches the dashboard."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ..common import exit_with_error
 def run_live(
     timeout: float, address: str | None, *, live: bool, demo: bool, others: Mapping[str, object]
 ) -> None:
-    """Run the live screen until the user quits.
+    """Show the full-screen dashboard until the user quits.
 
     Args:
         timeout: The value of `--patience`.
@@ -56,11 +56,11 @@ def _check_terminal() -> None:
     # textual draws on stderr, so that must be a terminal too.
     if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
         raise click.UsageError(
-            "--live requires a terminal on stdin, stdout and stderr; to redirect output, use monitor or "
-            "monitor --json"
+            "--live requires a terminal on stdin, stdout and stderr; to redirect the output, run 'monitor' "
+            "without --live"
         )
     if os.environ.get("TERM", "dumb") == "dumb":
         raise click.UsageError(
-            "--live requires a terminal with cursor addressing, but TERM is unset or dumb; set it (for "
-            "example TERM=xterm), or use monitor or monitor --json"
+            "--live requires a terminal with cursor addressing, but TERM is unset or 'dumb'; try setting "
+            "TERM=xterm, or run 'monitor' without --live"
         )

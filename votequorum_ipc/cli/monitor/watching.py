@@ -1,8 +1,8 @@
-"""Merges quorum changes and link changes into one sequence of notices for `monitor`.
+"""Watches quorum and the links for `monitor`, and reports each change as a `Notice`.
 
-One task waits for quorum changes while another polls the links. The hook may query the current state from a
-third task. Only one task can use the watcher at a time, so the hook's query first interrupts the task that
-is waiting for quorum changes.
+One task waits for quorum changes, using a watcher from `watch_quorum`. A second task polls the links. With
+`--exec`, a third task queries the current state each time it is about to run the user's command. Only one
+task can use the watcher at a time, so the third task has to interrupt the first before it can make its query.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ LINK_SECONDS: Final = 2.0
 """How often to poll the links, in seconds. We have to poll because corosync doesn't report link changes."""
 
 _LINK_TIMEOUT: Final = 0.5
-"""How long to wait for the link status before we send a status notice without it, in seconds."""
+"""How many seconds to wait for the link status. After that, we report the cluster state without the links."""
 
 
 class Watching:
-    """Watches one corosync across restarts.
+    """Watches a corosync daemon, and reconnects whenever the daemon restarts.
 
     Args:
         address: The daemon's address, or None for the local corosync.
@@ -46,7 +46,11 @@ class Watching:
         self._view: QuorumView | None = None
 
     async def run(self) -> None:
-        """Watch until cancelled. `Access` and `Security` are only raised if no query has succeeded yet."""
+        """Watch the daemon until cancelled.
+
+        If the daemon denies access or can't be trusted, and no query has succeeded yet, we raise an `Access`
+        or `Security` error. After the first successful query, we report these errors like any other outage.
+        """
         async with self._observer, trio.open_nursery() as nursery:
             await self.now()
             nursery.start_soon(self._poll_links)

@@ -22,7 +22,7 @@ from ..common import FAILED, json_text, options, printable, run, seconds_option,
 from ..common.output import LossyOutput
 
 _MIN_SECONDS: Final = 0.01
-"""The minimum interval and timeout. Starting commands more often than this would saturate a CPU."""
+"""The minimum value of `--interval` and `--timeout`, in seconds. A shorter interval would saturate a CPU."""
 
 _MAX_SECONDS: Final = 3600
 
@@ -78,7 +78,7 @@ def _parse_requirement(text: str) -> int | None:
 @click.option(
     "--state-dir",
     type=click.Path(file_okay=False, path_type=Path),
-    help="Where to record the last vote for `qdevice status`. Default for root: /run/votequorum-ipc.",
+    help="Where to record the last vote for 'qdevice status'. Default for root: /run/votequorum-ipc.",
 )
 @options
 def command(
@@ -96,12 +96,12 @@ def command(
 ) -> None:
     """Cast a vote for as long as your commands succeed.
 
-    The commands run concurrently, at each interval and immediately after each membership change. Their
-    environment contains QDEVICE_NODE_ID, QDEVICE_RING_ID, QDEVICE_MEMBERS, QDEVICE_QUORATE,
-    QDEVICE_EXPECTED_VOTES and QDEVICE_TOTAL_VOTES.
+    All commands run concurrently. They are started every --interval seconds, and also immediately after each
+    membership change. Their environment contains QDEVICE_NODE_ID, QDEVICE_RING_ID, QDEVICE_MEMBERS,
+    QDEVICE_QUORATE, QDEVICE_EXPECTED_VOTES and QDEVICE_TOTAL_VOTES.
 
-    On SIGTERM or Ctrl-C, the device withdraws its vote and exits. It keeps running if its output is closed or
-    no longer read. It supports systemd's readiness notification and watchdog.
+    On SIGTERM or Ctrl-C, the device withdraws its vote and exits. The device keeps running even if its
+    standard output is closed or blocked. It also supports systemd's readiness notification and watchdog.
 
     Exit status: 0 if the vote was withdrawn, 1 if it could not be withdrawn or corosync reported an error,
     64 for a usage error.
@@ -132,7 +132,7 @@ def command(
                 try:
                     reporter.recorder = stack.enter_context(open_recorder(directory, name, address))
                 except OSError as error:  # The device can vote without a state file.
-                    reporter.output.error(f"cannot record votes for qdevice status: {error}")
+                    reporter.output.error(f"cannot record votes for 'qdevice status': {error}")
             return await _run_until_interrupted(run_device, reporter.notifier)
 
     device = run(main, as_json=as_json)

@@ -1,4 +1,7 @@
-"""`votequorum-ipc qdevice unregister`: unregister this node's device, whichever program registered it."""
+"""`votequorum-ipc qdevice unregister`: unregister this node's quorum device.
+
+This works no matter which program registered the device.
+"""
 
 from __future__ import annotations
 

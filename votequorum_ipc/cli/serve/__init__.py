@@ -129,7 +129,7 @@ def _device_warnings(config: ClusterConfig) -> list[str]:
         return []
     return [
         f"the quorum device has {config.device.votes} of {node_votes + config.device.votes} votes, so the "
-        "nodes have no quorum without it: give it fewer votes than the nodes have"
+        "nodes cannot reach quorum without it; give the device fewer votes than all the nodes combined"
     ]
 
 

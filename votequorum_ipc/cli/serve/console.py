@@ -22,12 +22,12 @@ HELP: Final = (
     ("down NODE[,NODE...] ...", "crash nodes"),
     ("leave NODE[,NODE...] ...", "shut nodes down cleanly"),
     ("split PARTITION:NODE[,NODE...] ...", "move nodes to partitions (alias: move)"),
-    ("join PARTITION PARTITION ...", "merge partitions into the first"),
+    ("join PARTITION PARTITION ...", "merge the listed partitions into the first one"),
     ("heal", "merge all partitions into partition 0 and reconnect all links"),
     ("qdevice on|off NODE[,NODE...] ...", "start or stop the nodes' quorum devices (alias: device)"),
     ("link down|up NODE NODE [NUMBER]", "disconnect or reconnect one link or all links between two nodes"),
     ("link latency|loss NODE NODE VALUE", "set the links' latency in seconds, or their packet loss (0 to 1)"),
-    ("latency NODE NODE SECONDS", "short for link latency"),
+    ("latency NODE NODE SECONDS", "shorthand for 'link latency'"),
     ("reload", "reload the --config file"),
     ("show", "show nodes, partitions and votes"),
     ("help", "show this list"),
@@ -162,9 +162,9 @@ class Console:
 
     def _reload(self, arguments: Sequence[str]) -> None:
         if arguments:
-            raise ValueError("reload takes no arguments")
+            raise ValueError("'reload' takes no arguments")
         if self._read_config is None:
-            raise ValueError("reload requires serve --config FILE")
+            raise ValueError("'reload' only works if the cluster was started with --config")
         self._simulation.read_config = self._read_config
         try:
             self._simulation.reload_from_file()
@@ -204,7 +204,7 @@ class Console:
         self._link(["latency", *arguments])
 
     def _show(self, arguments: Sequence[str]) -> None:
-        """Do nothing, because the caller displays the nodes after every command."""
+        """There is nothing to do here, because the caller already displays the nodes after each command."""
 
     def _help(self, arguments: Sequence[str]) -> None:
         for usage, description in HELP:

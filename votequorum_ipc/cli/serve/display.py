@@ -13,7 +13,7 @@ from .console import Console
 from .line_input import LineInput
 
 _MIN_REFRESH_INTERVAL: Final = 0.1
-"""If the cluster changes without a command, we print an update at most this often, in seconds."""
+"""The minimum number of seconds between automatic updates. This doesn't delay the output of a command."""
 
 
 class Display:
@@ -61,5 +61,5 @@ def node_text(cluster: Cluster, nodeid: int) -> str:
     state = "quorate" if node.quorate else "NOT QUORATE"
     text = f"{state:11}  votes {info.total_votes}/{info.node_expected_votes}, quorum {info.quorum}  {ring}"
     if node.votequorum.wait_for_all_status and not node.quorate:
-        text += "  waits for all nodes"
+        text += "  waiting for all nodes"
     return text

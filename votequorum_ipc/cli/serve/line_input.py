@@ -72,9 +72,9 @@ def open_line_input(complete: Completer) -> Iterator[LineInput]:
         yield LineInput(None)
         return
     try:
-        # Importing readline can write escape sequences to stdout, so only do it at a terminal.
+        # Importing readline can write escape sequences to stdout, so only import it on a terminal.
         import readline
-    except ImportError:  # Python was built without it.
+    except ImportError:  # Python was built without readline.
         yield LineInput(None)
         return
 
