@@ -70,7 +70,7 @@ PAUSED = 2
 
 
 def flow_control(handle: Handle[Any]) -> int:
-    """The flow control level that the daemon shows a client."""
+    """Return the flow control level that the daemon has published to this client."""
     return handle.connection._transport.flow_control()
 
 

@@ -1,4 +1,4 @@
-"""What corosync's programs and Pacemaker were told by corosync, the embedded daemon tells them too."""
+"""Replays traffic recorded from corosync's tools and Pacemaker, and checks that our daemon responds alike."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from votequorum_ipc.wire import Kind, reply_error
 from votequorum_ipc.wire.cfg import LINK_STATUS
 
 NOT_SIMULATED = "logging."
-"""The section of corosync.conf that the model does not have."""
+"""The prefix of the corosync.conf section that we don't simulate."""
 
 
 def said(client: Client, kind: Kind, raw: bytes) -> dict[str, Any]:
@@ -27,19 +27,19 @@ def said(client: Client, kind: Kind, raw: bytes) -> dict[str, Any]:
         return {"error": reply_error(raw)}
     layout = client.layout(kind, raw)
     fields = layout.decode(raw)._asdict()
-    if "link_status" in fields:  # the paddings are noise, and so are links that are not enabled
+    if "link_status" in fields:  # padding and disabled links contain uninitialized data
         link = LINK_STATUS.parse(fields["link_status"][: LINK_STATUS.sizeof()])
         fields["link_status"] = {name: value for name, value in link.items() if name != "_io"}
     return {"message": layout.name, **fields}
 
 
 class Replay:
-    """A recorded conversation with a simulated node."""
+    """Replays a recorded conversation against a simulated node."""
 
     def __init__(self, name: str) -> None:
         self.seen = conversation(name)
         self.handles: dict[int, int] = {}
-        """Iterators and trackers: corosync's numbers, and those of the simulated node."""
+        """Maps the iterator and tracker handles in the recording to the simulated node's handles."""
 
     async def differences(self) -> list[Any]:
         found = []
@@ -71,7 +71,7 @@ class Replay:
         return found
 
     def translated(self, call: SeenCall) -> bytes:
-        """The request with the simulated node's handles."""
+        """Return the request, with the recorded handles replaced by the simulated node's handles."""
         fields = call.layout.decode(call.request)._asdict()
         return call.layout.encode(
             **{

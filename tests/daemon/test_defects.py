@@ -1,7 +1,6 @@
-"""Attacks that end a real corosync but not the embedded daemon: the evidence for
-docs/reference/api/daemon.md.
+"""Attacks that crash a real corosync daemon. These tests back up docs/reference/api/daemon.md.
 
-`test_hostile` makes the same attacks on the embedded daemon.
+`test_hostile` checks that the embedded daemon survives the same attacks.
 """
 
 from __future__ import annotations

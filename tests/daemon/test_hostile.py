@@ -1,5 +1,8 @@
-"""Clients that lie in every field that they can reach. Such a client loses its answer or its connection. The
-client beside it is served throughout, and nothing of the liar remains."""
+"""Tests with malicious clients that corrupt every field they can reach.
+
+A malicious client may lose its response or its connection. But the server must keep serving other clients,
+and must release all of the malicious client's resources.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +76,7 @@ class Liar:
             os.close(descriptor)
 
     def ask(self, request: bytes = GETINFO) -> Liar:
-        """Put a valid request into the ring, and ring the doorbell."""
+        """Put a valid request into the ring, and send the notification byte."""
         ring = Ring.open(self.response.request, self.response.max_msg_size)
         try:
             assert ring.write(request)
@@ -86,7 +89,7 @@ class Liar:
         self.socket.send(bytes(times))
 
     async def ended(self) -> None:
-        """Wait until the server has closed the connection, and check that nothing is left of it."""
+        """Wait for the server to close the connection, and check that the connection's directory is gone."""
         with trio.fail_after(DEADLINE):
             while await self._more():
                 pass
@@ -111,7 +114,7 @@ async def cluster() -> AsyncIterator[SimulatedCluster]:
 
 @pytest.fixture
 async def honest(cluster: SimulatedCluster) -> Votequorum:
-    """The client beside the liar."""
+    """A well-behaved client that is connected to the same node as the malicious client."""
     return await cluster.connect(1)
 
 
@@ -121,7 +124,7 @@ async def liar(cluster: SimulatedCluster) -> AsyncIterator[Liar]:
     yield liar
     liar.close()
     await trio.testing.wait_all_tasks_blocked(0.01)
-    # If a liar has added a file, its directory stays, as with libqb.
+    # If the client has added a file to its directory, the server leaves the directory behind, as libqb does.
     shutil.rmtree(liar.directory, ignore_errors=True)
 
 
@@ -163,7 +166,7 @@ LIES: dict[str, Callable[[Liar], Any]] = {
     "the event header truncated": lambda liar: os.truncate(liar.file("event"), 8192),
     "the event data truncated": lambda liar: os.truncate(liar.file("event", "data"), 0),
 }
-"""Lies that end a connection as soon as the doorbell rings."""
+"""Kinds of corruption that make the server close the connection as soon as it is notified."""
 
 
 @pytest.mark.parametrize("lie", LIES)
@@ -193,7 +196,7 @@ WHIMS: dict[str, Callable[[Liar], Any]] = {
     "a file replaced": lambda liar: Path(liar.file("event")).rename(liar.file("request")),
     "a longer file": lambda liar: os.truncate(liar.file("request", "data"), 1 << 20),
 }
-"""Changes by a client that do no harm, not even to itself."""
+"""Changes that a client can make without breaking anything, not even its own connection."""
 
 
 @pytest.mark.parametrize("whim", WHIMS)
@@ -234,7 +237,7 @@ async def test_requests_without_a_doorbell_are_answered_at_the_next_one(
 
 
 async def test_responses_that_are_not_taken_are_given_later(liar: Liar, honest: Votequorum) -> None:
-    """There is no signal for room in the response ring, so the server checks from time to time."""
+    """The server isn't notified when the response ring has space again, so it has to retry periodically."""
     ring = Ring.open(liar.response.request, 8192)
     responses = Ring.open(liar.response.response, 8192)
     asked = answered = 0
@@ -319,7 +322,7 @@ async def test_silent_clients_keep_no_other_client_out(
         await is_served(honest)
     async with await Votequorum.initialize(address=cluster.address(1)) as another:
         await is_served(another)
-    # The oldest of them were dropped in favour of later ones.
+    # The oldest handshakes were dropped to make space for newer ones.
     assert silent[0].recv(1) == b""
     for sock in silent:
         sock.close()
@@ -335,7 +338,7 @@ async def sockets() -> AsyncIterator[SimulatedCluster]:
 
 
 def datagram(liar: Liar, way: str = "response") -> socket.socket:
-    """The client's socket of a pair, as libqb makes it."""
+    """Create the client's end of a channel, the same way libqb does."""
     remote = {"response": "request", "event": "event-tx"}[way]
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     sock.bind(abstract(f"{liar.response.response}-{way}"))
@@ -394,7 +397,8 @@ async def test_a_datagram_of_an_impossible_size_ends_only_its_own_connection(
 async def test_datagrams_of_another_user_are_dropped_and_do_not_delay_the_client(
     sockets: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Fewer than the kernel queues, so that strangers can fill more than one batch.
+    # Make a batch smaller than the kernel's queue, so that datagrams from other users can fill several
+    # batches.
     monkeypatch.setattr("votequorum_ipc.daemon.datagram.MAX_BATCH", 2)
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     stranger = UCRED.build({"pid": os.getpid(), "uid": 65534, "gid": 65534})
@@ -421,7 +425,7 @@ async def test_bytes_on_the_setup_socket_are_no_requests(sockets: SimulatedClust
 
 
 async def test_a_client_without_its_sockets_ends_alone(sockets: SimulatedCluster) -> None:
-    """It asks for events but never makes the socket for them."""
+    """The client subscribes to events, but never creates its event socket."""
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     with datagram(liar) as sock:
         sock.send(wire.TRACKSTART.encode(context=0, track_flags=2))
@@ -433,7 +437,7 @@ async def test_a_client_without_its_sockets_ends_alone(sockets: SimulatedCluster
 async def test_a_client_that_leaves_an_unread_event_for_another_socket_ends_at_the_next(
     sockets: SimulatedCluster,
 ) -> None:
-    """The server's socket for events then has an error that the server has no reason to read."""
+    """This leaves a pending error on the server's event socket, which the server never reads from."""
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     elsewhere = abstract(f"{liar.response.response}-elsewhere")
     with datagram(liar) as sock, datagram(liar, "event") as events, bound(elsewhere):
@@ -454,7 +458,7 @@ async def test_a_client_that_leaves_an_unread_event_for_another_socket_ends_at_t
 
 
 def requests(service: str) -> st.SearchStrategy[bytes]:
-    """Bytes that more or less look like a service's requests."""
+    """Generate byte strings that loosely resemble the service's requests."""
     sizes = [layout.fixed_size or 40 for layout in SERVICES[service] if layout.kind is Kind.REQUEST]
     header = st.builds(
         struct.Struct("=i4xi4x").pack,
@@ -497,7 +501,8 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
                         answer = await connection.request(request)
                     assert struct.unpack_from("=8xi", answer)[0] == len(answer)
             except CsError:
-                # A connection whose requests are complete ends only by a farewell or the end of the node.
+                # If every request is complete, the connection only closes on a disconnect request or when the
+                # node stops.
                 assert any(request[:4] == struct.pack("=i", -3) for request in sent) or not has_node(cluster)
         if not has_node(cluster):
             assert service == "cfg", "only cfg can be asked to end a node"
@@ -546,7 +551,7 @@ async def _scribble(header: list[tuple[int, int]], fields: dict[str, int], data:
 
 @pytest.mark.parametrize("service", ["votequorum", "quorum"])
 async def test_unknown_track_flags_take_no_memory(cluster: SimulatedCluster, service: str) -> None:
-    """An enumeration of flags keeps each unknown value it has seen, in about 400 bytes, forever."""
+    """A flag enum permanently caches each unknown value that it sees, at about 400 bytes per value."""
     rounds = 100
 
     async def send(connection: Connection, numbers: range) -> None:
@@ -569,12 +574,12 @@ async def test_unknown_track_flags_take_no_memory(cluster: SimulatedCluster, ser
 
 
 def unread(sock: socket.socket) -> int:
-    """How much of the sender's memory the unread bytes take: 0 once the other end has read all."""
+    """Return how much buffer space the unread bytes occupy. This is 0 once the peer has read everything."""
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
 async def test_the_late_doorbell_of_an_answered_request_is_taken(liar: Liar) -> None:
-    """Two requests, then one byte: when the second byte comes, its request is already answered."""
+    """The server handles both requests on the first notification byte, so the second byte arrives late."""
     ring = Ring.open(liar.response.request, liar.response.max_msg_size)
     assert ring.write(GETINFO)
     assert ring.write(GETINFO)

@@ -1,4 +1,4 @@
-"""However a connection ends, nothing remains of it: no descriptor, no mapping, no file."""
+"""Tests that no file descriptors, mappings or files are leaked, no matter how a connection is closed."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def transport(request: pytest.FixtureRequest) -> TransportName:
 
 
 def held() -> tuple[int, int, list[str]]:
-    """Descriptors, mappings of shared files, and files of this process's connections."""
+    """Return this process's file descriptor count, its ring mapping count, and its files in /dev/shm."""
     descriptors = len(list(Path("/proc/self/fd").iterdir()))
     mappings = Path("/proc/self/maps").read_text().count("/dev/shm/qb-")
     return descriptors, mappings, [path.name for path in Path("/dev/shm").glob(f"qb-{os.getpid()}-*")]
@@ -122,7 +122,10 @@ trio.run(main)
 
 
 def started(address: str) -> subprocess.Popen[bytes]:
-    """Start a client. Not with trio, whose threads may be in the network namespace of an earlier test."""
+    """Start a client process.
+
+    We avoid trio here, because its worker threads may still be in an earlier test's network namespace.
+    """
     command = [sys.executable, "-c", CLIENT, address]
     return subprocess.Popen(command, stdout=subprocess.PIPE, cwd=Path(__file__).parents[2])
 
@@ -146,7 +149,7 @@ async def test_nothing_remains_of_a_killed_client(transport: TransportName) -> N
 async def test_nothing_remains_of_clients_that_could_not_be_accepted(
     transport: TransportName, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The system has no room for their files."""
+    """Simulate running out of space while creating a connection's files."""
     from votequorum_ipc import CsError
 
     def refuse(*args: object) -> None:

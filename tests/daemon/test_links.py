@@ -1,4 +1,4 @@
-"""Links that a test improves or breaks: what cfg and the statistics report, and who hears whom."""
+"""Tests for how simulated link changes affect cfg, the statistics and the membership."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def cluster() -> AsyncIterator[SimulatedCluster]:
 
 
 async def link(cluster: SimulatedCluster, node: int, peer: int, number: int = 0) -> dict[str, object]:
-    """A node's statistics of one link."""
+    """Return a node's statistics for one link."""
     prefix = f"stats.knet.node{peer}.link{number}."
     async with await Cmap.initialize(map="stats", address=cluster.address(node)) as stats:
         return {key.removeprefix(prefix): value for key, value in (await stats.items(prefix)).items()}
@@ -91,7 +91,7 @@ async def test_nodes_without_a_link_do_not_hear_each_other_until_one_is_back(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.link(1, 3, connected=False)
-    # Node 2 hears both, but all nodes of a ring must hear each other.
+    # Node 2 can reach both nodes, but every node in a ring must be able to reach every other node.
     assert cluster.model.partitions() == [(1, 2), (3,)]
     assert await connected(cluster, 1, 3) == [False, False]
     cluster.link(1, 3, 1, connected=True)

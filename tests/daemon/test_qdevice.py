@@ -21,7 +21,7 @@ async def test_it_votes_until_it_is_told_otherwise(latency: Latency | None) -> N
         cluster.qdevice(1)
         assert await counted() == (5, True)
         cluster.kill(2, 3)
-        cluster.advance(60)  # longer than any of its timeouts
+        cluster.advance(60)  # longer than any of the device's timeouts
         assert await counted() == (3, True)
         cluster.qdevice(1, False)
         assert await counted() == (1, False)

@@ -1,4 +1,4 @@
-"""libqb's server half alone, with a service that echoes every request."""
+"""Tests for the generic libqb server, using a service that echoes every request."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ ADDRESS = f"@daemon-test-{os.getpid()}-{{service}}"
 
 
 class Echo(Service):
-    """Answers each request with itself."""
+    """Sends each request back as the response."""
 
     name = "echo"
 
@@ -121,8 +121,10 @@ async def test_events_wait_for_a_client_that_does_not_read_and_keep_their_order(
 
 
 async def test_the_doorbells_of_events_come_when_the_client_takes_them_one_by_one() -> None:
-    """As C clients do: a byte, then an event, and never a read of the ring without a byte. The socket holds
-    the bytes of about 300 events, the ring many more."""
+    """Read events the way C clients do, by consuming one notification byte before each event.
+
+    The socket only has space for about 300 notification bytes, while the ring holds many more events.
+    """
     number = 400
     async with open_server(transport="shm") as server:
         service = Echo()
@@ -193,7 +195,7 @@ async def test_a_response_waits_until_there_is_room_for_it(echo: Echo) -> None:
 
         def process(self, client: ServerConnection, request: bytes) -> None:
             client.respond(message(8000, 1))
-            # The client did not expect these, so it keeps no room for them.
+            # The client isn't expecting these events, so it hasn't reserved any space for them.
             for _ in range(100):
                 client.notify(message(8000, 2))
 
@@ -302,7 +304,7 @@ async def test_a_withdrawn_service_is_gone_at_once(server: Server) -> None:
 
 @contextlib.contextmanager
 def forked(end: Callable[[], object] = lambda: None) -> Iterator[None]:
-    """A forked child that calls `end` and then lives as long as the block."""
+    """Fork a child that calls `end` and then stays alive until the `with` block exits."""
     done, child_done = os.pipe()
     parent_lives, parent = os.pipe()
     pid = os.fork()
@@ -356,7 +358,7 @@ def connections_files() -> set[Path]:
 
 
 async def test_a_client_notices_the_end_even_if_a_copy_of_its_socket_exists(echo: Echo) -> None:
-    """A child that C code forked would hold such a copy."""
+    """This can happen if C code forks, because the child then keeps its copy of the socket."""
     async with await connect("echo", address=ADDRESS) as connection:
         with echo.clients[0]._setup.dup(), trio.fail_after(DEADLINE):
             echo.clients[0].close()
@@ -377,7 +379,7 @@ def test_the_refusal_of_a_connection_is_zero_after_its_header() -> None:
 async def test_the_files_of_a_connection_are_where_libqb_puts_them(
     echo: Echo, transport: TransportName
 ) -> None:
-    """Names, modes and sizes of all files of a connection in /dev/shm."""
+    """Check the name, mode and size of each of a connection's files in /dev/shm."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
         sock.connect(abstract(ADDRESS[1:].format(service="echo")))
         sock.sendall(CONNECTION_REQUEST.encode(max_msg_size=8192))
@@ -417,7 +419,7 @@ async def test_an_event_sent_when_a_client_connects_reaches_it(server: Server) -
 
 
 class Register(Service):
-    """Records what it is told about its clients."""
+    """Records the connect and disconnect callbacks that it receives."""
 
     name = "register"
 
@@ -432,7 +434,7 @@ class Register(Service):
 
 
 async def test_a_client_that_goes_away_during_the_setup_is_never_connected(server: Server) -> None:
-    """A service is told only about clients that got their setup response, and about their end."""
+    """`connected` and `disconnected` are only called for clients that received their setup response."""
     service = Register()
     server.listen(service, ADDRESS)
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as client:

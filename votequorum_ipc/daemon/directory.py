@@ -33,7 +33,8 @@ def transfer_ownership(directory: str, client: Credentials) -> None:
     if client.uid == os.geteuid():
         return
     try:
-        # The directory must come last, because a client that owns it can replace any path inside.
+        # Change the owner of the directory last. Once the client owns the directory, it could replace the
+        # files inside before we get to them.
         for entry in (*path.iterdir(), path):
             os.chown(entry, client.uid, client.gid, follow_symlinks=False)
     except PermissionError:

@@ -1,8 +1,9 @@
 """Drives the cluster model: feeds it client requests, delivers its outputs, and advances its time.
 
 Every change to the cluster goes through `Engine.apply`, which delivers the model's outputs to the clients
-before it returns. Nothing happens spontaneously: time only passes in `advance`, or while `keep_time` runs.
-The node services are built on the engine, and `Simulation` is built on the node services.
+before it returns. The engine starts no background tasks. The model's clock only moves when you call
+`advance`, or while `keep_time` is running. The node services are built on the engine, and `Simulation` is
+built on the node services.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ class Engine:
         self._synced_at: float | None = None
 
     def attach(self, nodeid: int, kind: ServiceKind, receive: Callable[[Output], None]) -> Conn:
-        """Connect a client to a node's service. `receive` is called with each output for the client."""
+        """Connect a client to a node's service. `receive` is called with each response or event."""
         conn = self.model.connect(nodeid, kind)
         self._receivers[conn] = receive
         return conn
@@ -152,13 +153,16 @@ class Engine:
         return min(deadlines, default=math.inf)
 
     async def settled(self) -> None:
-        """Wait until the model `is_settled`. `keep_time` must be running."""
+        """Wait until `model.is_settled` is true. `keep_time` must be running."""
         await trio.lowlevel.checkpoint()
         while not self.model.is_settled:
             await self._activity.wait()
 
     async def happened(self) -> None:
-        """Wait until the cluster may have changed. `keep_time` must be running."""
+        """Wait for the next activity in the cluster.
+
+        The state hasn't necessarily changed when this returns. `keep_time` must be running.
+        """
         await self._activity.wait()
 
     def _catch_up(self) -> None:
@@ -178,7 +182,7 @@ class Engine:
             if alarm.deadline > end:
                 break
             self._advance_to(alarm.deadline)
-            # An output that was just delivered may have cancelled the alarm.
+            # Advancing the clock runs client callbacks, and one of them may have cancelled this alarm.
             if self._alarms.pop(alarm_id, None) is not None:
                 alarm.action()
         self._advance_to(end)

@@ -21,8 +21,10 @@ HANDSHAKE_SECONDS: Final = 10.0
 """How many seconds to wait for a new client to send its connection request."""
 
 MAX_BATCH: Final = 50
-"""How many requests in a row we handle for one client, at most (libqb's MAX_RECV_MSGS). This also limits
-how many datagrams from other users we discard before we yield to other clients."""
+"""The maximum number of consecutive requests that we handle for one client (libqb's MAX_RECV_MSGS).
+
+This also limits how many datagrams from other users we discard before we yield to other clients.
+"""
 
 MAX_OUTBOX_BYTES: Final = 1 << 20
 """The maximum size of the events queued for one client. A client that falls further behind is dropped."""

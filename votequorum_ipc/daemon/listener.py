@@ -1,11 +1,11 @@
 """A listening socket for one service, and the clients accepted on it.
 
 The socket starts listening when the `Listener` is created, so clients can connect immediately. `run` accepts
-them and starts a task for each, which performs the handshake and then serves the connection. `close` closes
-everything synchronously, without waiting for those tasks.
+the clients and starts one task per client. That task performs the handshake and then serves the connection.
+`close` closes everything synchronously, without waiting for those tasks.
 
-A forked child closes its copies of the sockets. If it kept them open, the address would stay in use after the
-parent had closed the listener, and clients would keep waiting for a response.
+If the process forks, the child closes its copies of the sockets. Otherwise, closing the listener in the
+parent wouldn't free the address, and clients would be left waiting for a response.
 
 Source: `qb_ipcs_us_publish` and `qb_ipcs_us_connection_acceptor` in libqb's lib/ipc_setup.c.
 """
@@ -253,7 +253,7 @@ def _listen(target: bytes | str, description: str) -> socket.socket:
 
 
 def _remove_stale_socket(path: str, description: str) -> None:
-    """Remove the socket file of a server that has exited. Raises `Busy` if the server is still running."""
+    """Remove a leftover socket file, or raise `Busy` if a server is still listening on it."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
         result = probe.connect_ex(path)
     if result in (0, errno.EAGAIN):
@@ -264,6 +264,6 @@ def _remove_stale_socket(path: str, description: str) -> None:
 
 def _address_in_use(description: str) -> Busy:
     return Busy(
-        f"{description} is in use: is corosync or another simulated cluster running? Stop it, or choose "
-        "other names with votequorum-ipc serve --prefix NAME"
+        f"{description} is in use: is corosync or another simulated cluster running? Stop it, or use "
+        "different socket names with 'votequorum-ipc serve --prefix NAME'"
     )

@@ -57,14 +57,14 @@ Qualities = Mapping[tuple[int, int, int], LinkQuality]
 
 
 def shared_links(node: NodeConfig, peer: NodeConfig) -> list[int]:
-    """Return the link numbers that both nodes have in common. A node without addresses has only link 0."""
+    """Return the link numbers that the two nodes have in common. A node without addresses has only link 0."""
     node_links = set(node.links) or {0}
     peer_links = set(peer.links) or {0}
     return sorted(number for number in node_links & peer_links if number < MAX_LINKS)
 
 
 class SimulatedNetwork:
-    """The partitions and the state of all links."""
+    """Keeps track of network partitions, and of the quality of each link."""
 
     def __init__(self) -> None:
         self._partitions: tuple[frozenset[int], ...] = ()
@@ -79,7 +79,10 @@ class SimulatedNetwork:
         return self.qualities.get((nodeid, peer, number), LinkQuality())
 
     def change(self, ends: Iterable[tuple[int, int, int]], **changes: Any) -> None:
-        """Change `LinkQuality` fields of several links. If a value is invalid, no link is changed."""
+        """Update the given `LinkQuality` fields on several links.
+
+        If any value is invalid, no link is changed.
+        """
         qualities = dict(self.qualities)
         for end in ends:
             qualities[end] = replace(self.quality(*end), **changes)
@@ -101,8 +104,9 @@ class SimulatedNetwork:
     def groups(self, config: ClusterConfig) -> list[set[int]]:
         """Return the groups of mutually reachable nodes. Nodes that are not listed form one more group.
 
-        If a partition has to split, the nodes with the lowest ids stay together. A real cluster would split
-        too, but it might group the nodes differently.
+        If broken links prevent some nodes in a partition from reaching each other, we split that partition
+        further, keeping the nodes with the lowest ids together. A real cluster would split too, but it might
+        group the nodes differently.
         """
         unreachable = self._unreachable_pairs(config)
         if not unreachable:
@@ -133,7 +137,7 @@ class SimulatedNetwork:
 
 
 def _split(nodeids: Iterable[int], unreachable: Collection[frozenset[int]]) -> list[set[int]]:
-    """Greedily split nodes into groups that contain no unreachable pair."""
+    """Greedily split the nodes into groups in which every node can reach every other node."""
     groups: list[set[int]] = []
     for nodeid in nodeids:
         for group in groups:

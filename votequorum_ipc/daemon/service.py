@@ -1,8 +1,8 @@
 """The base class of libqb services, and their routing tables.
 
 A service's table maps each message id to the layout that decodes the request and the function that handles
-it. Unknown and malformed requests get the same error response as from corosync, so handlers only see
-well-formed requests.
+it. Unknown and malformed requests get the same error response that corosync would send. Handlers therefore
+only see well-formed requests.
 """
 
 from __future__ import annotations
@@ -62,14 +62,16 @@ class Service:
     """The maximum size of the events queued for one client. The default is `MAX_OUTBOX_BYTES`."""
 
     paused = False
-    """If True, requests are left unread, as they are while corosync synchronizes. Call `Listener.wake` after
-    changing this."""
+    """If True, we don't read any requests. corosync does the same while it is synchronizing.
+
+    Call `Listener.wake` after changing this attribute.
+    """
 
     busy = False
     """If True, every request that expects a response fails with CS_ERR_TRY_AGAIN."""
 
     def is_paused_for(self, client: ServerConnection) -> bool:
-        """Return whether to leave this client's requests unread for now. By default, returns `paused`."""
+        """Return whether to leave this client's requests unread for now. The default is `self.paused`."""
         return self.paused
 
     def connected(self, client: ServerConnection) -> None:

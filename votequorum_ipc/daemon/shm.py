@@ -2,8 +2,11 @@
 
 The client sends one notification byte per request. The server doesn't read that byte until it has written the
 response, because reading it frees space in the client's socket buffer, which wakes the client up (see
-`votequorum_ipc.ipc.shm`). After reading notification bytes, the server checks the ring again. So if a client
-sends too many or too few bytes, only that client is affected. The server sends one byte per event.
+`votequorum_ipc.ipc.shm`). In the other direction, the server sends one notification byte per event.
+
+The server doesn't rely on the client to send the right number of bytes. It finds requests by looking at the
+ring, checks the ring again after reading notification bytes, and never blocks on the socket. A client that
+sends too many or too few bytes can therefore only harm its own connection.
 
 The client can write to the rings and even truncate them. We open the rings in untrusted mode, which turns any
 corruption into a `MessageError`.
@@ -97,7 +100,8 @@ class ServerShm:
     def _send_notifications(self) -> None:
         while self._bytes_to_send:
             try:
-                # Send single bytes, because the kernel only frees buffer space in whole packets.
+                # Send one byte at a time. If we sent several bytes in one call, the kernel wouldn't free any
+                # of their buffer space until the client had read them all.
                 self._setup.send(b"\0", socket.MSG_NOSIGNAL)
             except BlockingIOError:
                 return

@@ -1,7 +1,7 @@
 """A simulated cluster with real IPC: the cluster model, plus a server for each node's services.
 
-`Engine` runs the model, and this module starts and stops the nodes' listeners to match it. Methods such as
-`partition` deliver the resulting events before they return.
+`Engine` runs the model, and this module starts and stops the nodes' listeners as the nodes go up and down in
+the model. Methods such as `partition` deliver the resulting events before they return.
 """
 
 from __future__ import annotations
@@ -39,8 +39,10 @@ NODE_SERVICES: tuple[type[NodeService], ...] = (
 """The services that every node runs."""
 
 AddressOf = Callable[[int], str | None]
-"""Maps a node id to the address of its services: a string containing "{service}", or None for the names that
-corosync uses."""
+"""A function that takes a node id and returns the address of that node's services.
+
+The address is a string containing "{service}", or None to listen on corosync's standard sockets.
+"""
 
 _Listeners = dict[NodeService, Listener]
 
@@ -118,8 +120,8 @@ class Simulation:
 
             def start() -> Outputs:
                 outputs = self.model.up(*nodeids)
-                # We can't record the nodes until the model has started them. If we did it earlier,
-                # `_changed` would see that they aren't running and close their listeners.
+                # Only add the nodes to `_served` after the model has started them. Otherwise, `_changed`
+                # would see that they aren't running and close their listeners.
                 self._served |= listeners
                 self._local |= local_nodes
                 cleanup.pop_all()
@@ -128,11 +130,14 @@ class Simulation:
             self._engine.apply(start)
 
     def kill(self, *nodeids: int) -> None:
-        """Crash nodes, which disconnects their clients. Nodes that are already down are ignored."""
+        """Crash the given nodes and disconnect their clients. Nodes that are already down are ignored."""
         self._engine.apply(self.model.kill, *nodeids)
 
     def leave(self, *nodeids: int) -> None:
-        """Shut nodes down cleanly. Nodes that are already down are ignored, and paused ones resume first."""
+        """Shut down the given nodes cleanly.
+
+        Nodes that are already down are ignored. If a node is paused, it is resumed first.
+        """
         self._engine.apply(self.model.leave, *nodeids)
 
     def pause(self, *nodeids: int) -> None:
@@ -221,7 +226,10 @@ class Simulation:
         self._apply_network()
 
     def reform(self, *nodeids: int) -> None:
-        """Simulate a token loss: the rings of these nodes form again with the same members."""
+        """Simulate a token loss on the given nodes.
+
+        Each affected partition forms a new ring with the same members as before.
+        """
         self._engine.apply(self.model.reform, *nodeids)
 
     # Statistics, quorum devices and configuration
@@ -244,7 +252,7 @@ class Simulation:
         """Run a quorum device on a node. The device keeps polling until you remove it or the node stops.
 
         Args:
-            node: The node.
+            node: The id of the node on which to run the device.
             vote: The device's vote, or None to remove the device.
             name: The name under which the device registers.
 
@@ -324,7 +332,10 @@ class Simulation:
         await self._engine.settled()
 
     async def happened(self) -> None:
-        """Wait until the cluster may have changed. `keep_time` must be running."""
+        """Wait for the next activity in the cluster.
+
+        The state hasn't necessarily changed when this returns. `keep_time` must be running.
+        """
         await self._engine.happened()
 
     def close(self) -> None:

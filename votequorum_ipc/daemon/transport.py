@@ -48,7 +48,9 @@ class ServerTransport(Protocol):
         """Send an event. Return False if the transport is full."""
 
     def settle(self, answered: int) -> bool:
-        """Read the notification bytes for the requests we just handled, and send any that we still owe.
+        """Consume the notification bytes for the requests that we just handled.
+
+        This also retries any outgoing notification bytes that are still waiting to be sent.
 
         Args:
             answered: The number of requests that were just handled.
@@ -58,7 +60,7 @@ class ServerTransport(Protocol):
         """
 
     def doorbells_due(self) -> int:
-        """Return the number of notification bytes that could not be sent yet."""
+        """Return the number of notification bytes that are still waiting to be sent."""
 
     def set_flow_control(self, level: int) -> None:
         """Publish the flow control level, which tells the client whether its requests are being read."""

@@ -1,9 +1,9 @@
-"""A node's default cmap map, which holds both derived keys and keys written by clients.
+"""The main key-value store behind a node's cmap service. It holds derived keys and keys set by clients.
 
-Derived keys come from the configuration, the membership and votequorum. We compute them lazily, when a
-client reads or tracks a key, and only write the ones that changed to the map. So if a client overwrites a
-derived key, the client's value stays until the derived value changes. corosync behaves the same way, because
-its modules only write a key when it changes. A reload restores the keys from corosync.conf.
+Derived keys come from the configuration, the membership and votequorum. We compute them lazily, when a client
+reads or tracks a key. We only update a key in the store if its derived value has changed. So if a client
+overwrites a derived key, the client's value stays until the derived value changes. corosync behaves the same
+way, because its modules only write a key when it changes. A reload restores the keys from corosync.conf.
 
 Sources: exec/icmap.c, exec/cfg.c, and `set_icmap_ro_keys_flag` in exec/main.c of corosync 3.1.7.
 """
@@ -58,7 +58,10 @@ READ_ONLY: Final = frozenset(
 )
 
 _RELOADED_PREFIXES: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.")
-"""A reload sets the keys with these prefixes from the file. If the file lacks such a key, it is deleted."""
+"""Keys with these prefixes are reread from corosync.conf on a reload.
+
+Any of these keys that don't appear in the file are deleted.
+"""
 
 _NOT_RELOADED: Final = READ_ONLY | {"quorum.provider"}
 """A reload does not change these keys, even if the file has new values for them (`remove_ro_entries`)."""

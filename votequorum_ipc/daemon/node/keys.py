@@ -31,7 +31,7 @@ class Key(NamedTuple):
 
     @classmethod
     def of(cls, type_: ValueType, value: Value) -> Key:
-        """Encode a Python value."""
+        """Create a `Key` by encoding a Python value as `type_`."""
         return cls(type_, encode_value(type_, value))
 
 

@@ -57,7 +57,10 @@ class LinkEnd:
     """The number of snapshots that have been replayed."""
 
     def replay(self, now: float, connected: bool, quality: LinkQuality) -> None:
-        """Replay one snapshot: count the heartbeats up to `now`, and then switch to the new state."""
+        """Apply the link state that was recorded at time `now`.
+
+        Before we switch to the new state, we count the heartbeats that were exchanged in the old state.
+        """
         self.pings, self.pongs = self._heartbeats(now)
         if connected and not self.connected:
             self.up_count += 1
@@ -143,7 +146,10 @@ class Links:
         self._history = [self._history[-1]._replace(since=now)]
 
     def by_prefix(self) -> dict[str, tuple[int, int]]:
-        """Return all configured links, keyed by the common prefix of their statistics."""
+        """Return all configured links.
+
+        Each key is the link's prefix in the stats map, such as "stats.knet.node2.link0".
+        """
         if not self._by_prefix:
             for peer in self._history[-1].config.nodeids:
                 for number in self.numbers(peer):
@@ -151,7 +157,7 @@ class Links:
         return self._by_prefix
 
     def numbers(self, peer: int) -> list[int]:
-        """Return the link numbers that lead to `peer`. As in knet, a node has one loopback link to itself."""
+        """Return the numbers of the links to `peer`. As in knet, a node has one loopback link to itself."""
         return self._numbers(self._history[-1].config, peer)
 
     def _numbers(self, config: cluster.ClusterConfig, peer: int) -> list[int]:

@@ -1,4 +1,4 @@
-"""The state of a simulated node that would live in its corosync process, and is lost on restart."""
+"""A simulated node's in-memory state. As in a real corosync process, this state is lost on restart."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ class Shutdown:
             self._notify(client, CsErrorCode.OK)
 
     def request(self, client: ServerConnection, flags: int, timeout: int) -> None:
-        """Handle a shutdown request, and respond once it is decided. `timeout` is in milliseconds."""
+        """Handle a shutdown request, and respond once the outcome is known. `timeout` is in milliseconds."""
         if flags == ShutdownFlags.IMMEDIATE:
             _respond(client, CsErrorCode.OK)
             self._stop_node()
@@ -78,7 +78,7 @@ class Shutdown:
             self._notify(voter, CsErrorCode.OK)
 
     def reply(self, client: ServerConnection, agrees: bool) -> CsErrorCode:
-        """Count a vote. Returns ACCESS if no shutdown is pending."""
+        """Record whether a client agrees to the pending shutdown. Return ACCESS if no shutdown is pending."""
         if self._requester is None:
             return CsErrorCode.ACCESS
         if client in self._trackers:
@@ -90,7 +90,10 @@ class Shutdown:
         return CsErrorCode.OK
 
     def untrack(self, client: ServerConnection) -> None:
-        """Remove a client and count its vote as a yes. If it's the requester, cancel the shutdown."""
+        """Stop asking a client about shutdowns, and assume that it agrees to the pending one.
+
+        If the client requested the pending shutdown itself, the shutdown is cancelled.
+        """
         if client is self._requester:
             self._finish(CsErrorCode.BUSY)
         if client not in self._trackers:
@@ -103,7 +106,7 @@ class Shutdown:
         self.decide_if_complete()
 
     def decide_if_complete(self) -> None:
-        """Decide the pending shutdown if all votes are in."""
+        """Approve or reject the pending shutdown if all the clients have replied."""
         if self._requester is not None and self._yes_votes + self._no_votes >= self._expected_votes:
             self._decide()
 

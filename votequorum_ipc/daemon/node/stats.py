@@ -1,8 +1,10 @@
-"""A node's statistics map, the second of cmap's two maps.
+"""A node's "stats" map, which the cmap service offers alongside its default map.
 
-A statistic's name consists of a group and a field, such as `stats.srp` and `mcast_tx`; `stat_types` lists the
-fields. Values are computed on demand from the overrides set by a test, the link and client counters, and the
-rings that the node has joined. All other statistics are 0.
+A statistic's name consists of a group and a field. For example, `stats.srp.mcast_tx` is the field `mcast_tx`
+in the group `stats.srp`. The `stat_types` module lists the fields in each group.
+
+We compute values on demand from the link counters, the client counters and the rings that the node has
+joined. A test can also override a value. Any statistic that we don't simulate is 0.
 
 Sources: exec/stats.c and exec/ipc_glue.c of corosync 3.1.7.
 """
@@ -173,7 +175,10 @@ class NodeStatistics:
         return self._groups().get(name)
 
     def _groups(self) -> dict[str, _Group]:
-        """Return all groups except the per-link ones. We skip those because a large cluster has so many."""
+        """Return all groups except the per-link groups.
+
+        A large cluster has too many links for us to build their groups on every lookup.
+        """
         groups = {
             "stats.pg": _Group(stat_types.PG),
             "stats.srp": _Group(stat_types.SRP, self._totem_values),

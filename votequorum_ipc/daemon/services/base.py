@@ -30,17 +30,18 @@ class NodeService(Service):
     """Whether requests are left unread during a membership change (exec/ipc_glue.c)."""
 
     serves_new_clients_during_sync: ClassVar[bool] = True
-    """If True, a client that connects during a membership change is served without waiting for it to finish.
+    """If True, a client that connects during a membership change is served immediately.
 
-    This matches corosync, which only throttles the connections that exist when the change starts. It only
-    applies if `detection_delay` is enabled.
+    This matches corosync, which only throttles the connections that exist when the change starts. This flag
+    only applies if `detection_delay` is enabled.
     """
 
     def __init__(self, local: LocalNode) -> None:
         self.local = local
         self.engine = local.engine
         self.nodeid = local.nodeid
-        # Maps each client that connected during a membership change to the ring that was forming.
+        # The clients that connected during a membership change. For each client, we store the id of the ring
+        # that was forming at the time.
         self._exempt_clients: dict[ServerConnection, RingId] = {}
 
     def connected(self, client: ServerConnection) -> None:
@@ -132,7 +133,10 @@ def reply(layout: Layout, respond: Callable[[Any, ServerConnection, Any], Reply]
 
 
 def forward(layout: Layout, convert: Callable[[Any], cluster.Request]) -> tuple[Layout, Handler]:
-    """Build a route of a `ModelService`. `convert` turns the decoded message into a request for the model."""
+    """Build a route for a `ModelService`.
+
+    `convert` turns the decoded message into a request for the model.
+    """
 
     def handler(service: ModelService, client: ServerConnection, message: Any) -> None:
         service.submit(client, layout, convert(message))
@@ -144,7 +148,8 @@ def forward(layout: Layout, convert: Callable[[Any], cluster.Request]) -> tuple[
 def response_to(service: str, request: Layout) -> Layout:
     """Return the layout of the response to a request.
 
-    This is the response layout with the same name. If there is none, it is votequorum's generic status.
+    We look for a response with the same name as the request, and fall back to votequorum's generic status
+    response.
     """
     for layout in SERVICES[service]:
         if layout.kind is Kind.RESPONSE and layout.name == request.name:

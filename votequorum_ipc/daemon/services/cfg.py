@@ -3,7 +3,7 @@
 We respond to a kill or shutdown request before we stop the node. Real corosync also responds first,
 because the command has to travel around the ring before it takes effect.
 
-Source: exec/cfg.c and exec/totemknet.c of corosync 3.1.7.
+Sources: exec/cfg.c and exec/totemknet.c in corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -123,7 +123,7 @@ class CfgService(NodeService):
             elif links.connected(nodeid, number):
                 characters.append("3")  # enabled and connected
             else:
-                characters.append("1")  # enabled only
+                characters.append("1")  # enabled, but not connected
         return "".join(characters)
 
     def _reload_config(self, client: ServerConnection, request: Any) -> Reply:
@@ -150,7 +150,8 @@ class CfgService(NodeService):
 
     def _replytoshutdown(self, client: ServerConnection, request: Any) -> None:
         error = self._shutdown.reply(client, bool(request.response))
-        # corosync responds to the requester first, but clients cannot observe the order across connections.
+        # We respond to this client before the client that requested the shutdown. corosync does it the other
+        # way around, but the responses go to different connections, so clients can't tell.
         client.respond(wire.REPLYTOSHUTDOWN_RESPONSE.encode(error=error))
         self._shutdown.decide_if_complete()
 

@@ -1,9 +1,9 @@
-"""The cmap service: reading, iterating, writing and tracking the keys of a node's two maps.
+"""The cmap service, which lets clients read, write, list and track the keys in a node's two maps.
 
 Each client selects one of the maps, `Icmap` or `NodeStatistics`. They have the same interface, and each
 defines its own keys and their permissions. As in corosync, votequorum reacts to writes under `quorum.`.
 
-Sources: exec/cmap.c, and `votequorum_refresh_config` in exec/votequorum.c of corosync 3.1.7.
+Sources: exec/cmap.c and exec/votequorum.c (`votequorum_refresh_config`) in corosync 3.1.7.
 """
 
 from __future__ import annotations
@@ -129,7 +129,10 @@ class CmapService(NodeService):
         return {tracker.key: key}
 
     def _trackers(self, tracked_map: _Map) -> list[tuple[ServerConnection, _Tracker]]:
-        """Return a map's trackers in the order that we notify them. In a tie, the newest comes first."""
+        """Return a map's trackers in the order that we notify them.
+
+        If a client has several trackers for the same key or prefix, the newest tracker comes first.
+        """
         trackers = []
         for client, state in self._clients.items():
             if state.map is tracked_map:
@@ -195,7 +198,7 @@ class CmapService(NodeService):
             return CsErrorCode.NOT_EXIST
         if 0 < buffer_size < len(key.raw):
             return CsErrorCode.INVALID_PARAM
-        # The value field has the size of the client's buffer. That size is 0 if the client only wants the
+        # The value field is the same size as the client's buffer. That size is 0 if the client only wants the
         # length of the value.
         value = key.raw.ljust(buffer_size, b"\0")[:buffer_size]
         return {"value_len": len(key.raw), "type": key.type, "value": value}

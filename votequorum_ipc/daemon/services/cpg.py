@@ -117,7 +117,7 @@ class CpgService(ModelService):
 
 
 def _iteration_items(processes: Iterable[Process], request: Any) -> list[Process]:
-    """Return the items of an iteration in corosync's order."""
+    """Return the processes that a client has asked to iterate over, in the order that corosync uses."""
     # corosync prepends each new group, and inserts each later member right after the group's first member.
     groups: dict[str, list[Process]] = {}
     for process in processes:
