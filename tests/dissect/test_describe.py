@@ -1,4 +1,4 @@
-"""Messages in words."""
+"""Tests for the human-readable descriptions of messages."""
 
 import pytest
 

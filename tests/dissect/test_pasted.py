@@ -1,4 +1,4 @@
-"""Bytes are found in what people paste, and mistakes in it are named."""
+"""Tests for extracting bytes from pasted text, and for the errors reported when the text is malformed."""
 
 import contextlib
 import re
@@ -57,7 +57,7 @@ HEXDUMP_OF_SETVOTES = """\
 
 
 def xxd(data):
-    """As `xxd` prints it."""
+    """Format `data` the way `xxd` does."""
     rows = (data[start : start + 16] for start in range(0, len(data), 16))
     return "".join(
         f"{number * 16:08x}: {row.hex(' ', 2):39}  {''.join(chr(c) if 32 <= c < 127 else '.' for c in row)}\n"
@@ -66,12 +66,12 @@ def xxd(data):
 
 
 def escaped(data):
-    """As `strace -xx` prints it."""
+    """Format `data` the way `strace -xx` does."""
     return "".join(f"\\x{byte:02x}" for byte in data)
 
 
 def collapsed(text):
-    """As a web page shows it."""
+    """Collapse runs of spaces, as a web browser would."""
     return re.sub(" +", " ", text)
 
 
@@ -222,7 +222,10 @@ CALL = f'sendto(5, "{escaped(SETVOTES)}", 24, MSG_NOSIGNAL, NULL, 0) = 24'
         (SETVOTES.hex(":").replace("03", "O3"), "line 1: invalid hex 'O3'"),
         ("$8 = {0x8, 0x0, 0x0...}", "line 1: gdb truncated the output"),
         (r"""$5 = "\b\000Example", '\000' <repeats 249 times>...""", "line 1: gdb truncated the output"),
-        ("$1 = {0x0 <repeats 9999999 times>,\n" * 2, "line 2: the repeated bytes exceed the limit of 16 MiB"),
+        (
+            "$1 = {0x0 <repeats 9999999 times>,\n" * 2,
+            "line 2: expanding the repeat counts would exceed the 16 MiB limit",
+        ),
         (HEXDUMP_OF_SETVOTES.replace("02 00 00 00  ", "02 00 00  "), "line 3: the final offset '00000018'"),
         ("0000000 0200 00 00 00\n", "line 1: the words in '0200 00 00 00' have different lengths"),
         (xxd(SETVOTES).replace("00000010:", "00000010"), "line 2: the row at '00000010' has an"),

@@ -49,8 +49,11 @@ _MUTATING_REQUESTS: Final = frozenset(
 )
 
 _MAX_SHOWN_BYTES: Final = 40
-"""If data is longer than this, we show only its size and first ASCII string. That is enough to identify
-Pacemaker's messages."""
+"""The maximum number of bytes that we show in full.
+
+For longer data, we show the size and the first run of printable ASCII characters. That is enough to identify
+Pacemaker's messages.
+"""
 
 _ASCII_STRING: Final = re.compile(rb"[ -~]{12,60}")
 
@@ -133,7 +136,7 @@ def _format_enum(enum_class: type[enum.IntEnum | enum.IntFlag], number: int) -> 
 
 
 def _format_list(label: str, items: Sequence[int | tuple[int, ...]]) -> str:
-    """Format a list of node ids, of nodes with their states, or of cpg members. Empty lists are omitted."""
+    """Format a list of node ids, (node id, state) pairs or cpg members. Return "" if the list is empty."""
     if not items:
         return ""
     return f"{label} {' '.join(map(_format_list_item, items))}"
@@ -216,7 +219,7 @@ _FIELD_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
     "joined_list": partial(_format_list, "joined"),
     "left_list": partial(_format_list, "left"),
 }
-"""Formatters by field name. The field name is not added to their result."""
+"""Custom formatters, keyed by field name. These fields are shown without their name in front."""
 
 _MESSAGE_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
     "getinfo response": _format_getinfo_response,

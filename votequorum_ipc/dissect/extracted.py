@@ -1,4 +1,4 @@
-"""The result type, limits and helpers shared by the parsers of pasted text."""
+"""The result type, limits and helpers shared by the hex dump and string literal parsers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from ..errors import MessageError
 
 MAX_BYTES: Final = 16 << 20
-"""Maximum size of the input. The same limit applies to the data we get by expanding repeat counts."""
+"""The maximum size of the input. This limit also applies when we expand repeat counts."""
 
 GDB_TRUNCATED: Final = "gdb truncated the output; run 'set print elements 0' and print the value again"
 
@@ -27,7 +27,7 @@ class Pasted(NamedTuple):
 
 
 class RepeatBudget:
-    """Expands repeat counts, and limits the total size so that a short text cannot exhaust memory."""
+    """Expands repeat counts, and limits the total size so that a small input can't exhaust memory."""
 
     def __init__(self) -> None:
         self.remaining = MAX_BYTES
@@ -36,7 +36,9 @@ class RepeatBudget:
         """Return `data * count`, or raise `MessageError` if that exceeds the budget."""
         self.remaining -= len(data) * count
         if self.remaining < 0:
-            raise line_error(line, f"the repeated bytes exceed the limit of {MAX_BYTES >> 20} MiB")
+            raise line_error(
+                line, f"expanding the repeat counts would exceed the {MAX_BYTES >> 20} MiB limit"
+            )
         return data * count
 
 

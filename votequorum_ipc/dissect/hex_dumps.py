@@ -29,7 +29,7 @@ _CANONICAL_ROW: Final = re.compile(
 _OD_ROW: Final = re.compile(r"([0-9a-f]{6,7})\s(\S{1,5}(?:\s\S{1,5}){0,1000})(?!\S)", re.IGNORECASE)
 # Any of the above with a text column, after a web page has collapsed its whitespace.
 _COLLAPSED_ROW: Final = re.compile(r"(?:0x)?([0-9a-f]{4,16}):?\s(\S+(?:\s\S+)+)", re.IGNORECASE)
-# The last line of hexdump and od, which holds the total size.
+# hexdump and od end their output with a line that contains only the total size.
 _FINAL_OFFSET: Final = re.compile(r"([0-9a-f]{6,8})(?:\s|$)", re.IGNORECASE)
 # Layout.dump: "0018  … 247 unused bytes".
 _OMITTED_BYTES: Final = re.compile(r"([0-9a-f]{4,})\s+… (\d{1,8}) ")
@@ -161,7 +161,7 @@ class _DumpParser:
         return _Row(offset, data)
 
     def _parse_plain_hex(self, line: str) -> bytes:
-        """Parse hex without an offset, up to the first column that holds other text."""
+        """Parse a line of hex that has no offset column. Stop at the first column that isn't hex."""
         if line.startswith("0x") and "<repeats" in line:
             return self._parse_words(line, must_be_hex=True)
         data = bytearray()
@@ -259,7 +259,11 @@ def _from_hex(text: str) -> bytes | None:
 
 
 def _is_mostly_digits(text: str) -> bool:
-    """Return whether the first word contains a digit, and digits outnumber non-hex characters four to one."""
+    """Return whether `text` looks like hex with a typo rather than like ordinary text.
+
+    The first word must contain a digit, and there must be more than four times as many digits as non-hex
+    characters.
+    """
     if not re.match(r"[^\s\d]*\d", text):
         return False
     digit_count = len(text) - len(text.translate(_DELETE_DIGITS))

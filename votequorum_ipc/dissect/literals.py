@@ -45,7 +45,7 @@ _GDB_REPEATS: Final = re.compile(r" <repeats (\d{1,10}) times>")
 
 
 def parse_literals(text: str) -> Iterator[Pasted]:
-    """Yield the bytes of each line that contains string literals."""
+    """For each line that contains string literals, yield the bytes that those literals encode."""
     budget = RepeatBudget()
     number = 1
     for joined_line in iter_lines(_WRAPPED_LINE_END.sub(rf"\1{_JOINED}", text)):

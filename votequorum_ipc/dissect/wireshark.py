@@ -1,7 +1,8 @@
-"""Generates the Wireshark dissector that `votequorum-ipc trace --dissector` prints.
+"""The Wireshark dissector that `votequorum-ipc trace --dissector` prints.
 
 The logic is in `wireshark.lua`. This module prepends tables that are derived from the message definitions.
-Like recordings, the dissector uses the byte order of the machine that generates it.
+Recordings use the native byte order, so the dissector assumes the byte order of the machine on which it was
+generated.
 """
 
 from __future__ import annotations
