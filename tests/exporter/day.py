@@ -1,7 +1,7 @@
-"""A simulated cluster's day, as the exporters of its three nodes would have reported it to Prometheus.
+"""Simulates a day in the life of a three-node cluster, and generates the metrics for that day.
 
-Strategy: virtual time passes in steps of two minutes. At each step the exporter's own collector takes every
-node's metrics, with the time of that step. promtool turns them into blocks of a real Prometheus.
+We advance virtual time in steps of two minutes. At each step, we run the exporter's collector for every node
+and timestamp the samples. promtool then converts the samples to Prometheus storage blocks.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ _CONFIG: Final = ClusterConfig(
     nodes=tuple(
         NodeConfig(node, 1, name, (f"192.0.2.{node}", f"198.51.100.{node}")) for node, name in NAMES.items()
     ),
-    # A device that is not polled for two minutes counts as alive here, like one that polls every second.
+    # We only poll once per step, so use huge timeouts to keep the device alive.
     device=DeviceConfig(votes=2, timeout=10**9, sync_timeout=10**9),
 )
 
 Lines = dict[str, list[str]]
-"""A family's name and its lines."""
+"""Maps the name of each metric family to its output lines."""
 
 
 class Day:
@@ -65,7 +65,7 @@ class Day:
         }
 
     async def pass_until(self, hour: float) -> None:
-        """Let time pass, with its events."""
+        """Advance the clock to `hour`, applying each scheduled event along the way."""
         for due in sorted(due for due in self.events if due <= hour):
             self._advance(due)
             self.events.pop(due)()
@@ -76,7 +76,7 @@ class Day:
         self._cluster.advance(max(hour * 3600 - self._cluster.model.now, 0))
 
     async def _vote(self) -> None:
-        """The device votes on the nodes that are up, but not for a node that is alone."""
+        """Poll the device on each running node. The device withholds its vote from an isolated node."""
         for nodeid in [*self._cluster.model.nodes]:
             with contextlib.suppress(CsError):
                 async with await self._cluster.connect(nodeid) as device:
@@ -88,7 +88,7 @@ class Day:
 
 
 async def told() -> str:
-    """The day as OpenMetrics with times: three exporters, with the labels that Prometheus would add."""
+    """Return the day's samples in OpenMetrics format, with the labels that Prometheus would add."""
     families: Lines = collections.defaultdict(list)
     async with simulated_cluster(config=_CONFIG) as cluster, _observers(cluster) as observers:
         day = Day(cluster)
@@ -117,7 +117,7 @@ async def _observers(
 
 
 _LATEST: Final[list[Overview]] = []
-"""What the collectors report: the overview that was just read."""
+"""The most recently read overview, which the collectors export."""
 
 
 def _lines(

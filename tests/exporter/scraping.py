@@ -1,4 +1,4 @@
-"""A running `votequorum-ipc exporter`, and the result of a scrape."""
+"""Helpers for running `votequorum-ipc exporter` and scraping its metrics."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Scrape = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
 
 def parsed(text: str) -> Scrape:
-    """Each sample: its name and labels, and its value. Fails if a series comes twice."""
+    """Parse a scrape into a mapping from (name, labels) to value. Fail if a series appears twice."""
     found: Scrape = {}
     for family in text_string_to_metric_families(text):
         for sample in family.samples:
@@ -30,26 +30,26 @@ def parsed(text: str) -> Scrape:
 
 
 def value(scrape: Scrape, name: str, **labels: str) -> float | None:
-    """One sample's value; None if it does not exist."""
+    """Return the value of a sample, or None if there is no such sample."""
     full = name if name.startswith("ha_cluster_") else PREFIX + name
     return scrape.get((full, frozenset(labels.items())))
 
 
 def text_of(url: str) -> str:
-    """The content at a URL."""
+    """Fetch a URL and return the response body."""
     with urllib.request.urlopen(url, timeout=DEADLINE) as answer:
         body: bytes = answer.read()
     return body.decode()
 
 
 def scraped(url: str) -> Scrape:
-    """A scrape."""
+    """Fetch and parse the metrics at a URL."""
     return parsed(text_of(url))
 
 
 @contextlib.contextmanager
 def exporter(*arguments: str, host: Host | None = None) -> Iterator[str]:
-    """The exporter on a free port, for as long as the block; yields its URL."""
+    """Run the exporter on a free port for the duration of a `with` block, and yield its URL."""
     words = ("exporter", "--listen", "127.0.0.1:0", *arguments)
     with start(*words, stdout=subprocess.PIPE, host=host) as process:
         assert process.stdout

@@ -1,4 +1,4 @@
-"""The exporter's output by HTTP, in a file and once: what is known, and what is not."""
+"""Tests for the exporter's HTTP, textfile and `--once` modes, including how it handles unknown values."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ async def test_not_quorate_and_unknown_differ() -> None:
 
 
 def _scraped_after(changes: list[Callable[[], None]], address: str) -> list[Scrape]:
-    """One exporter's scrape after each of the changes."""
+    """Apply each change in turn, scrape the same exporter after each one, and return the scrapes."""
     scrapes = []
     with exporter("--address", address) as url:
         for change in changes:
@@ -134,7 +134,7 @@ async def test_through_hours_of_changes_it_never_reports_quorate_if_the_model_is
                 cluster.advance(choose.uniform(1, 2400))
                 cluster.settle()
             runs = cluster.model.nodes.get(1)
-            # Synchronising nodes do not answer, and virtual time stands still during a query.
+            # A node doesn't respond while it is synchronizing, and virtual time stands still during a query.
             answers = runs is None or not cluster.model.is_synchronising(1)
             said = value(_metrics_of(await (patient if answers else hasty).read()), "quorate")
             truth = None if runs is None else float(runs.votequorum.quorate)
@@ -144,7 +144,7 @@ async def test_through_hours_of_changes_it_never_reports_quorate_if_the_model_is
 
 
 _SHORT = 0.1
-"""Seconds to wait for an answer that is not expected."""
+"""The timeout to use when we don't expect a response, in seconds."""
 
 
 def _change_something(cluster: SimulatedCluster, choose: random.Random) -> None:
@@ -163,7 +163,7 @@ def _change_something(cluster: SimulatedCluster, choose: random.Random) -> None:
 
 
 async def _vote(cluster: SimulatedCluster, vote: bool) -> None:
-    """A device on node 1 votes once, if the node accepts it."""
+    """Register a device on node 1 and cast one vote, if the node accepts the device."""
     if 1 in cluster.model.nodes and cluster.model.is_synchronising(1):
         return  # Advancing time would end the sync, which the test wants to observe.
 
@@ -200,7 +200,7 @@ def test_a_frozen_daemon_costs_a_scrape_its_deadline_and_links_are_reported(
             return scraped(url)
 
     def once(what: str, *samples: tuple[str, dict[str, str], float]) -> Scrape:
-        """The first scrape with all of these samples: on a busy machine a scrape may be late."""
+        """Scrape until all of these samples are present. On a busy machine, this can take a few tries."""
 
         def found() -> Scrape | None:
             scrape = ask(url)
@@ -411,8 +411,8 @@ def test_https_requires_a_client_certificate_of_the_authority(
             text_of(url.replace("https:", "http:"))
     told = [line.partition(": TLS handshake failed: ") for line in capfd.readouterr().err.splitlines()]
     assert [peer for peer, found, _ in told if found] == ["votequorum-ipc: 127.0.0.1"] * 2
-    assert [line[:45] for line, found, _ in told if not found] == [
-        "votequorum-ipc: quorum is unknown: nothing li"
+    assert [line[:55] for line, found, _ in told if not found] == [
+        "votequorum-ipc: the quorum state is unknown: nothing li"
     ]
     assert value(scrape, "ha_cluster_scrape_success", collector="corosync") == 0
 

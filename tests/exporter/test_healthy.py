@@ -1,7 +1,7 @@
-"""No alert fires within an hour on a healthy cluster, of each kind that the documents describe.
+"""Tests that no alert fires on a healthy cluster, for each kind of cluster in the documentation.
 
-Strategy: each node of a real cluster is scraped once, and promtool evaluates the rules on these metrics as if
-they stayed the same for an hour.
+We scrape each node of a real cluster once. promtool then evaluates the alert rules as if those metrics had
+stayed the same for an hour.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ async def test_no_alert_fires_on_a_healthy_cluster(
 
 
 async def _settled(cluster: Cluster, *, voting: bool) -> dict[int, Overview]:
-    """What each node says once it knows every link, and its device has voted."""
+    """Return each node's overview, once all of its links are known and its device has voted."""
     found = {}
     for node in cluster:
         with node.namespace():

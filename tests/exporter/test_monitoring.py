@@ -1,4 +1,4 @@
-"""The alert rules and the dashboard: unit tests by promtool, and a scripted day in a real Prometheus."""
+"""Tests for the alert rules and the dashboard, using promtool and a real Prometheus server."""
 
 from __future__ import annotations
 
@@ -71,12 +71,12 @@ class Prometheus:
         self._url = f"http://127.0.0.1:{port}/api/v1/query"
 
     def query(self, expression: str) -> list[Any]:
-        """The current series of an expression. Raises `OSError` for an invalid one."""
+        """Evaluate an expression and return its series. Raise `OSError` if the expression is invalid."""
         quoted = urllib.parse.urlencode({"query": expression})
         try:
             answer = urllib.request.urlopen(f"{self._url}?{quoted}", timeout=10)
         except urllib.error.HTTPError as error:
-            error.close()  # It holds the response's file.
+            error.close()  # The exception keeps the response open.
             raise
         with answer:
             result: list[Any] = json.load(answer)["data"]["result"]
@@ -101,9 +101,9 @@ class Prometheus:
 def prometheus(
     directory: Path, *targets: str, prefix: Sequence[str] = (), seconds: int = 1
 ) -> Iterator[Prometheus]:
-    """A Prometheus that scrapes exporters and evaluates the rules every some seconds; it ends with the block.
+    """Run a Prometheus server that scrapes `targets` for the duration of a `with` block.
 
-    `prefix` goes before its command.
+    `seconds` is the scrape and rule evaluation interval. `prefix` is prepended to the server's command line.
     """
     with socket.create_server(("127.0.0.1", 0)) as free:
         port: int = free.getsockname()[1]
@@ -129,8 +129,9 @@ def prometheus(
 
 
 def _day(cluster: SimulatedCluster, directory: Path) -> dict[str, bool]:
-    """Quorum is lost, corosync ends, and everything recovers; returns which dashboard expressions have
-    series.
+    """Take the cluster through a loss of quorum, a corosync outage and a recovery.
+
+    Return whether each dashboard expression produced any series.
     """
     quorate = "ha_cluster_corosync_quorate"
     known = "ha_cluster_scrape_success"

@@ -56,7 +56,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "the quorum device does not vote on {{ $labels.instance }}"
+          summary: "the quorum device is not casting a vote for {{ $labels.instance }}"
           description: "Its daemon is stopped or hung, or it votes for no node."
       - alert: CorosyncLinkDown
         expr: ha_cluster_corosync_link_connected == 0 and on (job, instance, node_id) ha_cluster_corosync_node_member == 1

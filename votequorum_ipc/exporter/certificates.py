@@ -17,9 +17,9 @@ class Certificates:
     never prompts, because a prompt would block the server.
 
     Args:
-        certificate: Path of the certificate chain.
-        key: Path of the private key.
-        client_ca: Path of the CA certificates. If given, clients must present a certificate.
+        certificate: Path to the certificate chain.
+        key: Path to the private key.
+        client_ca: Path to the CA certificates. If given, clients must present a certificate.
         warn: Called with a message if the files have changed but cannot be loaded.
 
     Raises:
@@ -57,7 +57,8 @@ class Certificates:
     def _file_versions(self) -> list[tuple[int, ...]] | None:
         """Return a value that changes whenever a file is modified or replaced.
 
-        If a file is a pipe or a device, we can read it only once, so we return None to prevent a reload.
+        Pipes and devices can only be read once. If any of the files is a pipe or a device, the result is
+        always None, which prevents a reload.
         """
         versions: list[tuple[int, ...]] = []
         for path in (self._certificate, self._key, self._client_ca):

@@ -31,11 +31,14 @@ class CorosyncCollector(Collector):
         self._ring_id = ring_id
 
     def describe(self) -> Iterable[Family]:
-        """Return an empty list. Without this method, a registry might call `collect` when we register."""
+        """Return an empty list.
+
+        Without this method, the registry might call `collect` as soon as this collector is registered.
+        """
         return []
 
     def collect(self) -> Iterable[Family]:
-        """Return the families that have at least one sample."""
+        """Return the metric families that have at least one sample."""
         overview = self._latest()
         self._errors.update(overview.unanswered)
 

@@ -1,7 +1,8 @@
-"""Defines the metrics, and extracts their samples from an `Overview`.
+"""Defines the metrics and extracts their samples from an `Overview`.
 
-If a value is unknown, we export no sample for it. For example, `quorate` is 0 if the node has no quorum. If
-quorum is unknown, `quorate` is absent and `ha_cluster_scrape_success` is 0.
+If a value is unknown, we export no sample for it. For example, if the quorum state is unknown, we omit
+`quorate` and set `ha_cluster_scrape_success` to 0. So when `quorate` is 0, the node is definitely not
+quorate.
 
 We only put stable IDs and names in labels. If something can change with the membership or on a reload, we
 export it as a value instead. Five of the metric names come from ha_cluster_exporter's corosync collector.
@@ -54,23 +55,27 @@ _LINK: Final = ("node_id", "node", "link")
 _RING: Final = ("ring_id", "node_id", "number", "address")
 
 METRICS: Final = (
-    Metric("scrape_success", "Whether quorum is known. If 0, `quorate` is absent", _COLLECTOR),
+    Metric("scrape_success", "Whether the quorum state is known. If 0, `quorate` is omitted", _COLLECTOR),
     Metric("scrape_duration_seconds", "Time taken to query corosync", _COLLECTOR),
     Metric(
         "corosync_asked_timestamp_seconds",
-        "Time of the last query; reveals a stale file left by a killed exporter",
+        "Time of the last query. Use this to detect a stale textfile if the exporter is killed",
     ),
     Metric("corosync_service_up", "Whether a corosync service responded", _SERVICE),
     Metric("corosync_scrape_errors_total", "Failed queries per service", _SERVICE),
     Metric("corosync_quorate", "Whether this node's partition has quorum"),
     Metric(
         "corosync_last_decision",
-        "Result of votequorum's last quorum decision; also present while a new one is pending",
+        "Result of votequorum's last quorum decision. Exported even while a new decision is pending",
     ),
-    Metric("corosync_undecided_seconds", "Approximate time a quorum decision has been pending, or 0"),
+    Metric(
+        "corosync_undecided_seconds",
+        "Roughly how long the current quorum decision has been pending (0 if none is pending)",
+    ),
     Metric(
         "corosync_undecided_memberships",
-        "Memberships since the last decision; above 1 if some nodes cannot reach each other",
+        "Number of membership changes since the last quorum decision. A value greater than 1 means that "
+        "some nodes cannot reach each other",
     ),
     Metric(
         "corosync_quorum_votes",
@@ -84,12 +89,19 @@ METRICS: Final = (
     Metric("corosync_ring_sequence", "Ring sequence number; increases with each membership change"),
     Metric(
         "corosync_margin_nodes",
-        "Number of simultaneous node failures that quorum survives; absent without quorum",
+        "Number of simultaneous node failures that the cluster can tolerate without losing quorum. "
+        "Omitted if this node is not quorate",
     ),
-    Metric("corosync_device_registered", "Whether a quorum device is registered; absent if not configured"),
-    Metric("corosync_device_alive", "Whether the quorum device on this node polls in time"),
+    Metric(
+        "corosync_device_registered",
+        "Whether a quorum device is registered. Omitted if no device is configured",
+    ),
+    Metric(
+        "corosync_device_alive",
+        "Whether the quorum device on this node has polled corosync within the device timeout",
+    ),
     Metric("corosync_device_voting", "Whether the quorum device's votes count on this node"),
-    Metric("corosync_configuration_warning", "Whether a configuration problem is detected", ("warning",)),
+    Metric("corosync_configuration_warning", "Whether a configuration problem was detected", ("warning",)),
     Metric(
         "corosync_configuration_checksum",
         "Checksum of the node list and the quorum options; equal on all nodes of a consistent cluster",
@@ -97,20 +109,33 @@ METRICS: Final = (
     Metric("corosync_link_connected", "Whether a link to another node is connected", _LINK),
     Metric("corosync_link_mtu_bytes", "Link MTU as measured by knet; 0 if unknown", _LINK),
     Metric(
-        "corosync_link_latency_seconds", "Average heartbeat round-trip time; absent until measured", _LINK
+        "corosync_link_latency_seconds",
+        "Average heartbeat round-trip time. Omitted until it has been measured",
+        _LINK,
     ),
-    Metric("corosync_link_latency_max_seconds", "Maximum average latency since corosync started", _LINK),
-    Metric("corosync_link_down_total", "Times the link was down, including once at startup", _LINK),
+    Metric(
+        "corosync_link_latency_max_seconds",
+        "Highest value that the link's average latency has reached since corosync started",
+        _LINK,
+    ),
+    Metric(
+        "corosync_link_down_total",
+        "Number of times the link has been down. Starts at 1, because links are down at startup",
+        _LINK,
+    ),
     Metric("corosync_link_pings_sent_total", "Heartbeats sent", _LINK),
     Metric("corosync_link_pongs_received_total", "Heartbeat replies received", _LINK),
     Metric("corosync_link_send_errors_total", "Packets that could not be sent", _LINK),
     Metric("corosync_token_losses_total", "Token losses by totem state", ("state",)),
-    Metric("corosync_token_interval_seconds", "Mean time between two tokens"),
+    Metric("corosync_token_interval_seconds", "Mean time between token arrivals"),
     Metric("corosync_retransmits_total", "Messages retransmitted"),
     Metric("corosync_messages_dropped_total", "Messages dropped on receipt"),
     Metric("corosync_consensus_timeouts_total", "Consensus timeouts while forming a membership"),
     Metric("corosync_gather_attempts", "Attempts to form a membership since the last success"),
-    Metric("corosync_scheduling_miss_timestamp_seconds", "Time of the last scheduling miss; absent if none"),
+    Metric(
+        "corosync_scheduling_miss_timestamp_seconds",
+        "Time of the last scheduling miss. Omitted if there has been none",
+    ),
     Metric("corosync_scheduling_miss_delay_seconds", "Duration of the last scheduling miss"),
 )
 """All metrics, in the order in which they are documented."""
@@ -190,7 +215,10 @@ def _status_samples(status: ClusterStatus) -> Iterator[Sample]:
 
 
 def _ring_samples(status: ClusterStatus, links: Iterable[Link]) -> Iterator[Sample]:
-    """Yield whether each ring reaches every member. Links to non-members are ignored."""
+    """Yield one sample per ring, indicating whether that ring reaches every member.
+
+    We also yield the number of rings that don't. Links to non-members are ignored.
+    """
     members = {member.node_id for member in status.members}
     healthy: dict[tuple[int, str], bool] = {}
     for link in links:

@@ -26,7 +26,7 @@ from .certificates import Certificates
 from .collector import CorosyncCollector
 
 IDLE_POLL_INTERVAL: Final = 120.0
-"""Query corosync at least this often, in seconds, even if there are no scrapes."""
+"""The number of seconds between background queries, which we make even if there are no scrapes."""
 
 CLIENT_TIMEOUT: Final = 5.0
 """How long a client has to send its request, in seconds. It gets the same time to read the response."""
@@ -62,7 +62,11 @@ class Poller:
         self.registry.register(CorosyncCollector(lambda: self._latest, ring_id=ring_id))
 
     async def poll(self) -> Overview:
-        """Return the result of a query that began after this call. Concurrent callers share one query."""
+        """Query corosync and return the result.
+
+        Concurrent callers can share a query, but you never get the result of a query that was already in
+        progress when you called this method.
+        """
         called_at = trio.current_time()
         async with self._lock:
             if self._polled_at < called_at:
@@ -74,7 +78,7 @@ class Poller:
 
     def _report_quorum_error(self, error: CsError | None) -> None:
         if error is not None and type(error) is not type(self._quorum_error):
-            self._warn(f"quorum is unknown: {error}")
+            self._warn(f"the quorum state is unknown: {error}")
         self._quorum_error = error
 
     async def poll_forever(self) -> NoReturn:
@@ -161,7 +165,7 @@ class ScrapeServer:
 
 
 async def _receive_request(client: trio.abc.Stream) -> bytes:
-    """Read a request up to the end of its headers. Returns `b""` if it is too long or incomplete."""
+    """Read a request up to the end of its headers. Return `b""` if the request is too long or incomplete."""
     request = b""
     while len(request) < _MAX_REQUEST_SIZE:
         chunk = await client.receive_some()
