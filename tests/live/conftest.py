@@ -1,4 +1,4 @@
-"""Fixtures for the screen's tests: a time zone, and clusters to show."""
+"""Fixtures for the `monitor --live` tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_t
 
 @pytest.fixture(autouse=True)
 def utc(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """The same local time everywhere."""
+    """Set the time zone to UTC, so that the displayed times are the same on every machine."""
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()
     yield
@@ -31,14 +31,14 @@ def named(*names: str) -> tuple[NodeConfig, ...]:
 
 @pytest.fixture
 def three() -> Iterator[SimulatedClusterProxy]:
-    """alpha, beta and gamma."""
+    """A cluster with the nodes alpha, beta and gamma."""
     with simulated_cluster_in_thread(config=ClusterConfig(named("alpha", "beta", "gamma"))) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def with_device() -> Iterator[SimulatedClusterProxy]:
-    """alpha, beta and gamma, with room for a quorum device with a vote."""
+    """Like `three`, but configured for a quorum device with one vote."""
     config = ClusterConfig(named("alpha", "beta", "gamma"), device=DeviceConfig(votes=1))
     with simulated_cluster_in_thread(config=config) as cluster:
         yield cluster

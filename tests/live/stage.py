@@ -1,8 +1,7 @@
-"""A screen under test: its text, its clock, and news given by the test.
+"""A harness that runs the live display with a fake clock, and lets a test read the screen.
 
-The text is taken from textual's own export, so it is what a terminal would show. News comes from a simulated
-cluster through the same calls as in real use. But it comes when the test asks for it, at a time that the test
-sets.
+We take the text from textual's screenshot export, so it matches what a terminal would show. Updates come from
+a simulated cluster through the same calls as in production, but the test controls when they happen.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ def in_asyncio(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., 
 
 
 class TestClock(ScreenClock):
-    """A clock that stands still until `pass_time`."""
+    """A clock that only advances when you call `pass_time`."""
 
     __test__ = False
 
@@ -51,12 +50,12 @@ class TestClock(ScreenClock):
         super().__init__(lambda: NOON + self.seconds, lambda: self.seconds)
 
     def pass_time(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the clock."""
         self.seconds += seconds
 
 
 class Stage:
-    """A screen, and the cluster that a test shows on it."""
+    """A running app, together with the observer that feeds it."""
 
     def __init__(self, app: LiveApp, pilot: Pilot[None], clock: TestClock) -> None:
         self.app = app
@@ -70,7 +69,7 @@ class Stage:
         self._observer = await self._resources.enter_async_context(Observer(address, seconds=40))
 
     async def ask(self) -> None:
-        """Query quorum and links, and show the answers."""
+        """Query quorum and links, and display the results."""
         overview = await self._observer.read()
         self.app.update_view(replace(overview.view, asked_at=self.clock.seconds))
         self.app.update_links(overview.links, overview.statistics)
@@ -82,17 +81,17 @@ class Stage:
         await self.pilot.pause()
 
     async def pass_time(self, seconds: float) -> None:
-        """Let time pass, and let the screen read the clock as it does every second."""
+        """Advance the clock and redraw, as the app's once-per-second timer would."""
         self.clock.pass_time(seconds)
         self.app.redraw()
         await self.pilot.pause()
 
     def rows(self) -> list[str]:
-        """The screen's text."""
+        """Return the text on the screen, as a list of rows."""
         return rows_of(self.app.export_screenshot())
 
     def text(self) -> str:
-        """The screen's text, in one piece."""
+        """Return the text on the screen, as a single string."""
         return "\n".join(self.rows()) + "\n"
 
     async def aclose(self) -> None:
@@ -108,7 +107,7 @@ async def staged(
     directory: Path | None = None,
     patience: float = 1000,
 ) -> AsyncIterator[Stage]:
-    """A screen of this size that has queried the node at this address once."""
+    """Run the app on a screen of the given size. If `address` is given, query that node once."""
     clock = TestClock()
     app = LiveApp(None, timeout=patience, clock=clock, directory=directory)
     async with app.run_test(size=size) as pilot:
@@ -123,7 +122,7 @@ async def staged(
 
 
 def rows_of(svg: str) -> list[str]:
-    """The text of a picture made by rich or textual, row by row."""
+    """Extract the rows of text from an SVG that was exported by rich or textual."""
     rows: dict[int, str] = {}
     for x, number, text in _TEXT.findall(svg):
         column = round(float(x) / _CELL_WIDTH)
@@ -132,7 +131,7 @@ def rows_of(svg: str) -> list[str]:
 
 
 class TestDevice:
-    """The quorum device of a node of the cluster: it votes when the test says so."""
+    """A quorum device that only votes when the test tells it to."""
 
     __test__ = False
 

@@ -1,4 +1,4 @@
-"""The screen's behaviour: with keys, with answers that get old, and with a cluster that changes."""
+"""Tests for how the live display reacts to key presses, stale responses and cluster changes."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ async def test_the_arrows_select_a_node_and_show_what_its_failure_would_do(
 ) -> None:
     three.kill(3)
     async with staged(three.address(1)) as stage:
-        assert "If alpha failed: quorum would be LOST, 1 of 3 votes, 2 needed" in stage.rows()
+        assert "If alpha fails, the cluster LOSES quorum (1 of 3 votes, 2 needed)" in stage.rows()
         await stage.press("down", "down")
-        assert "If gamma failed: nothing would change, because it is already missing" in stage.rows()
+        assert "If gamma fails, nothing changes, because that node is already missing" in stage.rows()
         await stage.press("down", "up")
-        assert "If beta failed: quorum would be LOST, 1 of 3 votes, 2 needed" in stage.rows()
+        assert "If beta fails, the cluster LOSES quorum (1 of 3 votes, 2 needed)" in stage.rows()
         assert [row for row in stage.rows() if row.startswith(">")] == [
             "> beta (2)                member    1      -               2 up, 0.2 ms"
         ]
@@ -125,7 +125,7 @@ async def test_if_nothing_can_be_written_it_says_so_and_continues(tmp_path: Path
         assert "Cannot save the timeline: [Errno 2] No such file or directory" in " ".join(stage.rows())
 
 
-# --- answers that get old ---
+# --- stale responses ---
 
 
 @in_asyncio
@@ -136,7 +136,7 @@ async def test_an_old_answer_is_not_shown_as_quorate(three: SimulatedClusterProx
         await stage.pass_time(5 + 2 * POLL_INTERVAL - 3 + 0.1)
         assert_nothing_reads_as_quorate(stage)
         assert "Why     retrying: no response for 7 s; last state: quorate" in stage.rows()
-        assert "If alpha failed: unknown" in stage.rows()
+        assert "If alpha fails, the outcome is unknown" in stage.rows()
 
 
 @in_asyncio
@@ -160,7 +160,7 @@ async def test_unknown_begins_at_the_last_answer_and_ends_with_the_next(
 @in_asyncio
 async def test_the_time_in_which_the_screen_was_suspended_is_unknown(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1), patience=5) as stage:
-        # The clock is not read meanwhile: the next event is an answer.
+        # Skip the redraw, so that the next thing the app sees is a new response.
         stage.clock.pass_time(3600)
         await stage.ask()
     assert [(period.since - NOON, period.state) for period in stage.app.timeline.periods] == [
@@ -171,10 +171,10 @@ async def test_the_time_in_which_the_screen_was_suspended_is_unknown(three: Simu
 
 
 def assert_nothing_reads_as_quorate(stage: Stage) -> None:
-    """No text above the timeline, which shows the past, says that there is quorum."""
+    """Assert that nothing on the screen suggests quorum, apart from the history at the bottom."""
     above = "\n".join(stage.rows()).split("Last ")[0].replace("last state: quorate", "")
     assert above.startswith(" UNKNOWN ")
-    for word in ("QUORATE", "quorate", "█", "member ", "survives", "stay"):
+    for word in ("QUORATE", "quorate", "█", "member ", "survives", "keeps"):
         assert word not in above, above
 
 
@@ -182,7 +182,7 @@ def assert_nothing_reads_as_quorate(stage: Stage) -> None:
 
 
 class SignallingApp(LiveApp):
-    """Tells a test when it has read its clock."""
+    """A `LiveApp` that sets the `looked` event after every redraw."""
 
     poll_interval = link_poll_interval = 0.1
 
@@ -192,19 +192,18 @@ class SignallingApp(LiveApp):
         self.looked = asyncio.Event()
 
     def redraw(self) -> None:
-        """Tell it."""
         super().redraw()
         self.looked.set()
 
     async def until(self, state: QuorumState, text: str = "") -> list[str]:
-        """The panes' lines, once they show this state and this text."""
+        """Wait until the screen shows `state` and `text`, and return its lines."""
         deadline = time.monotonic() + DEADLINE
         while True:
             self.looked.clear()
             rows = [line.plain for pane in self.query(Pane) for line in pane.draw(*self.size)]
             if rows[0].startswith(f" {state.value.upper()} ") and text in "\n".join(rows):
                 return rows
-            # The screen reads its clock every second, so this wakes up even if nothing else happens.
+            # The app redraws every second, so this wakes up even if nothing else happens.
             await self.looked.wait()
             if time.monotonic() > deadline:
                 raise DeadlineError("\n".join(rows))
@@ -212,7 +211,7 @@ class SignallingApp(LiveApp):
 
 @contextlib.asynccontextmanager
 async def following(address: str | None, *, patience: float = 20) -> AsyncIterator[SignallingApp]:
-    """A screen that follows a node by itself."""
+    """Run an app that watches a node on its own, as it would in production."""
     app = SignallingApp(address, patience=patience)
     async with app.run_test(size=(100, 40)):
         yield app

@@ -21,7 +21,7 @@ from tests.real.waiting import DEADLINE, DeadlineError
 from votequorum_ipc.cli.monitor import live
 
 LEAVES_SCREEN = b"\x1b[?1049l"
-"""The end of a full screen: it tells the terminal to restore what was there before."""
+"""The escape sequence that leaves the alternate screen and restores the terminal's previous contents."""
 
 
 @dataclass
@@ -45,13 +45,13 @@ class Terminal:
                     raise DeadlineError(f"{wanted!r} in {self.output!r}") from None
 
     def press(self, keys: bytes) -> None:
-        """Type something."""
+        """Send key presses to the program."""
         os.write(self.master, keys)
 
 
 @contextlib.contextmanager
 def terminal(*arguments: str, kind: str = "xterm-256color") -> Iterator[Terminal]:
-    """The command on a kind of terminal, named by TERM."""
+    """Run the command on a pseudo-terminal, with TERM set to `kind`."""
     master, slave = pty.openpty()
     size = {"TERM": kind, "COLUMNS": "80", "LINES": "24"}
     with start(*arguments, stdin=slave, stdout=slave, stderr=slave, more=size) as process:

@@ -1,4 +1,4 @@
-"""What would happen if a node failed, compared with a cluster in which it does fail."""
+"""Checks the predicted effect of a node failure against a simulated cluster in which that node fails."""
 
 from __future__ import annotations
 
@@ -34,15 +34,15 @@ def test_the_sentence_comes_true(config: ClusterConfig) -> None:
             cluster.kill(lost)
             survivors = [node for node in config.nodeids if node != lost]
             stays = any(status_of(cluster, node).quorate for node in survivors)
-            assert ("would stay" if stays else "would be LOST") in sentence
+            assert ("keeps quorum" if stays else "LOSES quorum") in sentence
             cluster.up(lost)
 
 
 def test_if_the_margin_is_unknown_the_sentence_says_so() -> None:
     with simulated_cluster_in_thread(2) as cluster:
         status = status_of(cluster)
-    assert outlook(replace(status, margin=None), 2, status.names) == "If node2 failed: unknown"
-    assert outlook(None, 2, {}) == "If node 2 failed: unknown"
+    assert outlook(replace(status, margin=None), 2, status.names) == "If node2 fails, the outcome is unknown"
+    assert outlook(None, 2, {}) == "If node 2 fails, the outcome is unknown"
 
 
 def test_without_quorum_there_is_nothing_to_lose() -> None:
@@ -50,4 +50,4 @@ def test_without_quorum_there_is_nothing_to_lose() -> None:
         cluster.kill(2, 3)
         status = status_of(cluster)
     sentence = outlook(status, 1, status.names)
-    assert sentence == "If node1 failed: there is no quorum to lose"
+    assert sentence == "If node1 fails, there is no quorum to lose"

@@ -1,7 +1,7 @@
-"""Whole screens, compared with files of their text.
+"""Snapshot tests that compare whole screens with the text files in `screens/`.
 
-Only the text is compared: it is the same with every version of textual, while its pictures' bytes are not.
-UPDATE_SCREENS=1 rewrites the files; review the changes before you commit them.
+We only compare the text, because the exported images differ between textual versions. Set UPDATE_SCREENS=1 to
+rewrite the files, and review the changes before you commit them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SCREENS = Path(__file__).parent / "screens"
 
 
 def assert_shows(name: str, stage: Stage) -> None:
-    """The screen equals the file of this name."""
+    """Assert that the screen matches the snapshot called `name`."""
     text = stage.text()
     assert all(len(row) <= stage.app.size.width for row in text.splitlines())
     assert len(text.splitlines()) == stage.app.size.height
@@ -123,7 +123,7 @@ def test_without_colour_the_words_and_signs_are_the_same(
 
 
 async def _pictures(cluster: SimulatedClusterProxy) -> dict[str, str]:
-    """Pictures of the screen in each state, by the word for the state."""
+    """Return a screenshot for each quorum state, keyed by the name of the state."""
     async with staged(cluster.address(1)) as stage:
         pictures = {"QUORATE": stage.app.export_screenshot()}
         cluster.kill(2, 3)
@@ -139,14 +139,14 @@ def _without_rings(svg: str) -> list[str]:
 
 
 def _fill(svg: str, word: str) -> str:
-    """The colour of the first text with this word."""
+    """Return the color of the first text element that contains `word`."""
     [style] = re.findall(rf'<text class="([^"]*)"[^>]*>[^<]*{word}', svg)[:1]
     [colour] = re.findall(rf"\.{style} {{ fill: (#[0-9a-f]{{6}})", svg)
     return str(colour)
 
 
 def _colours(svg: str) -> set[str]:
-    """The colours of the text that are not grey."""
+    """Return all text colors other than shades of gray."""
     found = set(re.findall(r"-r\d+ { fill: (#[0-9a-f]{6})", svg))
     return {colour for colour in found if not _is_grey(bytes.fromhex(colour[1:]))}
 

@@ -1,4 +1,4 @@
-"""The timeline keeps each change with its cause, in limited memory, and no state that was not known."""
+"""Tests that the timeline records each change and its cause, stays bounded, and never guesses a state."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ CASTS = InfoFlags.QDEVICE_REGISTERED | InfoFlags.QDEVICE_ALIVE | InfoFlags.QDEVI
 
 
 def view(*changes: Change, members: tuple[int, ...] = (1, 2, 3), dropped: int = 0) -> QuorumView:
-    """A view of a cluster of three in which these nodes are members."""
+    """Return a view of a three-node cluster with the given members."""
     quorate = len(members) >= 2
     flags = InfoFlags.QUORATE if quorate else InfoFlags(0)
     infos = {
@@ -62,7 +62,7 @@ def view(*changes: Change, members: tuple[int, ...] = (1, 2, 3), dropped: int = 
 
 
 def unknown(*changes: Change) -> QuorumView:
-    """A view without an answer."""
+    """Return a view in which corosync has not responded."""
     return QuorumView(QuorumState.UNKNOWN, 0.0, None, changes, 0, Library("it is gone"))
 
 
@@ -128,7 +128,7 @@ def test_the_oldest_lines_are_dropped_and_counted() -> None:
     timeline = Timeline(limit=10)
     for number in range(25):
         timeline.record_view(view(ExpectedVotesChanged(number)), NOON + number)
-    # One line more than changes: the first shows the state.
+    # There is one extra line, because the first line shows the initial state.
     assert (len(timeline.lines), timeline.dropped) == (10, 16)
     assert [line.text for line in timeline.lines] == [f"expected votes: {number}" for number in range(15, 25)]
 

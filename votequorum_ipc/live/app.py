@@ -45,7 +45,10 @@ _MIN_WIDTH: Final = 20
 
 @dataclass
 class ScreenClock:
-    """The screen's clocks. We display `time_of_day`, and use `elapsed` to measure how old a view is."""
+    """The time sources that the app uses.
+
+    `time_of_day` provides the timestamps that we display. `elapsed` is used to measure how old a view is.
+    """
 
     time_of_day: Callable[[], float] = time.time
     elapsed: Callable[[], float] = boottime
@@ -70,11 +73,11 @@ class Pane(Widget):
 
 
 class LiveApp(App[None]):
-    """The live screen.
+    """The textual app behind `monitor --live`.
 
     Args:
         observer: The source of the data. If None, nothing is queried.
-        timeout: The response timeout (`patience`) of the observer's watcher, in seconds.
+        timeout: How many seconds the observer waits for corosync to respond.
         directory: Where to save the timeline. Defaults to the current directory.
         scenes: The steps of a demo; see `demo.scenes`.
         clock: Replaces the real clocks in tests.
@@ -84,7 +87,7 @@ class LiveApp(App[None]):
     link_poll_interval = 2.0
     """Seconds between link queries. corosync sends no notifications for links."""
     scene_interval = 6.0
-    """Seconds between two steps of the demo."""
+    """Seconds between steps of the demo."""
 
     ENABLE_COMMAND_PALETTE = False
     CSS = """
@@ -210,7 +213,7 @@ class LiveApp(App[None]):
             self.run_worker(self._watch(self._observer))
         self.set_interval(1, self.redraw)
         if self._scenes is not None:
-            self._message = "Demo: a simulated cluster with an event every few seconds."
+            self._message = "Demo: this cluster is simulated, and its state changes every few seconds."
             self.set_interval(self.scene_interval, self._next_scene)
 
     def _next_scene(self) -> None:
@@ -272,7 +275,7 @@ class LiveApp(App[None]):
 def run_on_terminal(app: LiveApp) -> int:
     """Run the application until the user quits, and return the exit status.
 
-    textual only restores the terminal if it exits normally, so we treat SIGTERM like the quit key.
+    textual only restores the terminal settings on a normal exit, so we treat SIGTERM like the quit key.
     """
 
     async def run() -> None:

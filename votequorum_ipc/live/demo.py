@@ -1,4 +1,4 @@
-"""`monitor --live --demo`: a simulated cluster that goes through a series of failures."""
+"""The simulated cluster behind `monitor --live --demo`, and the series of failures that it goes through."""
 
 from __future__ import annotations
 
@@ -13,26 +13,26 @@ def scenes(cluster: SimulatedClusterProxy) -> Iterator[str]:
     """Apply one fault or repair per iteration, in an endless loop, and yield its description."""
     while True:
         cluster.kill(4)
-        yield "node delta crashes."
+        yield "Node delta crashes."
         cluster.kill(3)
-        yield "node gamma crashes too."
+        yield "Node gamma also crashes."
         cluster.qdevice(1, False, name="witness")
-        yield "the quorum device votes no."
+        yield "The quorum device withholds its vote."
         cluster.qdevice(1, True, name="witness")
-        yield "the quorum device votes again."
+        yield "The quorum device casts its vote again."
         cluster.up(3, 4)
-        yield "gamma and delta are back."
+        yield "Nodes gamma and delta rejoin the cluster."
         cluster.link(1, 2, 1, connected=False)
-        yield "link 1 to beta goes down."
+        yield "Link 1 to beta goes down."
         cluster.partition({1}, {2, 3, 4})
-        yield "the network is partitioned: alpha is isolated with its device."
+        yield "The network splits, cutting off alpha and its quorum device from the rest."
         cluster.heal()
-        yield "the network is repaired."
+        yield "The network recovers."
         cluster.kill(1)
-        yield "corosync on alpha crashes."
+        yield "The corosync daemon on alpha crashes."
         cluster.up(1)
         cluster.qdevice(1, True, name="witness")
-        yield "corosync on alpha is restarted."
+        yield "The corosync daemon on alpha restarts."
 
 
 @contextlib.contextmanager

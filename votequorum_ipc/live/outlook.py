@@ -10,7 +10,7 @@ from ..types import CONFIGURED_FLAGS, QDEVICE_NODEID, ClusterStatus
 
 
 def outlook(status: ClusterStatus | None, node_id: int | None, names: Mapping[int, str]) -> str:
-    """Return a sentence such as "If beta failed: quorum would stay".
+    """Return a sentence such as "If beta fails, the cluster keeps quorum".
 
     Args:
         status: The current status, or None if it is unknown.
@@ -22,26 +22,26 @@ def outlook(status: ClusterStatus | None, node_id: int | None, names: Mapping[in
     subject = "the quorum device"
     if node_id != QDEVICE_NODEID:
         subject = printable(name_of(node_id, names))
-    return f"If {subject} failed: {_effect(status, node_id)}"
+    return f"If {subject} fails, {_effect(status, node_id)}"
 
 
 def _effect(status: ClusterStatus | None, node_id: int) -> str:
     if status is None or status.margin is None:
-        return "unknown"
+        return "the outcome is unknown"
     margin = status.margin
     if not margin.quorate:
         return "there is no quorum to lose"
     if node_id == QDEVICE_NODEID:
         if margin.device is None:
-            return "nothing would change, because it is not voting"
+            return "nothing changes, because the device is not voting"
         return _verdict(margin.device)
     if not any(member.node_id == node_id for member in status.members):
-        return "nothing would change, because it is already missing"
+        return "nothing changes, because that node is already missing"
     return _verdict(node_id not in margin.alone) + _remaining_votes(status, node_id)
 
 
 def _verdict(survives: bool) -> str:
-    return "quorum would stay" if survives else "quorum would be LOST"
+    return "the cluster keeps quorum" if survives else "the cluster LOSES quorum"
 
 
 def _remaining_votes(status: ClusterStatus, node_id: int) -> str:
@@ -52,5 +52,5 @@ def _remaining_votes(status: ClusterStatus, node_id: int) -> str:
     for member in status.members:
         if member.node_id == node_id and member.info is not None:
             remaining = info.total_votes - member.info.node_votes
-            return f", {remaining} of {info.node_expected_votes} votes, {info.quorum} needed"
+            return f" ({remaining} of {info.node_expected_votes} votes, {info.quorum} needed)"
     return ""

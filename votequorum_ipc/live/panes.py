@@ -1,6 +1,6 @@
 """Renders the panes of the live screen. Each pane is a pure function of its data and size.
 
-Words and symbols carry all of the information, so the screen is readable without color.
+We never rely on color alone to convey information, so the screen is also readable on a monochrome terminal.
 """
 
 from __future__ import annotations
@@ -104,9 +104,10 @@ def votes_bar(status: ClusterStatus | None, width: int) -> Text:
 
 
 def _bar_lengths(info: NodeInfo, length: int) -> tuple[int, int, int]:
-    """Return the threshold's position, the number of filled cells, and how many of those are the device's.
+    """Return the position of the quorum mark, the number of filled cells, and the number of device cells.
 
-    Regardless of rounding, the bar reaches the threshold if and only if there are enough votes.
+    The device cells are the filled cells that represent the quorum device's votes. Regardless of rounding,
+    the bar reaches the quorum mark if and only if there are enough votes.
     """
     scale = max(info.node_expected_votes, info.total_votes, info.quorum, 1)
     threshold = math.ceil(info.quorum * length / scale)
@@ -120,7 +121,7 @@ def _bar_lengths(info: NodeInfo, length: int) -> tuple[int, int, int]:
 
 
 def reason(view: QuorumView, width: int) -> Lines:
-    """Render the margin if the partition is quorate. Otherwise, explain why quorum is lost or unknown."""
+    """Render the margin if the partition is quorate. Otherwise, explain why quorum was lost or is unknown."""
     if view.status is None:
         text = f"Why     retrying: {why(view)}"
     elif view.state is QuorumState.QUORATE:
@@ -314,7 +315,7 @@ def message(text: str, width: int) -> Lines:
 
 
 def clamp(index: int, maximum: int) -> int:
-    """Limit an index to the range from 0 to `maximum`. Returns 0 if `maximum` is negative."""
+    """Clamp an index between 0 and `maximum`, or return 0 if `maximum` is negative."""
     return max(min(index, maximum), 0)
 
 

@@ -32,7 +32,10 @@ class Period:
 
 
 class Timeline:
-    """The most recent changes and periods. All times are in seconds since the Epoch."""
+    """A record of recent changes, and of the periods that the node spent in each quorum state.
+
+    All times are in seconds since the Epoch.
+    """
 
     def __init__(self, limit: int = MAX_LINES) -> None:
         self.lines: deque[Notice] = deque(maxlen=limit)
@@ -49,7 +52,8 @@ class Timeline:
         """Record the changes and the state of a view."""
         for line in self._tracker.of_view(view):
             self._add(line, at)
-        # An outage may have begun and ended since the previous view. Record it anyway, so that it shows up.
+        # An outage may have begun and ended since the previous view. We still record the outage, so that it
+        # appears in the history bar.
         for change in view.changes:
             if isinstance(change, Lost):
                 self._enter(QuorumState.UNKNOWN, at)
@@ -64,8 +68,8 @@ class Timeline:
         self._tracker.state = QuorumState.UNKNOWN
         text = "quorum unknown: no response from corosync"
         self._add(notice("unknown", text, Severity.UNKNOWN, error=None), since)
-        # `since` is when the last query was sent. The last period may have started later, when the response
-        # arrived, and the periods must stay in order.
+        # Clamp `since` to keep the periods in chronological order. It is the time when we sent the last
+        # query, but the latest period may have begun slightly later, when the response arrived.
         if self.periods:
             since = max(since, self.periods[-1].since)
         self._enter(QuorumState.UNKNOWN, since)
