@@ -1,4 +1,4 @@
-"""A connection to watch: both ends of its rings are here, in a directory named as corosync names it."""
+"""A fake connection for the tracer to watch, with rings in /dev/shm that are named like corosync's."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ANSWER = {
 
 
 class Talk:
-    """What a client and this process, as corosync, say to each other."""
+    """Plays both the client and corosync on one connection."""
 
     def __init__(self, service: str = "votequorum", max_msg_size: int = 8192) -> None:
         prefix = f"qb-{os.getpid()}-{os.getpid()}-9-"
@@ -41,23 +41,23 @@ class Talk:
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def call(self, nodeid: int = 0) -> None:
-        """A call with its answer, both read."""
+        """Simulate a complete call, in which both the request and the response are read."""
         self.ask(nodeid)
         self.requests.read()
         self.answer(nodeid)
 
     def ask(self, nodeid: int = 0) -> None:
-        """A request that corosync has not read."""
+        """Write a request and leave it unread."""
         assert self.requests.write(GETINFO.encode(nodeid=nodeid))
 
     def answer(self, nodeid: int = 0) -> None:
-        """An answer, which the client reads."""
+        """Write a response, and read it as the client would."""
         assert self.answers.write(GETINFO_RESPONSE.encode(**{**ANSWER, "nodeid": nodeid}))
         self.answers.read()
 
 
 def until(tracer: Tracer, found: Callable[[list[Seen]], object]) -> list[Seen]:
-    """Look until something was found in all that was seen, and return that."""
+    """Poll the tracer until the records so far satisfy `found`, and return those records."""
     seen: list[Seen] = []
 
     def look() -> object:
@@ -69,5 +69,5 @@ def until(tracer: Tracer, found: Callable[[list[Seen]], object]) -> list[Seen]:
 
 
 def of(seen: Iterable[Seen], layout: Layout) -> list[Seen]:
-    """Those that are a certain message."""
+    """Return the records that have the given layout."""
     return [each for each in seen if getattr(each, "layout", None) is layout]

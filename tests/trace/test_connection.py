@@ -1,4 +1,4 @@
-"""Each answer gets its call, whatever was overwritten, and nothing is made up."""
+"""Tests that responses are paired with the right requests, even if parts of the rings were overwritten."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def watched(talk: Talk, *, is_new: bool = True) -> WatchedConnection:
 
 
 def pairs(seen) -> list[tuple[int, int]]:
-    """What each call asked, and what it was answered."""
+    """Return the node ids in the request and the response of each call."""
     calls = [each for each in seen if isinstance(each, SeenCall)]
     return [(GETINFO.decode(c.request).nodeid, GETINFO_RESPONSE.decode(c.answer).nodeid) for c in calls]
 
@@ -73,7 +73,7 @@ def test_overwritten_calls_are_told_and_the_rest_keep_their_answers(talk, count)
     for nodeid in range(count):
         talk.call(nodeid)
     trouble, *calls = connection.poll(1)
-    least = int(re.fullmatch(r"(\d+) or more calls were overwritten.*", trouble.text)[1])
+    least = int(re.fullmatch(r".* is missing at least (\d+) calls?", trouble.text)[1])
     assert 0 < least <= count - len(calls)
     assert pairs(calls) == [(n, n) for n in range(count - len(calls), count)]
     talk.call(count)
@@ -170,7 +170,7 @@ def test_garbage_in_the_ring_data_is_a_loss_and_the_next_call_is_traced(talk, ga
     talk.call(1)
     overwrite(talk, 1, garbage)
     [trouble] = connection.poll(1)
-    assert trouble.text == "1 or more calls were overwritten before they could be traced"
+    assert trouble.text == "the ring was overwritten, so the trace is missing at least 1 call"
     talk.call(2)
     assert pairs(connection.poll(2)) == [(2, 2)]
 
@@ -201,6 +201,6 @@ def test_a_client_cannot_make_the_search_for_the_past_long(talk, monkeypatch):
 
     monkeypatch.setattr("votequorum_ipc.trace.ring._parse_chunks", messages)
     descriptors = [os.open(path, os.O_RDONLY) for path in talk.events.paths]
-    # The last message is cut, so none of the rows ends where it should.
+    # The last message is truncated, so no sequence of chunks ends at the write pointer.
     assert WatchedRing(*descriptors, None).history(0) == []
     assert 0 < len(parsed) <= 512

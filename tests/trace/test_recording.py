@@ -1,4 +1,4 @@
-"""A recording gives back what was seen, for its owner only, and a damaged one is named as such."""
+"""Tests that recordings round-trip, are readable only by their owner, and are rejected if corrupt."""
 
 from __future__ import annotations
 

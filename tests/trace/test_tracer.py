@@ -1,4 +1,4 @@
-"""Who says what to a real corosync is seen, however short the connection, and troubles are told."""
+"""Tests for tracing a real corosync daemon, including short-lived connections and problem reports."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon)
         seen = []
         for _ in range(5):
             shm_daemon.host.run(["corosync-quorumtool", "-e", "1"], check=True)
-            # Few connections may wait to be read.
+            # Poll after each command, because only a few connections can be queued for the tracer.
             seen += until(tracer, lambda seen: of(seen, SETEXPECTED))
     assert {each.client.program.command for each in seen} == {"corosync-quorumtool -e 1"}
     assert not any(each.error for each in seen if isinstance(each, SeenCall))
@@ -66,7 +66,7 @@ def test_a_lost_node_is_seen_in_what_corosync_tells(cluster3):
 
 
 def members(event: SeenEvent) -> set[int]:
-    """The nodes that an event calls members."""
+    """Return the ids of the nodes that the event lists as members."""
     return {nodeid for nodeid, state in QUORUM_NOTIFICATION.decode(event.data).node_list if state == 1}
 
 
@@ -85,9 +85,9 @@ def test_it_ends_with_corosync_and_closes_everything(start_daemon):
 def test_requests_that_corosync_does_not_take_are_told_with_their_time():
     with Talk() as talk, Tracer(os.getpid()) as tracer:
         talk.requests.flow_control = 1
-        until(tracer, lambda seen: troubles(seen, "does not accept requests to votequorum"))
+        until(tracer, lambda seen: troubles(seen, "is not accepting requests for votequorum"))
         talk.requests.flow_control = 0
-        until(tracer, lambda seen: troubles(seen, "accepts requests again after "))
+        until(tracer, lambda seen: troubles(seen, "resumed accepting requests after "))
 
 
 def replace_by_link(path: Path) -> None:
@@ -123,7 +123,7 @@ def test_nobody_can_make_up_what_another_user_says():
             tracer.poll()
             assert len(tracer) == 1
             real.requests.flow_control = 1
-            until(tracer, lambda seen: troubles(seen, "does not accept requests to cmap"))
+            until(tracer, lambda seen: troubles(seen, "is not accepting requests for cmap"))
 
 
 def without_inotify(monkeypatch):
@@ -179,5 +179,5 @@ def test_it_works_with_file_descriptors_above_the_limit_of_select():
 def test_a_limited_number_of_connections_is_followed(monkeypatch):
     monkeypatch.setattr("votequorum_ipc.trace.tracer.MAX_CONNECTIONS", 1)
     with Talk(), Talk(), Tracer(os.getpid()) as tracer:
-        until(tracer, lambda seen: troubles(seen, "the limit of 1 connections is reached"))
+        until(tracer, lambda seen: troubles(seen, "the limit of 1 connections has been reached"))
         assert len(tracer) == 1

@@ -18,7 +18,10 @@ LINK_TYPE: Final = 147
 """LINKTYPE_USER0, which is reserved for private use. Our dissector registers itself for it."""
 
 MAX_PACKET_SIZE: Final = 262_144
-"""Wireshark's packet size limit for our link type. Raising the file's snapshot length doesn't lift it."""
+"""Wireshark's packet size limit for our link type.
+
+Wireshark enforces this limit even if the file declares a larger snapshot length.
+"""
 
 MAX_READ_SIZE: Final = 1 << 25
 """The largest packet that we read. This exceeds `MAX_PACKET_SIZE` because version 1 of our format didn't

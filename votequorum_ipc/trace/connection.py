@@ -15,15 +15,19 @@ import collections
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from .._util.printing import pluralize
 from ..wire import Kind
 from .messages import Client, Seen, SeenCall, SeenEvent, Trouble, message_name
 from .ring import WatchedRing
 
 _IDLE_POINT_SAMPLES: Final = 200
-"""How many samples `_find_idle_point` takes. That's long enough for a fast client to make about ten calls."""
+"""How many samples `_find_idle_point` takes.
+
+A fast client makes about ten calls in the time that we need to take this many samples.
+"""
 
 _MAX_PENDING: Final = 10_000
-"""Maximum number of requests without a response. Only a misbehaving client exceeds it."""
+"""The maximum number of outstanding requests. Only a misbehaving client exceeds this limit."""
 
 _STALL_THRESHOLD: Final = 0.5
 """How many seconds to wait before we report a missing response or an unread event."""
@@ -53,9 +57,9 @@ class WatchedConnection:
     """A traced connection.
 
     Args:
-        client: The program and service.
-        fds: The header and data file descriptors of the request, response and event rings. `close` closes
-            them.
+        client: The client program, and the service that it is connected to.
+        fds: The header and data file descriptors of the request, response and event rings. This object takes
+            ownership of the file descriptors.
         is_new: Whether the connection was opened after the trace started. If not, the first `poll` also
             yields the earlier messages that are still in the rings.
     """
@@ -71,7 +75,7 @@ class WatchedConnection:
         """Whether the next response belongs to the first pending request."""
         self._event_read_pointer = -1
         self._event_progress_at = 0.0
-        """When the client last read an event or had none to read."""
+        """The last time that we saw the client read an event, or found its event ring empty."""
         self._reported_stalls: dict[str, float] = {}
         """For each ongoing stall, how long it had lasted when we last reported it."""
 
@@ -137,7 +141,7 @@ class WatchedConnection:
         return message_name(self.client.layout(Kind.REQUEST, request))
 
     def _resynchronize(self, now: float) -> Iterator[Seen]:
-        """Find an idle point, and yield the calls before it that are still in the rings."""
+        """Find an idle point, and yield any earlier calls that are still in the rings."""
         idle_point = self._find_idle_point()
         if idle_point is None:
             return
@@ -152,13 +156,14 @@ class WatchedConnection:
 
         matched = min(len(requests), len(responses))
         if requests and self._request_name(requests[-1]) in _DEFERRED_CALLS:
-            # The last request may still be in flight, so we don't know which response belongs to which
-            # request.
+            # We pair requests with responses by counting backwards from the end. But corosync may not have
+            # responded to the last request yet, in which case every pair would be off by one.
             matched = 0
         lost = len(requests) - matched
         if not is_first_poll and (lost or new_requests is None):
             # This is a lower bound, because the ring may have wrapped several times.
-            text = f"{max(lost, 1)} or more calls were overwritten before they could be traced"
+            calls = pluralize(max(lost, 1), "call")
+            text = f"the ring was overwritten, so the trace is missing at least {calls}"
             yield Trouble(now, self.client, text)
         at = 0 if is_first_poll else now
         for request, response in zip(requests[lost:], responses[len(responses) - matched :], strict=True):
@@ -167,13 +172,14 @@ class WatchedConnection:
         self._in_sync = True
 
     def _find_idle_point(self) -> _IdlePoint | None:
-        """Sample the pointers until every request has a response. Return None if the client stays busy."""
+        """Poll the ring pointers until no request is in flight. Return None if the client stays busy."""
         samples = set()
         previous: _IdlePoint | None = None
         for _ in range(_IDLE_POINT_SAMPLES):
             written, read = self._requests.pointers()
             current = _IdlePoint(written, self._responses.write_pointer())
-            # True if corosync had read the last request at the previous sample, and has responded since.
+            # `previous` is only set if corosync had already read every request when we took that sample. If a
+            # response has appeared since then but no new request has, nothing is in flight.
             has_responded = (
                 previous is not None
                 and previous.requests == current.requests
@@ -183,7 +189,7 @@ class WatchedConnection:
                 return current
             previous = current if written == read else None
             samples.add(previous)
-        if len(samples) == 1:  # Nothing has moved.
+        if len(samples) == 1:  # The pointers were the same in every sample.
             return previous
         return None
 

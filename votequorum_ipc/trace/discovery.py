@@ -1,13 +1,14 @@
-"""Detects new connections and opens their ring files.
+"""Finds new connections to corosync and opens their ring files.
 
-Connections can be very short: `corosync-quorumtool -e 3` is connected for about two milliseconds, and then
-its ring files are deleted. We can still read the files afterwards if we opened them in time. A helper process
-therefore does nothing but wait for new directories in /dev/shm, at a real-time priority below corosync's. It
-opens the files and passes the file descriptors to the tracer. It exits when the tracer or corosync does.
+Connections can be very short-lived. For example, `corosync-quorumtool -e 3` is connected for about two
+milliseconds, and then its ring files are deleted. We can still read the files afterwards if we opened them in
+time. A helper process therefore does nothing but wait for new directories in /dev/shm, at a real-time
+priority below corosync's. It opens the files and passes the file descriptors to the tracer. It exits when the
+tracer or corosync does.
 
-The files belong to the client and are untrusted, so we don't follow symlinks or read FIFOs and devices. Any
-user could keep the helper busy by creating files in /dev/shm. To limit its CPU use, the helper follows each
-burst of work with a sleep of the same length.
+The files belong to the client and are untrusted, so we don't follow symlinks, and we only read regular files.
+Any user could keep the helper busy by creating files in /dev/shm. To limit its CPU use, the helper follows
+each burst of work with a sleep of the same length.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ _DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CL
 _FILE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
 
 _RING_CREATION_TIMEOUT: Final = 0.05
-"""Seconds to wait for corosync to create all files of a connection."""
+"""Seconds to wait for corosync to create all of a connection's files."""
 _RING_CREATION_POLL_INTERVAL: Final = 0.00005
 
 _SERVER_CHECK_INTERVAL_MS: Final = 500
@@ -56,16 +57,19 @@ _DIRECTORY_POLL_INTERVAL_MS: Final = 10
 """How often /dev/shm is listed if inotify is unavailable."""
 
 _SEND_BUFFER_SIZE: Final = 16384
-"""Enough for about twenty connections to queue up for the tracer. Each connection pins up to 3 MiB."""
+"""The size of the helper process's send buffer, which has space for about twenty connections.
+
+We keep the buffer small because each queued connection pins up to 3 MiB of shared memory.
+"""
 
 _MAX_MESSAGE_SIZE: Final = 1 << 16
 
 
 class ConnectionChange(NamedTuple):
-    """A connection that was opened, refused or closed."""
+    """Reports that a connection was opened, refused or closed."""
 
     directory: str
-    """The name of its directory in /dev/shm."""
+    """The name of the connection's directory in /dev/shm."""
     client: Client | None = None
     """None if the connection was closed."""
     is_new: bool = True
@@ -73,7 +77,7 @@ class ConnectionChange(NamedTuple):
     problem: str = ""
     """Why the connection can't be traced, or "" if it can."""
     fds: tuple[int, ...] = ()
-    """The file descriptors of the ring files, in the order of `_RING_FILES`. Empty if there is a problem."""
+    """The file descriptors of the ring files, in the order of `_RING_FILES`. Empty if `problem` is set."""
 
 
 class _Credentials(NamedTuple):
@@ -236,7 +240,7 @@ def _credentials(pid: int) -> _Credentials | None:
 
 
 def _wait_for_ring_files(directory: int) -> str:
-    """Wait until corosync has created all files of a connection, and return the name of the service.
+    """Wait until corosync has created all of a connection's files, and return the name of the service.
 
     Raises:
         FileNotFoundError: If the files do not appear, which means that corosync refused the connection.
@@ -271,7 +275,7 @@ def _open_ring_files(directory: int, service: str, stack: contextlib.ExitStack) 
 def _explain_refusal(credentials: _Credentials | None) -> str:
     """Guess why corosync refused a client. See `cs_ipcs_connection_accept` in exec/ipc_glue.c."""
     if credentials is None:
-        return "was refused, and has exited"
+        return "was refused and has since exited"
     uid, gid = credentials
     if uid == 0 or gid == 0:
         return "was refused because corosync was not ready, or disconnected before it could be traced"

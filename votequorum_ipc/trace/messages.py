@@ -123,7 +123,7 @@ class SeenEvent:
 
 @dataclass(slots=True)
 class Trouble:
-    """A problem that is not visible in any message, such as a refused connection."""
+    """A problem that isn't tied to a particular message, such as a refused connection."""
 
     at: float
     client: Client

@@ -12,7 +12,10 @@ _MAX_ANCESTORS: Final = 3
 
 
 def program(pid: int) -> Program:
-    """Describe a process. Fields are left empty if they can't be read, such as after the process exits."""
+    """Describe a process.
+
+    If we can't read a field, for example because the process has exited, we leave it empty.
+    """
     arguments = _read_proc(pid, "cmdline").rstrip("\0").split("\0")
     name = _comm(pid)
     executable = arguments[0].rpartition("/")[2]

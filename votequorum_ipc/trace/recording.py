@@ -1,12 +1,13 @@
 """Recordings of a trace, as capture files that Wireshark can also open.
 
-Each packet consists of `HEADER` and a payload. A call is stored as a request packet that is directly followed
-by its response packet. A PROGRAM packet describes a process, and applies to later packets with the same pid.
-`dissect/wireshark.lua` decodes the same format.
+Each packet consists of `HEADER` and a payload. A call is stored as a request packet that is immediately
+followed by its response packet. A PROGRAM packet describes a process, and applies to later packets with the
+same pid. `dissect/wireshark.lua` decodes the same format.
 
 Version 2 of the format added the flags and the call number. In version 1, those bytes are always zero.
 
-A user may save any subset of the packets with Wireshark, so the reader must not rely on a packet being there.
+A user may save any subset of the packets with Wireshark, so the reader must not assume that any particular
+packet is present.
 """
 
 from __future__ import annotations
@@ -40,9 +41,9 @@ class PacketKind(enum.IntEnum):
     RESPONSE = 1
     EVENT = 2
     TROUBLE = 3
-    """The payload is UTF-8 text."""
+    """A problem that the tracer noticed. The payload is a description in UTF-8."""
     PROGRAM = 4
-    """The payload is a `Program` as JSON."""
+    """Information about a client process. The payload is a `Program` encoded as JSON."""
 
 
 class PacketFlags(enum.IntFlag):
@@ -153,7 +154,10 @@ def read(path: Path) -> Iterator[Seen]:
 
 
 def _parse_packets(path: Path) -> Iterator[_Packet]:
-    """Yield all packets except PROGRAM packets, which are used to identify the clients."""
+    """Yield the packets in a recording.
+
+    PROGRAM packets are not yielded. We consume them here to fill in the `client` of later packets.
+    """
     programs: dict[tuple[int, bytes], Program] = {}
     clients: dict[tuple[Program, bytes], Client] = {}
     for number, (at, data) in enumerate(read_packets(path), 1):

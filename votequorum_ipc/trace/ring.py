@@ -51,9 +51,11 @@ can look like a chunk header."""
 class WatchedRing:
     """A passive reader of one ring buffer. Positions are measured in 32-bit words, as in libqb.
 
+    This object takes ownership of both file descriptors.
+
     Args:
-        header: The file descriptor of the header file. `close` closes it.
-        data: The file descriptor of the data file. `close` closes it.
+        header: The file descriptor of the header file.
+        data: The file descriptor of the data file.
         position: The position of the first message to read, or None if it is unknown.
     """
 
@@ -65,7 +67,7 @@ class WatchedRing:
         self.position = position
         """The position of the next message to read, or None if it is unknown."""
         self._largest_message = 1024
-        """We use this to estimate how far past the write pointer the writer may have written."""
+        """We use this to estimate how much uncommitted data there may be beyond the write pointer."""
 
     def close(self) -> None:
         os.close(self._header)
@@ -104,8 +106,8 @@ class WatchedRing:
             end: The position to stop at. Defaults to the write pointer.
 
         Returns:
-            The messages, or None if the position is unknown or messages were overwritten. In that case, call
-            `history` to resynchronize.
+            The messages, or None if we don't know where to start reading or some messages were overwritten.
+            If you get None, call `history` to resynchronize.
         """
         if end is None:
             end = self.write_pointer()
@@ -116,7 +118,8 @@ class WatchedRing:
         raw = self._copy(self.position, end)
         messages, parsed = _parse_chunks(raw, 0)
         self._largest_message = max([self._largest_message, *map(len, messages)])
-        # libqb advances the write pointer before it commits a chunk, so an allocated chunk may follow.
+        # libqb advances the write pointer before it commits a chunk, so the next chunk may be allocated but
+        # not yet committed.
         next_magic = raw[parsed + _MAGIC_OFFSET : parsed + _MAGIC_OFFSET + WORD]
         if next_magic not in (b"", _ALLOCATED_MAGIC):
             return None
@@ -156,7 +159,10 @@ def _align(size: int) -> int:
 
 
 def _find_chunk(raw: bytes, start: int) -> int:
-    """Return the offset of the first likely complete chunk from `start` on, or `len(raw)` if there's none."""
+    """Search `raw` for something that looks like a complete chunk, beginning at offset `start`.
+
+    Return the offset of the first match, or `len(raw)` if there is no match.
+    """
     first = len(raw)
     for magic in _COMPLETE_MAGICS:
         index = raw.find(magic, start + _MAGIC_OFFSET)

@@ -112,7 +112,7 @@ class Tracer:
     def _add_connection(self, change: ConnectionChange, client: Client) -> Iterator[Trouble]:
         problem = change.problem
         if not problem and len(self._connections) >= MAX_CONNECTIONS:
-            problem = f"cannot be traced: the limit of {MAX_CONNECTIONS} connections is reached"
+            problem = f"cannot be traced: the limit of {MAX_CONNECTIONS} connections has been reached"
         is_wanted = self._wanted(client)
         if is_wanted and not problem:
             self._connections[change.directory] = WatchedConnection(client, change.fds, is_new=change.is_new)
@@ -136,9 +136,9 @@ class Tracer:
         duration = now - self._flow_controlled_since
         if not services:
             if self._flow_control_reported:
-                yield Trouble(now, self._corosync, f"accepts requests again after {duration:.1f} s")
+                yield Trouble(now, self._corosync, f"resumed accepting requests after {duration:.1f} s")
             self._flow_controlled_since = None
             self._flow_control_reported = False
         elif duration > _FLOW_CONTROL_THRESHOLD and not self._flow_control_reported:
             self._flow_control_reported = True
-            yield Trouble(now, self._corosync, f"does not accept requests to {', '.join(sorted(services))}")
+            yield Trouble(now, self._corosync, f"is not accepting requests for {', '.join(sorted(services))}")
