@@ -52,7 +52,7 @@ def test_if_nothing_listens_the_message_says_what_to_do(name: str) -> None:
     assert result.returncode == 1
     error = json.loads(result.stdout)["error"]
     assert (error["code"], error["number"]) == ("LIBRARY", 2)
-    assert "nothing listens on the abstract socket 'nothing-listens-here'" in error["message"]
+    assert "nothing is listening on the abstract socket 'nothing-listens-here'" in error["message"]
     assert result.stderr == f"votequorum-ipc: {error['message']}\n"
 
 
@@ -72,7 +72,7 @@ def test_an_invalid_address_is_wrong_usage(words: list[str], address: str) -> No
     assert result.exit_code == os.EX_USAGE
     assert "Invalid value for '--address': " in result.output
     shown = address.removeprefix("@").replace("{service}", "votequorum")
-    assert f"must be 1 to 107 bytes without NUL, got {shown!r}" in result.output
+    assert f"must be 1 to 107 bytes long and must not contain NUL, got {shown!r}" in result.output
 
 
 def test_a_daemon_that_was_killed_is_not_running(start_daemon: StartDaemon) -> None:

@@ -55,7 +55,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
     "network": ([*OWN_NETWORK, *POD, *COMMAND], "Abstract sockets do not cross network namespaces"),
     "shm": ([*POD, *OWN_SHM, *COMMAND], "its shared memory is not in this process's /dev/shm"),
     "writable shm": ([*POD, *READ_ONLY_SHM, *COMMAND], "Mount /dev/shm writable"),
-    "uidgid": ([*POD, *AS_USER], f"refuses uid {USER}, gid {USER}. Run as root, or allow this user"),
+    "uidgid": ([*POD, *AS_USER], f"denied access to uid {USER}, gid {USER}. Run as root, or allow this user"),
     "visible root": ([*POD, *ROOTLESS], "connect with server_uids={65534}, or use the address '@{service}'"),
 }
 """For each thing that a container may lack, a command that simulates this and the expected error."""
@@ -73,7 +73,7 @@ def test_the_error_says_what_a_container_lacks(shm_daemon: Daemon, lacking: str)
 @pytest.mark.real_root
 def test_in_a_rootless_container_the_error_names_the_user_of_the_host(shm_daemon: Daemon) -> None:
     done = shm_daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
-    assert f"refuses uid {USER}, gid {USER} (uid 0, gid 0 inside this user namespace)" in done.stderr
+    assert f"denied access to uid {USER}, gid {USER} (uid 0, gid 0 inside this user namespace)" in done.stderr
 
 
 FOUND_AND_GIVEN = """

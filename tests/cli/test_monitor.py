@@ -245,7 +245,7 @@ def test_if_nothing_listens_it_says_what_to_do_and_keeps_looking() -> None:
         process.send_signal(signal.SIGINT)
         assert process.wait(DEADLINE) == 0
     assert line["event"] == "lost"
-    assert "nothing listens on the abstract socket 'nothing-listens-here'" in line["error"]["message"]
+    assert "nothing is listening on the abstract socket 'nothing-listens-here'" in line["error"]["message"]
 
 
 def test_ctrl_c_ends_it_quietly_with_exit_code_0(daemon: Daemon, tmp_path: Path) -> None:

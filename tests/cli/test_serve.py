@@ -532,7 +532,7 @@ def test_a_configuration_file_without_a_provider_gets_a_warning(tmp_path: Path, 
     conf.write_text(CONF.replace("provider: corosync_votequorum", ""))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf), "--node", "7") as served:
         warning, rest = served.errors().split("\n", 1)
-        assert warning.startswith("warning: quorum.provider is not set: there is no votequorum")
+        assert warning.startswith("warning: quorum.provider is not set, so votequorum is disabled")
         assert rest == "not simulated: totem.token\n"
         assert status(prefix)["provider"] is None
 

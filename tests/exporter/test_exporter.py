@@ -412,7 +412,7 @@ def test_https_requires_a_client_certificate_of_the_authority(
     told = [line.partition(": TLS handshake failed: ") for line in capfd.readouterr().err.splitlines()]
     assert [peer for peer, found, _ in told if found] == ["votequorum-ipc: 127.0.0.1"] * 2
     assert [line[:55] for line, found, _ in told if not found] == [
-        "votequorum-ipc: the quorum state is unknown: nothing li"
+        "votequorum-ipc: the quorum state is unknown: nothing is"
     ]
     assert value(scrape, "ha_cluster_scrape_success", collector="corosync") == 0
 

@@ -229,7 +229,7 @@ async def test_it_follows_a_cluster_through_the_daemons_death_and_restart(
         await app.until(QuorumState.QUORATE)
         three.kill(1)
         await app.until(QuorumState.UNKNOWN, "retrying")
-        await app.until(QuorumState.UNKNOWN, "nothing listens")
+        await app.until(QuorumState.UNKNOWN, "nothing is listening")
         three.up(1)
         await app.until(QuorumState.QUORATE, "3 of 3, 2 needed")
         told = [line.text for line in app.timeline.lines]

@@ -29,5 +29,5 @@ def test_a_provider_in_a_section_that_is_not_closed_is_missing_for_that_reason(t
     result = run(write(tmp_path, text))
     first, second = result.stderr.splitlines()
     assert result.exit_code == 1
-    assert first.endswith("the nodelist section of line 5 is not closed before line 18")
+    assert first.endswith("the nodelist section opened on line 5 is not closed before line 18")
     assert "every node is always quorate" in second

@@ -59,7 +59,7 @@ def test_votes_changed_at_run_time_are_named() -> None:
         changed = without_daemon("setvotes", "2", "3", "--address", address)
         result = without_daemon("check", "--running", "--no-remedies", "--address", address)
     assert changed.returncode == 0, changed.stderr
-    assert "votes of node 2 are currently 3; the check uses the configured value (1)" in result.stdout
+    assert "node 2 currently has 3 votes; the check uses the configured value (1)" in result.stdout
     assert "Current state\n  Quorate; members 1 2 3.\n" in result.stdout
 
 

@@ -14,7 +14,7 @@ DEVICE = ("device {", "model: net", "net {", "host: q", "}", "}")
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (conf(3, *DEVICE), "corosync-qdevice does not start: ffsplit needs votes: 1"),
+        (conf(3, *DEVICE), "corosync-qdevice would fail to start: ffsplit requires 'votes: 1'"),
         (conf(3, "two_node: 1"), "WARNING: two_node is meant for two nodes"),
         (conf(3, "expected_votes: 2"), "expected_votes 2 is less than the 3 votes"),
     ],
