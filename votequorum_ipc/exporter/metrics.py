@@ -83,8 +83,12 @@ METRICS: Final = (
         ("type",),
     ),
     Metric("corosync_member_votes", "Votes per member; node_id 0 is the quorum device", _NODE),
-    Metric("corosync_rings", "Whether this local link reaches every member", _RING),
-    Metric("corosync_ring_errors", "Number of local links that do not reach every member"),
+    Metric(
+        "corosync_rings", "Whether this node is connected to every other member over the given link", _RING
+    ),
+    Metric(
+        "corosync_ring_errors", "Number of this node's links that are not connected to every other member"
+    ),
     Metric("corosync_node_member", "Whether a configured node is a member of this node's partition", _NODE),
     Metric("corosync_ring_sequence", "Ring sequence number; increases with each membership change"),
     Metric(
