@@ -2,7 +2,7 @@
 
 Commands are started by a supervisor, a forked process that does nothing else. The supervisor is a subreaper,
 so everything that a command starts remains its descendant, including daemons in their own sessions. Once the
-supervisor has no children left, we know that the command has stopped completely.
+supervisor has no children left, we know that all of the command's processes have exited.
 
 The supervisor reports the exit status over a socket. The calling program therefore does not depend on
 SIGCHLD, and a lost exit status is never mistaken for success.

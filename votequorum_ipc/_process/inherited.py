@@ -1,7 +1,8 @@
 """Signal dispositions and environment variables inherited from the parent process.
 
-The parent may have ignored signals (a shell after `trap '' TERM`) or blocked them (a program that uses
-signalfd). Our programs restore the signals that they need, and commands start with default dispositions.
+A process inherits the signals that its parent ignores or blocks. For example, a shell ignores SIGTERM after
+`trap '' TERM`, and programs that use signalfd block signals. Our programs therefore re-enable the signals
+that they need, and reset all dispositions to the default before they run a command.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Find the descendants of a process through /proc.
 
-/proc may be missing, as in a chroot, or belong to an outer pid namespace, as after `unshare --pid --fork`. In
-the second case, it lists our processes under different pids. See proc(5) and pid_namespaces(7).
+/proc isn't always available: a chroot, for example, may not have it mounted. It can also belong to an outer
+pid namespace (e.g. after `unshare --pid --fork`), in which case it lists our processes under different pids.
+See proc(5) and pid_namespaces(7).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Short commands that run repeatedly with a timeout, for quorum devices and monitor hooks."""
+"""Runs short-lived commands repeatedly, with a timeout. Used by quorum devices and monitor hooks."""
 
 from __future__ import annotations
 
@@ -79,8 +79,9 @@ class SessionCommand:
         """Run the command once.
 
         If the command exits on its own, the rest of its session is terminated, but daemons that have called
-        setsid(2) keep running. On timeout or cancellation, every process that it started is terminated. If a
-        process cannot be killed, for example on a hung file system, further runs fail until it has exited.
+        setsid(2) keep running. On timeout or cancellation, the command and all its descendants are
+        terminated. A process may survive even SIGKILL, for example because it is stuck waiting for a hung
+        file system. In that case, later calls fail until the process has exited.
 
         Args:
             seconds: The timeout.
@@ -90,7 +91,7 @@ class SessionCommand:
         """
         if self._process is not None and self._process.poll() is None:
             await checkpoint()
-            return self._failure("the previous run could not be killed and is still running")
+            return self._failure("the previous invocation is still running and could not be killed")
 
         deadline = boottime() + seconds
         if self._process is None or not self._process.restart(environment, deadline):

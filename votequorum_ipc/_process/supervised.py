@@ -1,4 +1,4 @@
-"""The parent's handle on a supervisor process. `supervisor` describes the protocol."""
+"""The parent's handle on a supervisor process. See the `supervisor` module for the protocol."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from .supervisor import (
 from .tree import ProcessTree, send_signal, signals_blocked
 
 _STOP_MARGIN: Final = 0.5
-"""We consider the supervisor hung if it takes this many seconds longer than `Job.stop_within`."""
+"""We consider the supervisor hung if it overruns `Job.stop_within` by this many seconds."""
 
 _HANDOVER_TIMEOUT: Final = 5.0
-"""If the supervisor is late but has no children left, we wait this many more seconds, because it may be
-running `Job.on_parent_lost`."""
+"""Extra seconds to wait for a supervisor that has missed its deadline but has no children left. Such a
+supervisor may be busy running `Job.on_parent_lost`."""
 
 _POLL_INTERVAL: Final = 0.1
 """How often to poll the channel if the event loop cannot watch it, in seconds."""
@@ -43,9 +43,10 @@ exited."""
 
 
 class SupervisedProcess:
-    """A command that is terminated by its deadline, even if this process dies or hangs.
+    """A command that is terminated when its deadline passes, even if this process dies or hangs.
 
-    The constructor forks a supervisor, which starts the command. If that fails, the error is in the `Result`.
+    The constructor forks a supervisor, which starts the command. The constructor doesn't raise if either step
+    fails; check `Result.start_error` instead.
 
     Args:
         job: The command and its options.
@@ -76,7 +77,7 @@ class SupervisedProcess:
         self._send("signal", int(signum))
 
     def poll(self) -> Result | None:
-        """Return the result, or None if the command or one of its processes is still running."""
+        """Return the result, or None if the command or any of its descendants is still running."""
         while self._result is None:
             try:
                 message = receive_message(self._channel)
@@ -93,7 +94,7 @@ class SupervisedProcess:
         return self._result
 
     async def wait(self) -> Result:
-        """Wait until the command has stopped completely."""
+        """Wait until the command and all its descendants have exited."""
         while True:
             result = self.poll()
             if result is not None:
@@ -104,9 +105,10 @@ class SupervisedProcess:
                 await sleep(_POLL_INTERVAL)
 
     async def stop(self) -> Result:
-        """Terminate the command, and wait until it has stopped or we give up on killing it.
+        """Terminate the command, and wait for it to exit.
 
-        The wait has a timeout, and is shielded from cancellation.
+        This method is shielded from cancellation, but it doesn't wait forever. If it times out, the result
+        has `stop_error` set.
         """
         if self._result is not None:
             return self._result
@@ -140,7 +142,7 @@ class SupervisedProcess:
             self._reap_supervisor()
 
     def stop_without_supervisor(self) -> None:
-        """Terminate the rest of the command after its supervisor has died or hung.
+        """Terminate the command's remaining processes after the supervisor has died or hung.
 
         This process must be a subreaper, and must have no other children.
         """

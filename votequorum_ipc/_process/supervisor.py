@@ -1,8 +1,8 @@
-"""The supervisor process, which starts a command and terminates it by a deadline.
+"""The supervisor process, which starts a command and terminates it when a deadline expires.
 
-The supervisor waits for three things only: a message from its parent, the exit of a child, and the deadline.
-The parent keeps extending the deadline for as long as the command may run. If the parent hangs or dies, the
-supervisor terminates the command on its own.
+The supervisor only ever waits for three things: a message from its parent, the exit of a child, and the
+deadline. The parent keeps extending the deadline for as long as the command may run. If the parent hangs or
+dies, the supervisor terminates the command on its own.
 
 Each message is a JSON array on a `SOCK_SEQPACKET` socket. The parent sends:
 
@@ -72,7 +72,7 @@ class Job:
     cleanup: str | None = None
     """A shell command to run after the command has stopped."""
     log: Callable[[str], None] = _do_nothing
-    """Logs a line. Must not block."""
+    """Logs a message, prefixed with the command's name. Must not block."""
     on_parent_lost: Callable[[], None] = _do_nothing
     """Called in the supervisor after the command has stopped, if the parent is dead or hung."""
     stdin: int | None = None
@@ -95,9 +95,10 @@ class Result(NamedTuple):
     leftovers: int = 0
     """The number of processes that outlived the command and were terminated."""
     start_error: str = ""
-    """Why the command could not be started. `exited` is true if exec failed, and false if fork failed."""
+    """Why the command could not be started, or an empty string. If there is an error, `exited` tells you
+    which step failed: it is True for exec, and False for fork."""
     stop_error: str = ""
-    """Why parts of the command may still be running. Empty if it has stopped completely."""
+    """Why some of the command's processes may still be running. Empty if they have all exited."""
 
 
 class NextState(enum.StrEnum):
@@ -107,8 +108,8 @@ class NextState(enum.StrEnum):
     IDLE = "idle"
     """Wait for a "start" message."""
     REAPING = "reaping"
-    """Wait for the command's daemons to exit. We do this if our parent is pid 1: if we exited, it would
-    inherit the daemons and never reap them."""
+    """Stay alive to reap any daemons that the command started. We only do this if our parent is pid 1. If we
+    exited, the parent would inherit the daemons, and it would never reap them."""
 
 
 def send_message(channel: socket.socket, *message: object) -> None:
@@ -132,8 +133,8 @@ def receive_message(channel: socket.socket) -> list[Any] | None:
     except BlockingIOError:
         return None
     except ConnectionResetError:
-        # The peer closed the channel without reading all of our messages. Linux reports that once, before
-        # the messages that the peer had already sent.
+        # The peer closed the channel without reading all of our messages. Linux reports ECONNRESET only once.
+        # After that, we can still read any messages that the peer sent before closing.
         return receive_message(channel)
     except ConnectionError:
         raise EOFError from None
@@ -173,7 +174,10 @@ def survive_forwarded_signals() -> None:
 
 
 def _close_parent_fds(keep: Sequence[int | None]) -> None:
-    """Close the parent's private file descriptors, so that its connections and locks do not outlive it."""
+    """Close our copies of the parent's close-on-exec file descriptors.
+
+    Otherwise, we would keep the parent's connections open and its locks held after it has exited.
+    """
     try:
         open_fds = [int(path.name) for path in Path("/proc/self/fd").iterdir()]
     except OSError:
@@ -206,7 +210,7 @@ class _Supervisor:
         self._parent_died = False
 
     def serve(self) -> None:
-        """Run the command and report the result, repeatedly if the job is reusable."""
+        """Run the command and report the result. If the job is reusable, repeat on request."""
         while True:
             result = self._run_command()
             state = self._next_state()
@@ -218,8 +222,8 @@ class _Supervisor:
                 return
 
     def _next_state(self) -> NextState:
-        # If children remain, we exit so that init adopts them. Otherwise, the timeout of a later run would
-        # kill them too.
+        # If any children remain, we exit so that init adopts them. If we stayed around and a later run timed
+        # out, we would kill these children along with it.
         if self._tree.has_children():
             if self._job.keep_daemons and os.getppid() == 1 and not self._parent_died:
                 return NextState.REAPING
@@ -264,14 +268,14 @@ class _Supervisor:
         if exited:
             leftovers = len(self._tree.descendants())
         if self._parent_died:
-            job.log("stops: its parent process has died")
+            job.log("is being stopped because the main votequorum-ipc process has died")
         stop_deadline = min(boottime(), self._deadline) + job.stop_within
         stop_error = stop_and_clean_up(self._tree, job, stop_deadline)
         self._check_parent(process, exited)
         return Result(exited, self._tree.returncode(process), leftovers, stop_error=stop_error)
 
     def _wait_for_exit(self, process: Process) -> bool:
-        """Return True when the command exits, or False when it must be terminated."""
+        """Wait for the command to exit. Return False if it has to be terminated instead."""
         while self._tree.returncode(process) is None:
             self._handle_messages(process)
             if self._stop_requested or self._parent_died or boottime() >= self._deadline:
@@ -288,7 +292,7 @@ class _Supervisor:
         if self._parent_died:
             self._job.on_parent_lost()
         elif not exited and not self._stop_requested:
-            self._job.log("stopped: its parent process is not responding")
+            self._job.log("was stopped because the main votequorum-ipc process is not responding")
             self._job.on_parent_lost()
 
     def _handle_messages(self, process: Process) -> None:
@@ -339,7 +343,8 @@ def stop_and_clean_up(tree: ProcessTree, job: Job, deadline: float) -> str:
 
     cleanup_time = job.stop_within / 2
     tree.terminate_all(deadline - cleanup_time)
-    # Give the cleanup command its full share of the time, even if the processes were slow to exit.
+    # The cleanup command always gets at least `cleanup_time` seconds, even if the processes were slow to
+    # exit.
     deadline = max(deadline, boottime() + cleanup_time)
     try:
         cleanup = tree.start(["/bin/sh", "-c", job.cleanup], job.environment)

@@ -30,10 +30,11 @@ before we signal it."""
 
 
 class ProcessTree:
-    """The descendants of this process, which must have no unrelated children.
+    """Manages all the descendants of this process.
 
-    Creating an instance makes this process a subreaper and installs a SIGCHLD handler. All deadlines are
-    `boottime` values.
+    The tree reaps and signals every child, so this process must not start children in any other way. Creating
+    an instance makes this process a subreaper and installs a SIGCHLD handler. All deadlines are `boottime`
+    values.
     """
 
     def __init__(self) -> None:
@@ -124,7 +125,8 @@ class ProcessTree:
                 process.returncode = os.waitstatus_to_exitcode(wait_status)
 
     def descendants(self) -> list[int]:
-        """Return the pids of all descendants. /proc is scanned only if there is a child."""
+        """Return the pids of all descendants."""
+        # Skip the scan of /proc if we can.
         if not self.has_children():
             return []
         return own_descendants()
@@ -176,7 +178,11 @@ class ProcessTree:
         return True
 
     def _session_members(self, session: int) -> list[int]:
-        """Return a session's kill(2) targets: the leader's process group, and members of other groups."""
+        """Return the pids to pass to kill(2) in order to signal a whole session.
+
+        The leader's process group is represented by one negative pid. Processes in the session's other groups
+        are listed individually.
+        """
         members = []
         # timeout(1) and shells with job control put their children into separate process groups.
         for pid in self.descendants():
