@@ -1,4 +1,4 @@
-"""What is said about a status has the facts: numbers, nodes and remedies, on simulated clusters."""
+"""Checks that the explanations of a status include the right numbers, nodes and advice."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_there_is_no_reason_while_there_is_quorum() -> None:
 
 
 def facts(text: str) -> set[str]:
-    """The numbers in a text, and the nodes that it names."""
+    """Return the numbers and node names that appear in `text`."""
     return {*re.findall(r"\b(?:node)?\d+\b", text)}
 
 
@@ -93,7 +93,7 @@ async def test_a_daemon_without_a_provider_cannot_know() -> None:
 
 
 def with_flags(status: ClusterStatus, node: int, flags: InfoFlags) -> ClusterStatus:
-    """The status with other flags on one member."""
+    """Return a copy of `status` with one member's flags replaced."""
     members = tuple(
         replace(member, info=member.info._replace(flags=flags))
         if member.node_id == node and member.info
@@ -126,7 +126,7 @@ async def test_each_warning_is_found_and_a_healthy_cluster_has_none() -> None:
 
 
 async def test_the_expected_votes_last_heard_from_another_node_are_no_warning() -> None:
-    """votequorum does not send them again when they grow: after a reboot they are old on each node."""
+    """votequorum doesn't broadcast increases in expected votes, so stale values are normal."""
     options = {"last_man_standing": True, "last_man_standing_window": 1000}
     async with simulated_cluster(nodes=3, **options) as cluster:
         cluster.kill(3)

@@ -1,4 +1,4 @@
-"""The basis of views and statuses: answers that agree. Races that are rare by chance are forced."""
+"""Checks that a `Follower` only returns consistent statuses. Rare races are triggered deliberately."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def set_expected(votequorum: CVotequorum, votes: int) -> None:
 
 
 def after_answers(monkeypatch: pytest.MonkeyPatch, *steps: Callable[[], Any]) -> None:
-    """Hold back each of votequorum's answers until the next of `steps` is done."""
+    """Delay each votequorum response until the next of `steps` has run."""
     getinfo_all, remaining = Votequorum.getinfo_all, list(steps)
 
     async def overtaken(*args: Any, context: int | None = None) -> Any:
@@ -130,7 +130,7 @@ async def test_with_votequorum_alone_joined_and_left_follow_from_the_previous_me
             await read_until(follower, lambda: QuorumChanged(True) in changes)
     members = {member.node_id for member in before.members}
     for change in memberships():
-        # Each list follows from the one before it, however many memberships there were.
+        # Applying each change to the previous member list must give the next member list.
         members = members - {*change.left} | {*change.joined}
         assert {*change.members} == members
     assert memberships()[0].left == (1, 2)
@@ -148,7 +148,7 @@ async def test_names_that_cannot_be_read_do_not_hide_quorum(
     monkeypatch.setattr(Cmap, "items", fail)
     async with open_follower(None) as follower:
         with pytest.raises(BadHandle):
-            handles[0].fileno()  # no task would take its events
+            handles[0].fileno()  # The handle is closed, because no task would read its events.
         status = await follower.read()
     assert (status.quorate, status.members[0].name) == (True, "")
 
@@ -156,7 +156,7 @@ async def test_names_that_cannot_be_read_do_not_hide_quorum(
 async def test_after_a_reload_the_list_of_nodes_that_break_ties_is_unknown(
     start_daemon: StartDaemon,
 ) -> None:
-    """votequorum keeps the list that it read when it started; cmap has the one of the file."""
+    """votequorum keeps the list that it read at startup, while cmap shows the reloaded one."""
     options = {"auto_tie_breaker": 1, "auto_tie_breaker_node": "1 2"}
     half = Config(nodes=(Node(1), Node(2, address="127.0.0.2")), quorum=options)
     with start_daemon(half).namespace():
@@ -196,7 +196,7 @@ async def test_after_a_change_of_a_name_that_cannot_be_decoded_quorum_and_names_
 
 
 async def test_without_the_token_an_old_decision_does_not_count_until_there_is_another_ring() -> None:
-    """corosync says late how old its token is, so a new ring counts at once."""
+    """corosync updates the token age with a delay, so a new ring is enough to show that the token is back."""
     async with simulated_cluster(2) as cluster, open_follower(cluster.address(1)) as follower:
         assert (await follower.read()).quorate
         cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 9000)
@@ -249,11 +249,11 @@ async def test_a_quorum_service_that_hangs_up_is_an_error_and_votequorum_alone_d
         await cluster_status()
 
 
-# --- conflicting answers, with the embedded daemon ---
+# --- inconsistent responses, with the embedded daemon ---
 
 
 def falsify(monkeypatch: pytest.MonkeyPatch, change: Callable[[NodeInfo, int], NodeInfo]) -> None:
-    """Change each of votequorum's answers, by its number, as if the cluster had changed meanwhile."""
+    """Pass each `getinfo` response and its index through `change`, to fake a change in mid-query."""
     getinfo_all = Votequorum.getinfo_all
 
     async def changed(*args: Any, **options: Any) -> list[NodeInfo]:
@@ -273,20 +273,20 @@ ALIVE = InfoFlags.QDEVICE_ALIVE
 
 DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
     "no two answers agree": lambda info, number: info._replace(total_votes=number),
-    # As a device's flag does when an older message about this node is delivered after a poll.
+    # This happens to a device flag if an older message about this node is delivered after a poll.
     "a node changes between two like answers": lambda info, number: (
         info._replace(flags=info.flags | ALIVE) if number == 1 else info
     ),
     "a quorate flag contradicts the quorum service": lambda info, _: info._replace(flags=InfoFlags(0)),
 }
-"""How to falsify the answers to one query: takes each answer and its number."""
+"""Ways to corrupt the responses to one query. Each function takes a response and its index."""
 
 
 @pytest.mark.usefixtures("no_pauses")
 async def test_if_two_other_nodes_change_between_their_answers_there_is_no_status(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Each query for all nodes counts one more vote for node 3 than the one before."""
+    """Node 3 gains one vote every time that the follower queries the members."""
     collections = 0
 
     def change(info: NodeInfo, number: int) -> NodeInfo:
@@ -316,7 +316,7 @@ async def test_conflicting_answers_raise_try_again_and_are_never_mixed(
 async def test_quorum_with_too_few_votes_gives_no_status_unless_a_flag_allows_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """This happens while a device's withdrawn vote no longer counts, but quorum is not yet decided again."""
+    """This happens after a device withdraws its vote, until corosync updates the quorum state."""
     flags = InfoFlags.QUORATE
     falsify(monkeypatch, lambda info, _: info._replace(total_votes=1, quorum=2, flags=flags))
     async with simulated_cluster(2) as cluster:
@@ -333,7 +333,7 @@ async def test_a_member_that_votequorum_does_not_know_has_no_info_and_the_rest_i
     getinfo_all = Votequorum.getinfo_all
 
     async def unknown(votequorum: Votequorum, nodeids: list[int], **options: Any) -> Any:
-        """Ask about a node that never existed instead of node 2."""
+        """Replace node 2 in the query with a node that doesn't exist."""
         return await getinfo_all(votequorum, [99 if node == 2 else node for node in nodeids], **options)
 
     monkeypatch.setattr(Votequorum, "getinfo_all", unknown)

@@ -1,4 +1,4 @@
-"""The oracle for the margin of a running partition: the model, with every set of failures tried in it."""
+"""Checks the computed margin against a brute-force search over all sets of failures in the cluster model."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Running:
         return self
 
     def without(self, lost: tuple[int, ...]) -> Running:
-        """A copy in which these nodes have failed."""
+        """Return a copy of the cluster in which the given nodes have failed."""
         after = Running(copy.deepcopy(self.cluster), self.voted_for, self.master_wins)
         after.cluster.kill(*lost)
         return after.polled() if self.cluster.rules.has_device else after
@@ -52,7 +52,7 @@ class Running:
         return bool(quorate(self.without(lost).cluster))
 
     def survived(self) -> int:
-        """How many nodes can fail, whichever they are: tries every set."""
+        """Return how many arbitrary nodes can fail without losing quorum, by trying every set."""
         nodeids = tuple(self.cluster.nodes)
         return next(
             size - 1
@@ -61,7 +61,7 @@ class Running:
         )
 
     def told(self, local: int) -> Margin:
-        """The margin, computed from node `local`'s answers about each member."""
+        """Compute the margin from the `getinfo` results that node `local` reports for each member."""
         infos = {nodeid: info(self.cluster, local, of=nodeid) for nodeid in self.cluster.nodes}
         breaker = self.cluster.rules.tie_breaker
         listed = self.cluster.rules.tie_breaker_nodes
@@ -69,14 +69,14 @@ class Running:
 
 
 def whole(config: ClusterConfig) -> Running:
-    """All nodes are up, and the device votes for all."""
+    """Return a cluster in which all nodes are up, and the device votes for all of them."""
     running = Running(started(config), frozenset(config.nodeids))
     return running.polled() if config.device is not None else running
 
 
 @st.composite
 def clusters(draw: st.DrawFn) -> Running:
-    """Clusters with any options; some have a device that votes for some nodes, and some have lost nodes."""
+    """Generate clusters with arbitrary options, failed nodes and device votes."""
     count = draw(st.integers(1, 5))
     votes = draw(st.sampled_from([(1,), (1,), (0, 1, 2, 3), (1, 200)]))
     nodes = tuple(NodeConfig(at, votes=draw(st.sampled_from(votes))) for at in range(1, count + 1))

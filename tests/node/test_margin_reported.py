@@ -1,7 +1,7 @@
-"""`cluster_status` and `watch_quorum` report the margin, here for simulated clusters.
+"""Checks that `cluster_status` and `watch_quorum` report the margin of a simulated cluster.
 
-Only under trio: the margin is computed, without waiting, from what the follower reads, and
-`tests/node/test_watch_ways.py` follows quorum in each way to wait.
+These tests only run under trio, because computing the margin involves no I/O. `tests/node/test_watch_ways.py`
+covers the other backends.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The node list has what corosync.conf says, in whatever form."""
+"""Tests parsing of the node list from cmap keys."""
 
 from __future__ import annotations
 

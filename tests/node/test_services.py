@@ -1,4 +1,4 @@
-"""The connections to cfg and cmap that are made, shared and replaced as needed."""
+"""Tests how the connections to cfg and cmap are opened, shared and replaced."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def test_a_question_after_a_restart_is_answered_on_a_new_connection() -> N
 async def test_an_unanswered_question_is_asked_again_on_a_new_connection_also_for_others(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    """As corosync treats the connections that it had when nodes began to synchronise."""
+    """While nodes synchronize, corosync doesn't respond on connections that were already open."""
     async with simulated_cluster(1) as cluster:
         services = Services(cluster.address(1))
         old: list[Cfg] = []
@@ -73,7 +73,7 @@ async def test_an_address_of_votequorum_alone_leads_to_no_other_service() -> Non
 async def test_after_a_refusal_all_connections_wait_longer_and_longer(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    """corosync writes lines into its log for each refusal."""
+    """corosync logs every refused connection, so frequent retries would flood its log."""
     attempts = 0
 
     async def refused() -> Cfg:

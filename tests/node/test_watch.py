@@ -1,4 +1,4 @@
-"""`watch_quorum`: a view has the current state and all changes, or it is UNKNOWN."""
+"""Tests `watch_quorum`. Each view must either have the current state and all changes, or be UNKNOWN."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ FIVE_VOTES = (Node(1, votes=5),)
 
 
 async def until(watcher: QuorumWatcher, wanted: Callable[[QuorumView], bool]) -> list[QuorumView]:
-    """Take views until one is as wanted."""
+    """Collect views until one satisfies `wanted`."""
     views: list[QuorumView] = []
     with trio.fail_after(DEADLINE):
         async for view in watcher:
@@ -326,8 +326,8 @@ async def test_a_reload_that_renames_a_node_is_a_change_without_reading_cmap_aga
 async def test_a_status_never_contradicts_itself_while_a_devices_vote_comes_and_goes(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One of two nodes and its device: quorate with the device's vote, and not without it."""
-    # Conflicting answers are requested again at once: more reads coincide with a vote.
+    """In a two-node cluster with one node down, the device's vote decides quorum."""
+    # Retry inconsistent queries almost immediately, so that more of them overlap with a vote.
     monkeypatch.setattr(follow, "_RETRY_DELAY", 0.001)
     monkeypatch.setattr(follow, "_MAX_ATTEMPTS", 10_000)
     nodes = (Node(1), Node(2, address="192.0.2.2"))
@@ -353,7 +353,8 @@ async def test_a_status_never_contradicts_itself_while_a_devices_vote_comes_and_
                     assert status.info
                     assert status.info.quorate == status.quorate
                     assert status.members[0].info == status.info
-                    # Not the other way round: corosync counts a vote before it has decided about quorum.
+                    # The converse doesn't hold, because corosync counts a vote before it updates the quorum
+                    # state.
                     assert status.info.total_votes >= status.info.quorum or not status.quorate
                     seen.add(status.quorate)
 
@@ -406,7 +407,7 @@ async def test_when_two_nodes_are_cut_apart_only_the_one_with_the_devices_vote_i
 
 
 async def until_current(watcher: QuorumWatcher, wanted: Callable[[QuorumView], bool]) -> None:
-    """Query until a view is as wanted, for changes that corosync does not announce."""
+    """Poll until a view satisfies `wanted`. Use this for changes that corosync sends no notification for."""
     with trio.fail_after(DEADLINE):
         while not wanted(await watcher.current()):
             await trio.sleep(0.01)
@@ -448,7 +449,7 @@ async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_a
         idle = holdings().descriptors - before.descriptors
         await anext(watcher)
         held = holdings().descriptors - before.descriptors - idle
-        # Over shared memory 8 each, of which the mappings' are counted here.
+        # Each shared memory connection holds 8 file descriptors, including those of its mappings.
         assert held <= 32
         requests = 0
         prepared = Connection._new_call
@@ -631,7 +632,7 @@ async def test_a_membership_with_unchanged_figures_is_a_new_view() -> None:
     async with nodes as cluster, watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         *_, first = await until(watcher, lambda view: view.info is not None)
         votequorum = await cluster.connect(1)
-        await votequorum.setvotes(2, 1)  # the same as before
+        await votequorum.setvotes(2, 1)  # the same value as before
         cluster.reform(1)
         *_, last = await until(watcher, lambda view: view.info is not None and view.ring_id != first.ring_id)
         assert last.info == first.info
@@ -686,7 +687,7 @@ async def test_changes_beyond_the_limit_are_dropped_and_counted_and_the_state_is
         assert len(view.changes) == 5
         memberships = [change for change in view.changes if isinstance(change, MembershipChanged)]
         assert memberships[-1].members == (1,)
-        # Ten memberships; then one more, with its quorum and votes.
+        # There were ten membership changes, then one more that also changed quorum and the votes.
         assert view.dropped == 10 + 3 - 5
         assert (await watcher.current()).dropped == 0
 

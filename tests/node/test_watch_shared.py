@@ -1,4 +1,4 @@
-"""One watcher serves many tasks or threads."""
+"""Tests sharing one watcher between many tasks or threads."""
 
 import asyncio
 import concurrent.futures

@@ -1,4 +1,4 @@
-"""When a watcher queries, retries and gives up: in virtual time, with the embedded daemon."""
+"""Tests when a watcher queries, retries and times out. Uses the embedded daemon and a mock clock."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from votequorum_ipc.testing import simulated_cluster
 
 @pytest.fixture
 def attempts(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """The times when watchers tried to connect."""
+    """Record the time of each connection attempt."""
     times: list[float] = []
     connect = Follower.connect
 
@@ -46,7 +46,7 @@ async def hang_for_ever(*_: Any, **__: Any) -> None:
 
 
 def assert_pauses_grow(attempts: list[float]) -> None:
-    """The pauses double from 40 ms up to a second, each shortened at random by up to half."""
+    """Check that the delay doubles from 40 ms up to one second, less up to 50% of jitter."""
     pauses = [later - earlier for earlier, later in pairwise(attempts)]
     longest = [min(0.04 * 2**number, 1.0) for number in range(len(pauses))]
     for pause, most in zip(pauses, longest, strict=True):
@@ -75,8 +75,8 @@ async def test_connections_to_one_lost_daemon_wait_together_for_its_end_and_not_
 ) -> None:
     async with simulated_cluster(1) as cluster, open_follower(cluster.address(1)) as follower:
         await follower.read()
-        # The sockets close while the process, which is this one, lives on: as in corosync's last
-        # milliseconds.
+        # The sockets close while the server process (this one) is still alive. That also happens in the last
+        # few milliseconds before corosync exits.
         cluster.kill(1)
         await follower.wait()
         with pytest.raises(Library):
@@ -239,7 +239,7 @@ async def test_conflicting_answers_are_requested_again_for_a_second(
 async def test_a_query_waits_until_the_quorum_of_the_membership_is_announced(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nodes are synchronising if quorum was decided on another ring than that of now."""
+    """If the last quorum decision belongs to an earlier ring, the nodes are still synchronizing."""
     async with simulated_cluster(3) as cluster, open_follower(cluster.address(1)) as follower:
         await follower.read()
         follower._announced.decided_seq = 0

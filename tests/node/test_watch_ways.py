@@ -68,7 +68,7 @@ def test_a_watcher_reports_changes_and_the_daemons_end_and_return(
         assert current().state is QuorumState.UNKNOWN
         daemon.start()
         while (back := next_view()).state is QuorumState.UNKNOWN:
-            assert [type(change) for change in back.changes] == [Lost]  # "try again", while it starts
+            assert [type(change) for change in back.changes] == [Lost]  # `TryAgain` while the daemon starts
         assert back.changes == (Connected(),)
 
 

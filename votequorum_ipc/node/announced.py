@@ -1,7 +1,8 @@
-"""Accumulates one daemon's notifications, and derives a status and a sequence of changes from them.
+"""Collects a daemon's notifications, and turns them into a status and a list of changes.
 
-- votequorum reports memberships, quorum and expected votes. We record changes in the order it sends them.
-- The quorum service also reports which nodes joined and left, and which ring each quorum decision is for.
+- votequorum reports memberships, quorum and expected votes. We record changes in the order in which these
+  notifications arrive.
+- The quorum service also reports which nodes joined and left, and tags each quorum decision with its ring.
 - cmap reports changes to the timeouts and to the node list, which is where node names come from.
 
 corosync sends no notification when a node's votes or its device's state change. Those changes are detected by
@@ -64,18 +65,20 @@ class _PolledState(NamedTuple):
     votes: int
     device_flags: InfoFlags
     expected_votes: int | None
-    """The node's expected votes if they differ from the value in the last notification, otherwise None. They
-    can differ after corosync starts or reloads its configuration."""
+    """The node's `expected_votes` value, or None if it matches the last notification. A mismatch is possible
+    after corosync starts or reloads its configuration."""
 
 
 class Announced:
     """A daemon's membership, quorum state and cmap keys, according to its notifications.
 
     Args:
-        record: Called with each change that occurs after `started` is set.
+        record: Called with each change. Changes are not reported until the caller sets the `started`
+            attribute.
         keys: The node list, `STATUS_KEYS` and the timeouts; empty if cmap is unavailable.
-        quorum_type: SET if the daemon runs votequorum.
-        by_quorum: Whether notifications also arrive from the quorum service.
+        quorum_type: `QuorumType.SET` if the daemon uses votequorum, or `QuorumType.FREE` if it has no quorum
+            provider.
+        by_quorum: Whether the caller is subscribed to the quorum service.
     """
 
     def __init__(
@@ -94,10 +97,10 @@ class Announced:
         self.members: tuple[int, ...] = ()
         self.quorate = False
         self.decided_seq = 0
-        """The sequence number of the ring on which the last quorum decision was made."""
+        """The sequence number of the ring that the last quorum decision belongs to."""
         self.decision = False
-        """The result of that decision. `quorate` can differ from it, because votequorum recounts the votes
-        before it makes the next decision."""
+        """The result of the last quorum decision. This isn't always the same as `quorate`, because votequorum
+        recounts the votes before it makes the next decision."""
         self.keys = keys
         self._nodelist = Nodelist(keys)
         self._quorum_type = quorum_type
@@ -117,7 +120,7 @@ class Announced:
 
     @property
     def undecided(self) -> bool:
-        """Whether a ring has formed since the last quorum decision."""
+        """Whether a new ring has formed since the last quorum decision."""
         if not self._has_votequorum:
             return False
         return bool(self._pending_memberships) or self.decided_seq != self.ring_id.seq
@@ -237,7 +240,10 @@ class Announced:
         return margin(known, own.node_id, tie_breaker)
 
     def differs(self, info: NodeInfo) -> bool:
-        """Return whether a node has changed, without a notification, since the last call to `compare`."""
+        """Return whether a node's votes or device flags have changed since the last call to `compare`.
+
+        A change to its expected votes also counts, unless corosync has sent a notification about it.
+        """
         return self._polled_state(info) != self._polled.get(info.node_id)
 
     def compare(self, own: NodeInfo, infos: Iterable[NodeInfo | None]) -> None:
@@ -292,7 +298,8 @@ class Announced:
             self._set_quorate(quorate)
 
     def _set_quorate(self, quorate: bool) -> None:
-        # corosync sends a quorum notification with every membership, even if quorum did not change.
+        # corosync sends a quorum notification on every membership change, even if the quorum state stays the
+        # same.
         if quorate != self.quorate:
             self.quorate = quorate
             self._emit(QuorumChanged(quorate))

@@ -58,8 +58,8 @@ def _reasons(status: ClusterStatus, info: NodeInfo) -> Iterator[str]:
 
 def _node_id_changed(status: ClusterStatus) -> str:
     return (
-        f"restart corosync on {name_of(status.node_id, status.names)}: it still has node id "
-        f"{status.node_id}, and corosync.conf says {status.next_node_id}"
+        f"restart corosync on {name_of(status.node_id, status.names)}: it is still using node id "
+        f"{status.node_id}, but corosync.conf now specifies {status.next_node_id}"
     )
 
 
@@ -71,28 +71,29 @@ def why_undecided(status: ClusterStatus) -> str:
     """Explain a pending quorum decision.
 
     Returns:
-        A message such as "quorum is being decided, for about 12 s; previously quorate. The quorum device has
-        not voted yet", or an empty string if no decision is pending.
+        A message such as "a quorum decision has been pending for about 12 s (previously quorate). The quorum
+        device has not voted yet", or an empty string if no decision is pending.
     """
     if not status.being_decided:
         return ""
-    summary = "quorum is being decided"
     if status.undecided_for >= 100:
-        summary += f", for about {status.undecided_for / 60:.0f} min"
+        summary = f"a quorum decision has been pending for about {status.undecided_for / 60:.0f} min"
     elif status.undecided_for >= 2:
-        summary += f", for about {status.undecided_for:.0f} s"
-    summary += "; previously quorate" if status.quorate_before else "; previously not quorate"
+        summary = f"a quorum decision has been pending for about {status.undecided_for:.0f} s"
+    else:
+        summary = "a quorum decision is pending"
+    summary += " (previously quorate)" if status.quorate_before else " (previously not quorate)"
 
     if status.rings_since > 1:
         return (
-            f"{summary}. {status.rings_since} memberships have formed since the last decision, which means "
-            "that some nodes cannot reach each other, and programs that use cpg are blocked. Repair the "
-            "network, or stop corosync on the node that is partly unreachable or missing from another "
-            "node's corosync.conf"
+            f"{summary}. {status.rings_since} memberships have formed since the last decision. This means "
+            "that some nodes cannot reach each other. Programs that use cpg are blocked in the meantime. "
+            "Repair the network, or stop corosync on the node at fault: look for a node that only some of "
+            "the others can reach, or that is missing from another node's corosync.conf"
         )
     if status.waits_for_device:
         return f"{summary}. The quorum device has not voted yet"
-    return f"{summary}. Nodes were lost or are joining"
+    return f"{summary}. Nodes are leaving or joining"
 
 
 def why(view: QuorumView) -> str:
@@ -126,12 +127,15 @@ def missing_label(node_ids: Iterable[int], status: ClusterStatus) -> str:
     """Like `names_label`, but add a warning if the missing node may also be quorate because of two_node."""
     label = names_label(node_ids, status.names)
     if status.quorate and status.info is not None and InfoFlags.TWONODE in status.info.flags:
-        label += " (with two_node it may be quorate too)"
+        label += " (with two_node, that node may also be quorate)"
     return label
 
 
 def device_state(flags: InfoFlags) -> str:
-    """Describe a node's quorum device with a verb phrase such as "votes" or "votes no"."""
+    """Describe the state of a node's quorum device.
+
+    The result is a verb phrase that completes a sentence such as "the quorum device on this node ...".
+    """
     if InfoFlags.QDEVICE_REGISTERED not in flags:
         return "does not run"
     if InfoFlags.QDEVICE_CAST_VOTE in flags:
@@ -149,12 +153,12 @@ _FLAG_WORDS: Final = {
     InfoFlags.QDEVICE_REGISTERED: "Qdevice",
 }
 
-_DEVICE_WORDS: Final = {
+_DEVICE_FLAG_ABBREVIATIONS: Final = {
     InfoFlags.QDEVICE_ALIVE: "A",
     InfoFlags.QDEVICE_CAST_VOTE: "V",
     InfoFlags.QDEVICE_MASTER_WINS: "MW",
 }
-"""The abbreviations of the device flags. A flag that is not set is prefixed with "N"."""
+"""If a flag is not set, corosync-quorumtool prefixes its abbreviation with "N"."""
 
 
 def flag_words(flags: InfoFlags) -> str:
@@ -167,7 +171,7 @@ def device_words(flags: InfoFlags) -> str:
     if InfoFlags.QDEVICE_REGISTERED not in flags:
         return "NR"
     words = []
-    for flag, word in _DEVICE_WORDS.items():
+    for flag, word in _DEVICE_FLAG_ABBREVIATIONS.items():
         words.append(word if flag in flags else f"N{word}")
     return ",".join(words)
 
@@ -200,7 +204,7 @@ def connectivity_remarks(status: ClusterStatus, links: Collection[Link]) -> list
                 remarks.append(f"{node} is connected, but not a member: {_why_not_member(status)}")
         elif node_id in members:
             remarks.append(
-                f"{node} is still a member, but no link to it is connected: it is about to be lost"
+                f"{node} is still a member, but all links to it are down, so it is about to drop out"
             )
         elif status.being_decided:
             remarks.append(f"this node cannot reach {node}")
@@ -215,7 +219,7 @@ def _why_not_member(status: ClusterStatus) -> str:
         peer = names_label(remote_members, status.names)
         if len(remote_members) > 1:
             peer = f"one of {peer}"
-        reasons.append(f"it and {peer} cannot reach each other")
+        reasons.append(f"it has no connection to {peer}")
     reasons.append("it is not in every node's corosync.conf")
     return ", or ".join(reasons)
 
@@ -245,7 +249,7 @@ def configuration_warnings(status: ClusterStatus) -> dict[str, str]:
     if 0 < len(without_device) < len(infos):
         nodes = names_label(without_device, status.names)
         warnings["device_not_everywhere"] = (
-            f"the quorum device does not run on {nodes}, only on other members"
+            f"the quorum device is running on other members, but not on {nodes}"
         )
 
     listed = {node.node_id for node in status.configured}

@@ -6,9 +6,10 @@ the first request at the end. In between, we call `trackstart`, which makes vote
 and quorum state, tagged with a context value of our choice. If the responses and notifications are
 inconsistent, we retry the whole query.
 
-From the loss of the totem token until quorum is decided on a new ring, votequorum keeps reporting its last
-decision. We therefore only trust a decision if it was made on the current ring and cmap's statistics show
-that the token arrived in time. While nodes synchronize, only votequorum responds on existing connections.
+After the totem token is lost, votequorum keeps reporting its old decision until it has made a new one for the
+next ring. We therefore only trust a decision if it belongs to the current ring, and if cmap's statistics show
+that the token is still circulating. While nodes synchronize, only votequorum responds on existing
+connections.
 
 Sources: corosync's exec/votequorum.c, exec/vsf_quorum.c, exec/main.c and exec/ipc_glue.c.
 """
@@ -51,15 +52,15 @@ HandleT = TypeVar("HandleT", Quorum, Votequorum)
 _TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
 """The time since the token last arrived, in milliseconds. corosync updates it every 1.5 seconds."""
 _TOKEN_AGE_LAG: Final = 1.8
-"""After a new ring forms, the token age can stay outdated for this many seconds. We count from the last time
-we polled before the ring formed."""
+"""How long corosync may take to update the token age once the token is circulating again, in seconds. We
+measure this from our last poll of the old ring."""
 _TOKEN_AGE_MODULUS: Final = 1 << 32
 """After 49.7 days of uptime, corosync 3.1.8 and earlier add a multiple of this to the token age."""
 _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
 """The number of rings formed so far. Unlike the token age, this counter is updated immediately."""
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
-"""If the token was lost, how often to check whether it is back, in seconds."""
+"""The polling interval while the token is lost, in seconds."""
 
 _UNSTABLE_DECISION_TIMEOUT: Final = 0.2
 """How long to wait for a quorum decision, in seconds, if several rings have formed since the last one."""
@@ -68,13 +69,13 @@ _MAX_BACKLOG: Final = 4000
 """Maximum number of notifications that one query reads. This is enough for 1000 membership changes,
 and reading that many takes 0.2 s."""
 
-# If a query's responses are inconsistent, how many times to try it, and how many seconds to wait in between.
+# The retry limit and delay (in seconds) for queries that get inconsistent responses.
 _MAX_ATTEMPTS: Final = 50
 _RETRY_DELAY: Final = 0.02
 
 
 class Follower:
-    """A set of connections to one daemon, and the state that it has reported. Create it with `connect`."""
+    """Holds the connections to one daemon, and tracks the daemon's state. Use `connect` to create one."""
 
     def __init__(self, services: Services, record: Callable[[Change], None]) -> None:
         self.services = services
@@ -91,12 +92,12 @@ class Follower:
         self._has_statistics = True
         """False if the daemon is too old to have the stats map."""
         self._ring_count: int | None = None
-        """The ring count at the last poll. None unless the token appears to be lost."""
+        """The value of `_RING_COUNT_KEY` at the last poll. Only set while the token appears to be lost."""
         self._ring_count_polled_at = -math.inf
         self._token_seen_after = -math.inf
         """We know that corosync received the token at some point after this time."""
         self._undecided_since = math.inf
-        """When this follower first found a quorum decision to be pending."""
+        """The time at which we first noticed the pending quorum decision."""
         self._draining = False
         self._context = 0
         """The context value of the latest `trackstart` request. Regular notifications have context 0."""
@@ -108,7 +109,8 @@ class Follower:
         """Connect to the daemon and subscribe to its notifications.
 
         Args:
-            services: Supplies the address, the trusted users and the connection for statistics.
+            services: The node's shared connections. We read statistics through them, and use the same address
+                and `server_uids` for our own connections.
             record: Called with each change that happens after the first `read`.
 
         Raises:
@@ -163,7 +165,10 @@ class Follower:
             return await Quorum.initialize(model=0, address=address, server_uids=server_uids)
 
     async def _connect_cmap(self, connections: contextlib.AsyncExitStack) -> dict[str, Value]:
-        """Track the node list and the timeouts, and return the current values of the relevant keys."""
+        """Connect to cmap, and start tracking the node list and the timeouts.
+
+        Return the current values of the node list, `STATUS_KEYS` and `TIMEOUT_KEYS`.
+        """
         address = sibling(self.services.address, "cmap")
         async with contextlib.AsyncExitStack() as stack:
             cmap = await stack.enter_async_context(
@@ -190,15 +195,16 @@ class Follower:
             await self._connections.aclose()
 
     def _handles(self) -> list[Handle[Any]]:
-        # The order matters to `drain`. The quorum service reports a membership before votequorum does, so
-        # reading votequorum first guarantees that we also get the quorum service's matching notification.
+        # `drain` reads the handles in this order. corosync announces each membership through the quorum
+        # service first, and then through votequorum. By reading them in the opposite order, we make sure that
+        # we never get votequorum's notification without also getting the one from the quorum service.
         handles = (self._votequorum, self._quorum, self._cmap)
         return [handle for handle in handles if handle is not None]
 
     # --- Notifications ---
 
     async def wait(self, seconds: float = math.inf, interrupt: Event | None = None) -> None:
-        """Wait at most `seconds` for a notification, a closed connection or the `interrupt` event."""
+        """Wait until a notification arrives, a connection closes, `interrupt` is set, or `seconds` elapse."""
         await wait_for_any([handle.connection for handle in self._handles()], seconds, interrupt)
 
     def drain(self) -> bool:
@@ -245,7 +251,8 @@ class Follower:
                 decision by then, the returned status has `being_decided` set.
 
         Raises:
-            TryAgain: If the daemon is busy, or its responses have been inconsistent for a second.
+            TryAgain: If the daemon is busy, or its responses are still inconsistent after about one second of
+                retries.
             BadHandle: If called from the wrong thread or after a fork.
             CsError: Any other error means that the connection to the daemon is lost.
         """
@@ -259,8 +266,8 @@ class Follower:
         if self.inconsistent:
             return await self._read_decided()
         self._undecided_since = min(self._undecided_since, started_at)
-        # We may have timed out because corosync is hung. In that case, this call blocks too, so we never
-        # mistake a hang for a pending decision.
+        # The timeout doesn't prove that a decision is pending, because corosync might simply be hung. But if
+        # it is hung, the following call blocks as well, so we never return a misleading status.
         return await self._read_undecided()
 
     async def _read_decided(self) -> ClusterStatus:
@@ -289,7 +296,7 @@ class Follower:
         after each request. We therefore send dummy requests until we have caught up.
 
         Raises:
-            QueueFull: If the backlog is so long that reconnecting is faster.
+            QueueFull: If the backlog is so long that it would be faster to reconnect.
         """
         while self.drain() and self._votequorum is not None and self._announced.undecided:
             if self._announced.count > self._count_before_read + _MAX_BACKLOG:
@@ -302,7 +309,8 @@ class Follower:
         if age is None or age % _TOKEN_AGE_MODULUS <= self.failover.token * 1000:
             self._ring_count = None
             return True
-        # The token age may be outdated. If a new ring has formed since our last poll, the token must be back.
+        # The token age may be stale. If a new ring has formed since our last poll, we know that the token is
+        # circulating again.
         ring_count = await self._read_statistic(_RING_COUNT_KEY)
         now = current_time()
         if self._ring_count is not None and self._ring_count != ring_count:
@@ -356,7 +364,7 @@ class Follower:
         )
 
     async def _query(self) -> ClusterStatus | None:
-        """Make one attempt to read the status. Returns None if the responses are inconsistent."""
+        """Make one attempt to read the status. Return None if the responses are inconsistent."""
         members = self._announced.members
         quorate = None
         if self._quorum is not None:
@@ -372,8 +380,8 @@ class Follower:
         if own is None or own != own_again:
             return None
 
-        # The local node is also a member, so we have a third response for it. Check that one too, in case the
-        # node's state changed after the first request and changed back before the last.
+        # We queried the local node three times: first, last, and in between as one of the members. Check the
+        # middle response too, in case the node's state changed during the query and then changed back.
         known_infos = [info for info in infos if info is not None]
         if any(info.node_id == own.node_id and info != own for info in known_infos):
             return None
@@ -404,9 +412,10 @@ class Follower:
             return False
         if not own.quorate or own.total_votes >= own.quorum:
             return True
-        # When a device withdraws its vote, corosync recounts immediately, but updates the quorum state only
-        # after its own message has gone around the ring. Until then, it reports quorum with too few votes.
-        # That combination is legitimate only if one of these two flags is set.
+        # The node claims to be quorate with too few votes. Usually, this means that a device has just
+        # withdrawn its vote: corosync recounts the votes immediately, but doesn't update the quorum state
+        # until the change has been broadcast around the ring. Only these two options can really make a node
+        # quorate with too few votes.
         exceptions = InfoFlags.AUTO_TIE_BREAKER | InfoFlags.QDEVICE_MASTER_WINS
         return any(info is not None and info.flags & exceptions for info in infos)
 
@@ -445,8 +454,8 @@ async def cluster_status(
 ) -> ClusterStatus:
     """Connect, read this node's view of the cluster, and disconnect.
 
-    The call waits while nodes synchronize, so use it with a timeout. Names come from the node list; there are
-    no DNS lookups.
+    This blocks while the nodes are synchronizing, so you should wrap it in a timeout. Names come from the
+    node list; there are no DNS lookups.
 
     Args:
         address: None for the local corosync. An address that contains "{service}" or ends with a service name
@@ -456,7 +465,7 @@ async def cluster_status(
     Raises:
         Library: If the daemon is not running, or exits during the call.
         Access: If this user is not allowed to connect.
-        Security: If the server belongs to an untrusted user.
+        Security: If the server is running as an untrusted user.
         TryAgain: If the daemon is temporarily unable to respond.
     """
     async with open_follower(address, server_uids) as follower:

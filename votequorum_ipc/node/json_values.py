@@ -1,7 +1,7 @@
 """The JSON representations that the command line prints. docs/reference/json.md documents the keys.
 
-Numbers stay numbers, constants use their names from the C headers, and unknown values are null. The set of
-keys does not depend on the state of the cluster.
+Numeric values are JSON numbers, constants are represented by their names from the C headers, and unknown
+values are null. The set of keys does not depend on the state of the cluster.
 """
 
 from __future__ import annotations

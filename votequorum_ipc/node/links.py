@@ -28,7 +28,7 @@ from ..types import (
 from .services import Services
 
 _MAX_SCHEDULING_MISSES: Final = 10
-"""The number of scheduling misses that corosync keeps."""
+"""corosync only remembers this many recent scheduling misses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,14 +42,17 @@ class Statistics:
 
 
 _HASH_SIZES: Final = {"md5": 16, "sha1": 20, "sha256": 32, "sha384": 48, "sha512": 64}
-"""The number of bytes that each `totem.crypto_hash` adds to each packet."""
+"""The per-packet overhead of each `totem.crypto_hash` algorithm, in bytes."""
 
 _SAFE_MTU: Final = 482
 """A link with at least this MTU can carry data, whatever the crypto settings are."""
 
 
 async def minimum_mtu(configuration: Cmap) -> int:
-    """Return the MTU below which knet 1.16 to 1.31 sends no data (`calc_min_mtu` in libknet/onwire.c)."""
+    """Return the smallest MTU at which knet can send data.
+
+    The calculation matches `calc_min_mtu` in libknet/onwire.c, in knet versions 1.16 through 1.31.
+    """
     crypto = await configuration.get_all(["totem.crypto_cipher", "totem.crypto_hash"])
     mtu = _SAFE_MTU - _HASH_SIZES.get(str(crypto.get("totem.crypto_hash")), 0)
     if crypto.get("totem.crypto_cipher", "none") == "none":
@@ -65,7 +68,9 @@ least_mtu = minimum_mtu  # former name
 
 
 async def read_links(services: Services, nodes: Sequence[ConfiguredNode]) -> tuple[Link, ...]:
-    """Return the links to all other nodes, without statistics. corosync reports links only for knet.
+    """Return the links to all other nodes, without statistics.
+
+    corosync only reports links if the transport is knet.
 
     Raises:
         CsError: If none of the links can be read.
@@ -159,7 +164,7 @@ def _record_keys(prefix: str, record_type: type[FieldsT]) -> list[str]:
 
 
 def _parse_record(values: dict[str, Value], prefix: str, record_type: type[FieldsT]) -> FieldsT | None:
-    """Build a record from the keys under `prefix`. Returns None if any value is not a finite number."""
+    """Build a record from the keys under `prefix`. Return None if any value is not a finite number."""
     fields: list[Any] = []
     for key in _record_keys(prefix, record_type):
         value = values.get(key)

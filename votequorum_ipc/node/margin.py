@@ -1,9 +1,9 @@
 """Computes how many more failures a partition can tolerate, from the `getinfo` results of its members.
 
 We apply the quorum rules to hypothetical failures. There is no need to try every set of nodes, because the
-worst case is to lose the nodes with the most votes. Among nodes with equal votes, the tie-breaker node is the
-worst to lose. If a device votes for only some members, losing all of those members also loses the device's
-vote, so we try that case as well.
+nodes with the most votes are the ones whose failure does the most damage. If several nodes have the same
+number of votes, we fail the tie-breaker node first. If a device votes for only some members, its vote
+disappears once all of those members have failed, so we try that case as well.
 
 Failures are assumed to be simultaneous, and a device is assumed to keep voting for the same members. With
 last_man_standing, the partition can survive further failures once last_man_standing_window has elapsed.
@@ -49,7 +49,7 @@ def margin(
 
 
 class _Partition:
-    """A quorate partition, with all the inputs of the quorum decision."""
+    """A quorate partition. Predicts whether it would stay quorate if some of its nodes failed."""
 
     def __init__(
         self, infos: Mapping[int, NodeInfo], local: NodeInfo, tie_breaker: TieBreaker | tuple[int, ...]
@@ -61,7 +61,7 @@ class _Partition:
         self._masters = _with_flags(infos, _MASTER)
         alive = _with_flags(infos, InfoFlags.QDEVICE_ALIVE)
         self.standby = bool(self._voted_for) and not alive <= self._voted_for
-        """Whether the device votes for some members, but not for all the members on which it is alive."""
+        """True if the device is voting on some members, and is alive but not voting on others."""
         self._breaker = None
         if InfoFlags.AUTO_TIE_BREAKER in local.flags:
             self._breaker = _tie_breaker_node(infos, tie_breaker)
@@ -71,7 +71,7 @@ class _Partition:
         )
 
     def smallest_fatal_set(self) -> list[int]:
-        """Return one of the smallest sets of nodes whose failure causes a loss of quorum."""
+        """Find the fewest nodes that must fail for the partition to lose quorum, and return their IDs."""
         failure_orders = {}
         for first in (frozenset[int](), self._masters, self._voted_for):
             rest = [nodeid for nodeid in self._worst_first if nodeid not in first]
@@ -80,14 +80,17 @@ class _Partition:
             for first, order in failure_orders.items():
                 if len(first) <= size and not self.survives(order[:size]):
                     return order[:size]
-        raise AssertionError("no partition survives the loss of all its nodes")
+        raise AssertionError("unreachable: a partition cannot be quorate after all its nodes have failed")
 
     def every_set_is_fatal(self, size: int) -> bool:
-        """Return whether quorum is lost no matter which `size` nodes fail. False with a tie-breaker node."""
+        """Return whether quorum is lost no matter which `size` nodes fail.
+
+        If there is a tie-breaker node, the result is always False.
+        """
         if self._breaker is not None:
             return False
-        # The best case is to lose the nodes with the fewest votes. However, it may be better still to keep a
-        # node that the device votes for, so we try that too.
+        # The partition usually has the best chance of surviving if the nodes with the fewest votes fail. But
+        # keeping the device's vote can matter more, so we also try sparing a node that the device votes for.
         fewest_votes_first = sorted(self._votes, key=self._votes.__getitem__)
         spare_candidates: list[int | None] = [None]
         for group in (self._voted_for, self._masters):
@@ -108,7 +111,7 @@ class _Partition:
         return self._has_quorum(lost, device_votes=bool(self._voted_for.difference(lost)))
 
     def survives_without_device(self) -> bool | None:
-        """Return whether quorum survives losing the device, or None if the device isn't voting for anyone."""
+        """Return whether quorum would survive the loss of the device, or None if the device isn't voting."""
         if not self._voted_for:
             return None
         return self._has_quorum((), device_votes=False)

@@ -1,7 +1,8 @@
 """Extracts node names and addresses from the `nodelist.` keys of cmap. See cmap_keys(7).
 
-The table is always rebuilt from all keys. When a reload of corosync.conf removes a node, the following nodes
-move up by one position, so a key may then describe a different node.
+Whenever a key changes, we parse the whole node list again. Keys identify nodes by position, and if a reload
+of corosync.conf removes a node, all later nodes are renumbered. The same key can then refer to a different
+node.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _NODEID_KEY: Final = re.compile(r"(nodelist\.node\.\d+\.)nodeid")
 
 
 def listed_nodes(keys: Mapping[str, Value]) -> dict[int, tuple[str, str]]:
-    """Return each node's name and first address by node ID. A missing name or address is an empty string."""
+    """Map each node ID to the node's name and first address. Missing values are empty strings."""
     nodes = {}
     for key, node_id in keys.items():
         match = _NODEID_KEY.fullmatch(key)
@@ -64,7 +65,7 @@ class Nodelist:
         self._keys = keys
         self._changed = False
         self.nodes = listed_nodes(keys)
-        """Each node's name and first address by node ID, as of the last call to `renamed`."""
+        """Maps each node ID to the node's name and first address. Updated by `renamed`."""
 
     def change(self, key: str, value: Value | None) -> None:
         """Record the new value of a key, or its deletion if `value` is None."""

@@ -58,7 +58,7 @@ STYLES: Final = {Severity.GOOD: "green", Severity.BAD: "red", Severity.UNKNOWN: 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A description of one change, or of the whole state if the state was previously unknown."""
+    """Describes one change, or reports the full state if that was unknown until now."""
 
     event: str
     """The value of the JSON key `event`."""
@@ -66,11 +66,11 @@ class Notice:
     """The human-readable description."""
     severity: Severity = Severity.NOTE
     values: Mapping[str, Any] = field(default_factory=dict)
-    """The remaining JSON keys."""
+    """The fields of the JSON output, apart from `time` and `event`."""
     cause: str = ""
     """Why quorum was gained or lost; empty if unknown."""
     overview: Overview | None = None
-    """The complete state, for notices that report it."""
+    """The node's overview if this notice reports the full state, otherwise None."""
     at: float = field(default_factory=time.time)
     """When the change was detected, in seconds since the Epoch."""
     merged: tuple[Notice, ...] = ()
@@ -102,7 +102,11 @@ class NoticeTracker:
         self._links: Sequence[Link] = ()
 
     def of_view(self, view: QuorumView) -> Iterator[Notice]:
-        """Yield a notice for each change. If the changes don't show the new state, yield that too."""
+        """Yield a notice for each change in a view.
+
+        If the quorum state has changed in a way that those notices don't make clear, finish with a notice
+        that describes the new state.
+        """
         previous_state = self.state
         self.state = view.state
         if view.reported is not None:
@@ -122,7 +126,7 @@ class NoticeTracker:
 
         Args:
             links: The current links, including their statistics.
-            merge: Yield a single notice for links to the same node that changed in the same way.
+            merge: If several links to one node have changed in the same way, report them in a single notice.
         """
         changes = link_changes(self._links, links)
         self._links = links
@@ -207,7 +211,7 @@ def _votes_text(info: NodeInfo) -> str:
 
 
 def link_notice(change: LinkChanged, names: Names) -> Notice:
-    """Describe the change of one link."""
+    """Describe a change in a link's state."""
     healthy = change.connected and not change.times_down
     return notice(
         "link",
@@ -302,8 +306,8 @@ def cause_of(position: int, view: QuorumView, names: Names) -> str:
     if change.quorate or view.status is None or view.status.quorate:
         return trigger_text
 
-    # `why_not_quorate` already mentions missing nodes and the state of the device, so we only add the trigger
-    # if it was a change of votes.
+    # `why_not_quorate` already mentions missing nodes and the state of the device, so there's no need to
+    # repeat those. It doesn't mention that votes were reconfigured, so we add that here.
     reason = why_not_quorate(view.status)
     if isinstance(trigger, ExpectedVotesChanged | NodeVotesChanged):
         return f"{trigger_text}; {reason}"
@@ -311,7 +315,10 @@ def cause_of(position: int, view: QuorumView, names: Names) -> str:
 
 
 def _find_trigger(position: int, changes: Sequence[Change]) -> Change | None:
-    """Return the nearest change that can affect quorum, searching backward first and then forward."""
+    """Find the change that most likely caused the quorum change at `position`.
+
+    We search backward from `position`, then forward, and return the first change that can affect quorum.
+    """
     for neighbors in (reversed(changes[:position]), changes[position + 1 :]):
         for neighbor in neighbors:
             if isinstance(neighbor, _TRIGGERS):

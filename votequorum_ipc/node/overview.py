@@ -31,14 +31,15 @@ ANSWER_SECONDS: Final = 5.0
 
 DECISION_SECONDS: Final = 2.0
 """How long a one-shot command waits for a pending quorum decision. A decision normally takes milliseconds,
-but corosync's statistics can take another 1.5 seconds to show that the token is back."""
+but corosync's statistics can take another 1.5 seconds to show that the token is circulating again."""
 
-# The fractions of an observer's timeout that are allotted to quorum, and to links and statistics.
+# How an observer divides its timeout between the quorum query and the queries for links and statistics.
 _QUORUM_SHARE: Final = 0.5
 _LINK_SHARE: Final = 0.45
 
 _MAX_ATTEMPTS: Final = 5
-"""`read_once` starts over if the status changes while it is reading the links. It tries this many times."""
+"""Maximum number of attempts in `read_once`, which has to start over if the status changes while it is
+reading the links."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,17 +53,21 @@ class Overview:
     statistics: Statistics | None = None
     """The daemon's statistics; None if they could not be read."""
     errors: Mapping[str, CsError] = field(default_factory=dict)
-    """The error for each of `SOURCES` that failed."""
+    """Maps each data source that failed (see `SOURCES`) to its error."""
     seconds: Mapping[str, float] = field(default_factory=dict)
-    """The time spent on each of `SOURCES`."""
+    """Maps each data source to the time that its query took, in seconds."""
     view: QuorumView | None = None
     """The watcher's view, if the overview came from an `Observer`."""
     device_seconds: float = 0.0
-    """How many more seconds the quorum device can delay the pending decision; 0 if it is not delaying one."""
+    """How much longer corosync may wait for the quorum device before it decides quorum, in seconds. This is 0
+    if corosync isn't waiting for the device."""
 
     @property
     def unanswered(self) -> list[str]:
-        """The sources that did not respond. A `BeingDecided` error counts as a response."""
+        """The names of the data sources (see `SOURCES`) that did not respond.
+
+        If corosync reported that a quorum decision is pending, it did respond, so "quorum" is not listed.
+        """
         return [source for source, error in self.errors.items() if not isinstance(error, BeingDecided)]
 
     @property
@@ -177,7 +182,8 @@ async def read_once(
     """Connect, read the status, links and statistics, and disconnect.
 
     Args:
-        address: See `cluster_status`. If it identifies only votequorum, the links are None.
+        address: The address of the node's services; see `cluster_status`. If you pass the address of the
+            votequorum service alone, `links` is None in the result.
         link_seconds: The timeout for reading links and statistics. If either can't be read in time, it is
             None in the result.
         decided_within: How long to wait for a pending quorum decision before returning a status with
@@ -185,7 +191,7 @@ async def read_once(
         server_uids: See `cluster_status`.
 
     Raises:
-        CsError: Same as in `cluster_status`.
+        CsError: See `cluster_status` for the possible errors.
     """
     errors: dict[str, CsError] = {}
     async with open_follower(address, server_uids) as follower:

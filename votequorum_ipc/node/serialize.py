@@ -64,9 +64,9 @@ _VALUE_TYPE_NAMES: Final = {
 def as_dict(value: object) -> Any:
     """Convert a result, event, status, view or error to data that `json.dumps` accepts.
 
-    A `ClusterStatus`, `Change`, `KeyChange` or `CsError` has the same keys as in the `--json` output of the
-    command line. A `QuorumView` has `state`, `quorate` (None if unknown), `reason`, `status`, `changes`,
-    `dropped` and `error`. Most other values have one key per attribute. Containers are converted recursively.
+    A `ClusterStatus`, `Change`, `KeyChange` or `CsError` has the same keys as in the CLI's `--json` output. A
+    `QuorumView` has `state`, `quorate` (None if unknown), `reason`, `status`, `changes`, `dropped` and
+    `error`. Most other values have one key per attribute. Containers are converted recursively.
 
     Enumerations become names, flags become lists of names, and `bytes` become hexadecimal strings. IP
     addresses, infinity and NaN become strings.
@@ -75,7 +75,8 @@ def as_dict(value: object) -> Any:
         value: Any value that a client or a watcher returned.
 
     Returns:
-        A new dictionary for a structured value, a list for a sequence, or a scalar for a scalar.
+        A new dictionary if the value has fields, or a list if it is a sequence. Anything else becomes a
+        string, number, bool or None, except that flags become lists.
 
     Raises:
         TypeError: If the value has an unsupported type.
@@ -192,4 +193,4 @@ _CUSTOM_FIELDS: Final[list[tuple[Any, Callable[[Any], Mapping[str, Any]]]]] = [
     (CpgAddress, _process_fields),
     (CpgConfchg, _confchg_fields),
 ]
-"""The types that are not simply converted attribute by attribute."""
+"""The types that need a custom conversion, each with the function that returns its fields."""

@@ -1,11 +1,11 @@
 """Persistent connections that are opened on demand and reopened after a failure.
 
-`Reconnecting` implements this for every long-lived connection to a node: cfg and cmap, the watcher
-(`node.watch`) and the lock's process group (`running.lock`).
+All our long-lived connections are built on `Reconnecting`. It is used for the cfg and cmap connections in
+this module, and also by `node.watch` and `running.lock`.
 
-While nodes synchronize, corosync holds back requests on existing connections but serves new ones, so we
-replace a connection that does not respond. All connections to a node share one backoff: if corosync refuses
-one connection, it would refuse the others as well, and it logs every refusal.
+While nodes synchronize, corosync defers requests on existing connections but serves new ones, so we replace a
+connection that does not respond. All connections to a node share one backoff: if corosync refuses one
+connection, it would refuse the others as well, and it logs every refusal.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class ReconnectBackoff:
         self._retry_at = current_time() + delay
 
     def check(self) -> None:
-        """Re-raise the last refusal if the next attempt is not due yet."""
+        """If corosync refused the last connection and it's too early to retry, raise the same error again."""
         if self._refusal is not None and current_time() < self._retry_at:
             raise copy.copy(self._refusal)
 
@@ -94,8 +94,8 @@ class Services:
     """Persistent connections to a node's cfg service and to both maps of its cmap service.
 
     Args:
-        address: The address of the node's services. If it identifies only votequorum, calls raise
-            `InvalidParam`.
+        address: The address of the node's services. If this is the address of the votequorum service alone,
+            we can't locate cfg or cmap, so all calls raise `InvalidParam`.
         server_uids: The user IDs that the server may run as.
     """
 
@@ -132,8 +132,8 @@ class Reconnecting(Generic[T]):
         backoff: The backoff for connections to this node.
         connect: Opens a connection.
         close: Closes a connection.
-        limits: The timeout for each attempt, in seconds. If a call times out, we retry it on a new
-            connection. Once these timeouts are used up, further attempts have no timeout.
+        limits: The timeouts for successive attempts, in seconds. If a call times out, we retry it on a new
+            connection. If there are more attempts than entries, the extra attempts have no timeout.
         lost: Called with the error when an established connection fails.
     """
 

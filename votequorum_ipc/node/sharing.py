@@ -1,8 +1,9 @@
 """Lets concurrent callers share the result of one query, without a background task.
 
 Callers form a queue. The caller at the front runs the query, and hands its result to every caller that was
-already waiting when the query started. Callers that arrived later wait for the next query, so a caller never
-gets a result from before its call. If the front caller is cancelled or fails, the next one takes over.
+already waiting when the query started. Callers that arrived later wait for the next query, so no caller gets
+a result that predates its call. If the caller that is running the query is cancelled or fails, the next one
+in the queue takes over.
 
 No locks are needed, because tasks only switch at an `await`. The same holds for threads that share a
 `RunLock`.
@@ -22,7 +23,7 @@ T = TypeVar("T")
 class _Caller:
     def __init__(self, after: int) -> None:
         self.after = after
-        """The caller only accepts a result from a query whose number is greater than this."""
+        """The caller needs the result of a query with a higher sequence number than this."""
         self.wakeup: Event = current().event()
         """Set when an acceptable result is available, or the caller has reached the front of the queue."""
 
@@ -32,9 +33,9 @@ class SharedQuery(Generic[T]):
 
     def __init__(self) -> None:
         self.started = 0
-        """The number of queries started so far. Queries are numbered from 1."""
+        """The number of queries started so far. This is also the sequence number of the latest query."""
         self.completed = 0
-        """The number of the most recent query that produced a result."""
+        """The sequence number of the most recent query that produced a result."""
         self._queue: dict[_Caller, None] = {}
         self._result: T
 
@@ -43,7 +44,8 @@ class SharedQuery(Generic[T]):
 
         Args:
             query: Performs the query. If it raises, only the caller that ran it gets the exception.
-            after: A value of `started`. Only accept a result from a query that began after this point.
+            after: Only accept the result of a query with a higher sequence number than this. To get a result
+                that is newer than your call, pass the current value of `started`.
         """
         if self.completed > after:
             return self._result

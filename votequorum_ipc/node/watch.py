@@ -1,8 +1,8 @@
 """`watch_quorum`, which tracks quorum for the lifetime of a program and across daemon restarts.
 
-Nothing runs between calls. Each call processes the notifications that have arrived and queries the current
-state (see `follow`). When the connection is lost, the state becomes UNKNOWN immediately and the next call
-reconnects. While a task is iterating, we also poll every second, because a hung daemon sends no
+The watcher has no background task. Each call processes the notifications that have arrived and queries the
+current state (see `follow`). When the connection is lost, the state becomes UNKNOWN immediately and the next
+call reconnects. While a task is iterating, we also poll every second, because a hung daemon sends no
 notifications.
 
 Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
@@ -48,10 +48,11 @@ from .services import Reconnecting, Services
 from .sharing import SharedQuery
 
 CHANGE_LIMIT: Final = 10_000
-"""Maximum number of changes in one view. Older changes are dropped and counted."""
+"""Maximum number of changes in one view. If there are more, we discard the oldest ones and report how many in
+`QuorumView.dropped`."""
 
 DEFAULT_TIMEOUT: Final = 1.5
-"""The default for the `patience` argument: the timeout of one query, in seconds."""
+"""The default timeout for one query, in seconds."""
 
 PATIENCE: Final = DEFAULT_TIMEOUT  # former name
 
@@ -59,14 +60,14 @@ _DECISION_SHARE: Final = 2 / 3
 """The fraction of its timeout that a query may spend waiting for a pending quorum decision."""
 
 _POLL_INTERVAL: Final = 1.0
-"""Maximum number of seconds between two queries during iteration."""
+"""While a task is iterating, we query the daemon at least this often, in seconds."""
 
 _BUSY_RETRY_DELAY: Final = 0.1
 """Seconds before a query is retried after `TryAgain`."""
 
 _NO_PROVIDER: Final = (
-    "corosync runs without a quorum provider, so it always reports quorum; set "
-    "'provider: corosync_votequorum' in the quorum section of corosync.conf and restart it"
+    "corosync is running without a quorum provider, so it always reports quorum; set "
+    "'provider: corosync_votequorum' in the quorum section of corosync.conf, then restart corosync"
 )
 
 
@@ -107,8 +108,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     """An async context manager and async iterator that yields `QuorumView`s. Create it with `watch_quorum`.
 
     Any number of tasks may call `current` concurrently, even while another task iterates. Only one task may
-    wait for the next view at a time. The iterating task sees each change exactly once, either while iterating
-    or in one of its own calls to `current`. Calls by other tasks never cause it to miss a change.
+    wait for the next view at a time. The iterating task sees each change exactly once. If that task also
+    calls `current`, the changes returned there are not repeated by the iterator. Calls from other tasks never
+    cause it to miss a change.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
     loses no changes and does not affect other callers.
@@ -130,7 +132,6 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._require_provider = require_provider
         self._closed = False
 
-        # The connection.
         self._follower = Reconnecting(
             self.services.backoff,
             lambda: Follower.connect(self.services, self._record),
@@ -146,22 +147,22 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._suspended_before = suspended()
         """The total time that the machine had spent suspended, as of the last response."""
         self._stale_ring: tuple[RingId, float] | None = None
-        """The ring that was current before a hang or a suspend, and the time until which we distrust it."""
+        """Set after corosync hangs or the machine is suspended. Holds the ID of the ring that may now be
+        stale, and the time at which we can trust that ring again."""
 
-        # The contents of the next view.
         self._changes: collections.deque[Change] = collections.deque()
+        """The changes to report in the next view."""
         self._dropped = 0
         self._interrupted = False
         """Whether the state has changed since the last view, even if it has changed back."""
         self._queried_at = 0.0
         self._last: QuorumView | None = None
 
-        # The callers.
         self._queries: SharedQuery[QuorumView] = SharedQuery()
         self._active_calls = 0
         self._active_loop: Hashable = None
         self._last_poller: Hashable = None
-        """The task to which `current` most recently returned a view."""
+        """The last task that received a view from `current`."""
         self._iteration: _Iteration | None = None
         self._iterating = False
         """Whether a task is waiting for the next view."""
@@ -188,9 +189,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     async def current(self) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
 
-        Concurrent callers share a query, but a caller never gets the result of a query that started before
-        its call. Each query takes at most `patience` seconds. If an earlier query is still running, the call
-        has to wait for that one first, so it can take twice as long.
+        Concurrent callers share a query, but your result always comes from a query that started after you
+        called this method. Each query is limited by the timeout that you passed to `watch_quorum`. If an
+        earlier query is still running, it has to finish first, so the call can take up to twice that long.
 
         Raises:
             BadHandle: If the watcher is closed.
@@ -310,9 +311,10 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         return view
 
     def _timeouts(self) -> tuple[float, float]:
-        """Return the timeouts for the query and for a quorum decision.
+        """Return the timeout for a whole query, and how much of it to spend waiting for a quorum decision.
 
-        If totem's timeouts are short, the default values are reduced accordingly.
+        The default timeout is capped at half the time that the other nodes take to give up on this one. A
+        timeout that the user has chosen is never reduced.
         """
         if self._timeout != DEFAULT_TIMEOUT or self._follower.current is None:
             return self._timeout, self._decision_timeout
@@ -340,7 +342,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         error = Timeout(f"corosync did not respond within {round(timeout, 2):g} s; it is hung or stopped")
         follower = self._follower.current
         if follower is None or follower.inconsistent:
-            # If the responses keep being inconsistent, the follower's own state may be wrong, so reconnect.
+            # If the responses are still inconsistent, the follower's own state may be wrong, so reconnect.
             self._record_loss(error)
             await self._follower.drop(follower)
         else:
@@ -455,16 +457,17 @@ def watch_quorum(
     ```
 
     Every view comes from a query that started after you requested the view, and `view.changes` lists
-    everything that happened since the previous view. Nothing runs between calls, so before acting on an old
-    view, get a new one with `await watcher.current()`.
+    everything that happened since the previous view. The watcher doesn't update views in the background, so
+    before acting on an old view, get a new one with `await watcher.current()`.
 
     Args:
         address: None for the local corosync, or an address that contains "{service}"; see
             `votequorum_ipc.ipc.connect`.
         patience: The timeout of one query in seconds, or None for no timeout. The state is UNKNOWN if the
             daemon does not respond in time. It is also UNKNOWN, with the error `BeingDecided`, if a quorum
-            decision stays pending for two thirds of this time. With the default, a program that iterates
-            over the watcher sees either condition within 3 seconds, or sooner if totem's timeouts are short.
+            decision stays pending for two thirds of this time. If you keep the default and iterate over the
+            watcher, you will see UNKNOWN within 3 seconds in both cases (sooner if totem's timeouts are
+            short).
         require_provider: Report UNKNOWN if the daemon has no quorum provider. Such a daemon always claims to
             be quorate.
         server_uids: The user IDs that the server may run as. If it runs as anyone else, the state is UNKNOWN.
