@@ -41,7 +41,7 @@ async def main(address: str | None) -> None:
             await vq.qdevice_poll(DEVICE_NAME, cast_vote=True, ring_id=ring_id)
             print("device: vote cast")
 
-            # A notification follows only if the vote has changed quorum.
+            # corosync only sends a notification if our vote changes the quorum state, so don't wait forever.
             with trio.move_on_after(5):
                 await vq.dispatch(DispatchFlags.ONE)
 

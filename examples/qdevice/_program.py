@@ -22,7 +22,11 @@ from votequorum_ipc.qdevice import Vote, run_qdevice
 
 
 def main(name: str, make_vote: Callable[[str], Vote], argument: str, description: str | None) -> None:
-    """Run the device `name` until SIGTERM or Ctrl-C, with a callback built from the program's argument."""
+    """Parse the command line, then run a quorum device until SIGTERM or Ctrl-C.
+
+    The program takes one positional argument, which `--help` shows as `argument`. We pass its value to
+    `make_vote` to create the vote callback.
+    """
     parser = argparse.ArgumentParser(
         description=description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -39,7 +43,8 @@ def main(name: str, make_vote: Callable[[str], Vote], argument: str, description
         trio.run(run_until_signal, name, vote, options.address)
     except* CsError as errors:
         message = "\n".join(map(str, errors.exceptions))
-    # Python 3.11.2 wraps a SystemExit raised inside `except*` in a group, which prints a traceback.
+    # Exit outside the `except*` block. Inside it, Python 3.11.2 would wrap the SystemExit in an exception
+    # group, and the user would see a traceback.
     if message:
         sys.exit(message)
 

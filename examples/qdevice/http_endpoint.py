@@ -1,9 +1,9 @@
 """Vote while a web service returns 200: python http_endpoint.py https://witness.example/alive
 
-Protects from: a node that cannot reach a service that it depends on. You can also stop a partition from
-outside the cluster, by making the service return another status.
+Protects against: a node staying active after it loses access to a service that it needs. You can also revoke
+a partition's vote remotely, by making the service return a status other than 200.
 
-Does not protect from: a split in which the service returns 200 to both partitions. In a two-node cluster,
+Does not protect against: a split in which the service returns 200 to both partitions. In a two-node cluster,
 BOTH NODES THEN STAY QUORATE. The service can prevent this by returning 200 to only one partition: the query
 string contains the node id and the members of its partition.
 """
@@ -24,7 +24,7 @@ TIMEOUT = 3.0
 
 
 class Endpoint:
-    """The vote callback. While an earlier request hangs, it does not start another one."""
+    """A vote callback that queries a URL. At most one request is in flight at a time."""
 
     def __init__(self, url: str) -> None:
         if urllib.parse.urlsplit(url).scheme not in ("http", "https"):

@@ -1,11 +1,11 @@
 """Vote while the gateway responds to pings: python ping_gateway.py 192.0.2.1
 
-Protects from: a node whose own network link is down. That node loses the vote and therefore quorum, while the
-node that is still reachable continues.
+Protects against: the failure of one node's network link. The disconnected node loses the device's vote, and
+therefore quorum, while the other node keeps running.
 
-Does not protect from: a split in which only the link between the nodes fails. Both partitions then reach the
-gateway and vote, so in a two-node cluster BOTH NODES STAY QUORATE. Combine this with an exclusive check,
-unless all traffic between the nodes passes through the gateway.
+Does not protect against: a split in which only the link between the nodes fails. Both partitions then reach
+the gateway and vote, so in a two-node cluster BOTH NODES STAY QUORATE. Unless all traffic between the nodes
+passes through the gateway, combine this check with one that only one partition can pass, such as a lease.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """Vote for the partition that holds a lease in Redis: python redis_lease.py redis.example
 
-Protects from: split brain, in clusters of any size. One node holds the lease, and all nodes in its partition
-vote. If the holder stops renewing the lease, another node takes over. The same approach works with any store
-that supports compare-and-set, such as etcd, Consul or a database.
+Protects against: split brain, in clusters of any size. One node holds the lease, and all nodes in its
+partition vote. If the holder stops renewing the lease, another node takes over. The same approach works with
+any store that supports compare-and-set, such as etcd, Consul or a database.
 
-Does not protect from: data loss in Redis. After a failover to a replica or a restart from an old snapshot,
+Does not protect against: data loss in Redis. After a failover to a replica or a restart from an old snapshot,
 Redis may grant the lease to a second node. Run a single server outside the cluster, with `appendfsync always`
-and no automatic failover, or use a store with consensus. An outage is safe: no device votes, so each
-partition has only the votes of its nodes.
+and no automatic failover, or use a store with consensus. A Redis outage is safe: the device stops voting on
+every node, so each partition is left with the votes of its own nodes.
 """
 
 from __future__ import annotations
@@ -94,7 +94,14 @@ class ReplyReader:
 
 
 def redis_lease(server: str) -> Lease:
-    """Return a lease on the server "HOST" or "HOST:PORT". Raises `ValueError` for an invalid port."""
+    """Create a lease that is stored in Redis.
+
+    Args:
+        server: The address of the Redis server, as "HOST" or "HOST:PORT".
+
+    Raises:
+        ValueError: The port is not a number.
+    """
     host, _, port = server.partition(":")
     return Lease(RedisStore(host, int(port or DEFAULT_PORT)))
 

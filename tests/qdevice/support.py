@@ -1,4 +1,4 @@
-"""Shared by tests of quorum devices: devices on the nodes of a cluster, and corosync's view of them."""
+"""Helpers for running quorum devices on a real cluster, and for checking how corosync sees them."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ def need(program: str, package: str) -> None:
 
 
 async def yes(_: View) -> bool:
-    """The decision that is always True."""
+    """A vote callback that always returns True."""
     return True
 
 
 async def no(_: View) -> bool:
-    """The decision that is always False."""
+    """A vote callback that always returns False."""
     return False
 
 
 @contextlib.asynccontextmanager
 async def devices(*nodes: Daemon, vote: Callable[[Daemon], Vote], **options: Any) -> AsyncIterator[None]:
-    """A device called "device" on each node, with the decision that `vote` returns for it."""
+    """Run a device named "device" on each node, using `vote(node)` as its callback."""
     async with trio.open_nursery() as nursery:
         for node in nodes:
             await start_device(nursery, node, vote(node), **options)
@@ -60,14 +60,14 @@ async def start_device(
     interval: float = 0.2,
     **options: Any,
 ) -> QuorumDevice:
-    """`run_qdevice` in a task; it connects in the node's namespace."""
+    """Start `run_qdevice` in a new task, and let it connect from the node's namespace."""
     with node.namespace():
         started: QuorumDevice = await nursery.start(partial(run_qdevice, "device", vote, interval, **options))
     return started
 
 
 class Watch:
-    """A node's status, queried without blocking: its device may be another task of the same thread."""
+    """Queries a node asynchronously, so that a device running in the same thread isn't blocked."""
 
     def __init__(self, node: Daemon, quorum: Quorum, votequorum: Votequorum) -> None:
         self.node = node
@@ -75,13 +75,11 @@ class Watch:
         self._votequorum = votequorum
 
     async def info(self) -> NodeInfo:
-        """The node's getinfo, which is answered even while the nodes synchronise."""
+        """Return the node's `getinfo` result. This works even while the nodes are synchronizing."""
         return await self._votequorum.getinfo()
 
     async def settled(self, *members: int) -> bool:
-        """Wait until the node is in a complete membership of these nodes; returns whether it was quorate
-        then.
-        """
+        """Wait until exactly these nodes have formed a membership, and return whether it is quorate."""
         with trio.fail_after(DEADLINE):
             async for event in self._quorum.events():
                 if isinstance(event, QuorumV1Notification) and event.members == members:
@@ -89,12 +87,12 @@ class Watch:
         raise AssertionError("the events ended")
 
     async def quorate(self) -> bool:
-        """Whether the node is quorate; the answer waits until the membership is complete."""
+        """Return whether the node is quorate. This waits for any membership change to complete."""
         with trio.fail_after(DEADLINE):
             return await self._quorum.getquorate()
 
     async def until_flags(self, set_: InfoFlags, unset: InfoFlags = NONE) -> NodeInfo:
-        """Wait until the node has some of its flags set, and others not."""
+        """Wait until all the flags in `set_` are set, and all those in `unset` are clear."""
         with trio.move_on_after(DEADLINE):
             while True:
                 info = await self.info()
@@ -106,7 +104,7 @@ class Watch:
 
 @contextlib.asynccontextmanager
 async def watch(*nodes: Daemon) -> AsyncIterator[tuple[Watch, ...]]:
-    """A `Watch` for each node."""
+    """Open a `Watch` for each node."""
     async with contextlib.AsyncExitStack() as stack:
         watches = []
         for node in nodes:
@@ -119,7 +117,7 @@ async def watch(*nodes: Daemon) -> AsyncIterator[tuple[Watch, ...]]:
 
 
 def log_times(node: Daemon, text: str) -> list[float]:
-    """The times of the log lines with this text, in seconds since the epoch."""
+    """Return the timestamps of the log lines that contain `text`, in seconds since the epoch."""
     return [_seconds(line) for line in node.log.read_text().splitlines() if text in line]
 
 

@@ -1,4 +1,4 @@
-"""Commands as a decision: success, failure, lateness, and the end of their processes."""
+"""Tests commands as vote callbacks: success, failure, timeouts, and cleanup of their processes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def view(time_left: float = 60.0) -> View:
 
 
 def alive(pid: int) -> bool:
-    """Whether a process is running; a zombie is not."""
+    """Return whether a process is running. Zombies don't count."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
@@ -132,7 +132,7 @@ async def test_a_command_gets_at_most_half_of_the_time_that_is_left() -> None:
 async def test_a_command_that_cannot_be_killed_is_not_started_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A kill that does nothing stands in for a process in a dead file system."""
+    """We disable `send_signal` to simulate a process that is stuck on a hung file system."""
     monkeypatch.setattr("votequorum_ipc._process.tree.send_signal", lambda *_: None)
     fifo = tmp_path / "fifo"
     await trio.run_process(["mkfifo", str(fifo)])
@@ -182,7 +182,7 @@ async def test_a_command_whose_supervisor_is_killed_has_failed() -> None:
 
 @pytest.fixture
 def _strange_signals() -> Iterator[None]:
-    """What a program may have inherited, or set itself."""
+    """Ignore and block SIGTERM and SIGCHLD, as a program or its parent might have done."""
     numbers = (signal.SIGTERM, signal.SIGCHLD)
     before = [signal.signal(number, signal.SIG_IGN) for number in numbers]
     signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
@@ -202,7 +202,7 @@ async def test_a_command_does_not_depend_on_its_programs_signals(text: str, deta
 
 
 class Known(Command):
-    """A command whose outcome is known: "true" succeeds."""
+    """A fake command that succeeds if its text is "true"."""
 
     async def run(self, view: View) -> Outcome:
         return Outcome(self.text, self.text == "true", "")
@@ -235,7 +235,7 @@ def test_a_required_number_above_that_of_the_commands_is_refused(require: int) -
 
 
 async def test_commands_run_at_the_same_time(tmp_path: Path) -> None:
-    """Each of the two waits for the other."""
+    """Each command blocks on the FIFO until the other one opens it."""
     await trio.run_process(["mkfifo", str(tmp_path / "fifo")])
     texts = [f"echo > {tmp_path}/fifo", f"cat {tmp_path}/fifo"]
     assert await Commands([Command(text, timeout=30, shell=True) for text in texts])(view())

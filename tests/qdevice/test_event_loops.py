@@ -1,4 +1,4 @@
-"""Quorum devices under trio and asyncio: the same promises, above all that no vote stays behind."""
+"""Checks that quorum devices behave the same under trio and asyncio, and never leave a vote behind."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""The ready-made decisions with real witnesses; and the trap, with the decisions that avoid it and those that
-do not."""
+"""Tests the example vote callbacks against real servers, and checks which of them prevent split brain."""
 
 from __future__ import annotations
 
@@ -37,7 +36,7 @@ from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulate
 from .support import ALIVE, CAST, REGISTERED, need
 
 SECONDS = 0.3
-"""The leases of these tests are this short, since their holders are known to be gone."""
+"""A very short lease time. This is safe here, because each test knows when the holder is gone."""
 
 
 Leases = Callable[..., Lease]
@@ -49,7 +48,7 @@ def view(node: int, *members: int, vote_life: float = 42.0) -> View:
 
 @pytest.fixture(params=["directory", "redis"])
 def leases(request: pytest.FixtureRequest, tmp_path: Path) -> Leases:
-    """Leases of several nodes in one store."""
+    """Return a factory for `Lease` objects that all share one store."""
     if request.param == "directory":
         return partial(Lease, tmp_path)
     port = request.getfixturevalue("redis")
@@ -60,7 +59,7 @@ def leases(request: pytest.FixtureRequest, tmp_path: Path) -> Leases:
 
 
 class Witness(http.server.BaseHTTPRequestHandler):
-    """Answers as the test wants."""
+    """An HTTP handler whose responses are chosen by the test."""
 
     answers: list[int]
     asked: list[str]
@@ -95,7 +94,7 @@ def witness() -> Iterator[Service]:
 
 @pytest.fixture
 def redis(tmp_path: Path) -> Iterator[int]:
-    """The port of a Redis server."""
+    """Start a Redis server, and yield its port."""
     need("redis-server", "redis-server")
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port: int = probe.getsockname()[1]
@@ -121,7 +120,7 @@ async def until(decision: Vote, about: Callable[[], View], answer: bool) -> None
             await trio.sleep(0.01)
 
 
-# --- each alone ---
+# --- individual callbacks ---
 
 
 async def test_only_a_gateway_that_answers_is_a_vote() -> None:
@@ -155,7 +154,7 @@ async def test_a_lease_is_for_the_part_that_its_holder_is_in(leases: Leases) -> 
     assert second.reason == "node 1 holds the lease"
     assert not await second(view(2, 2, 3))
     assert not await third(view(3, 2, 3))
-    assert third.reason == "node 1 holds the lease, and is not in this partition"
+    assert third.reason == "the lease is held by node 1, which is not in this partition"
     assert await first(view(1))
 
 
@@ -172,11 +171,11 @@ async def test_a_silent_holder_loses_its_lease_and_notices(leases: Leases) -> No
 async def test_a_new_holder_has_no_vote_until_the_old_ones_votes_have_expired(leases: Leases) -> None:
     first, second = leases(), leases(silence=0.0)
     assert await first(view(1))
-    assert not await second(view(2))  # It reads the record,
-    assert not await second(view(2))  # and takes over when the record has not changed.
-    assert second.reason.startswith("node 2 holds the lease, but votes for the previous holder may count")
+    assert not await second(view(2))  # The first call only reads the record.
+    assert not await second(view(2))  # The record hasn't changed, so this call takes over.
+    assert second.reason.startswith("node 2 holds the lease, but the previous holder's votes may take")
     assert not await first(view(1))
-    # The holder's process starts again, and does not forget how long it has to wait.
+    # Restarting the holder's process must not cut its waiting time short.
     assert not await leases()(view(2))
 
 
@@ -211,7 +210,7 @@ async def test_a_directory_keeps_the_last_two_records(tmp_path: Path) -> None:
     for _ in range(5):
         assert await lease(view(1))
     assert [path.name for path in sorted(tmp_path.iterdir())] == ["lease.4", "lease.5"]
-    # A node that slept since then writes the number that it knows of.
+    # Simulate a node that was suspended, and now writes a record with an old number.
     assert not await LeaseDirectory(tmp_path).write(2, b"{}")
     assert [path.name for path in sorted(tmp_path.iterdir())] == ["lease.4", "lease.5"]
 
@@ -242,14 +241,14 @@ async def test_an_invalid_answer_from_redis_raises(reply: bytes) -> None:
         nursery.cancel_scope.cancel()
 
 
-# --- the trap ---
+# --- split brain ---
 
 Decisions = Callable[[int], Vote]
 
 
 @pytest.fixture
 async def decisions(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Decisions]:
-    """The decision of each node, for the example of this name."""
+    """Yield a function that creates a node's vote callback, for the example named by the parameter."""
     match request.param:
         case "ping_gateway":
             need("ping", "iputils-ping")
@@ -265,7 +264,7 @@ async def decisions(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIter
 
 
 async def next_votes(ballots: dict[int, list[Ballot]], after: set[RingId | None]) -> dict[int, Ballot]:
-    """Each node's first vote, whether yes or no, in a ring that is not in `after`."""
+    """Wait for each node's first True or False vote in a ring that is not in `after`."""
 
     def cast(node: int) -> list[Ballot]:
         return [each for each in ballots[node] if each.vote is not None and each.ring_id not in after]
@@ -292,7 +291,7 @@ async def test_the_number_of_sides_that_survive_a_two_node_split(
         trio.open_nursery() as nursery,
     ):
         ballots: dict[int, list[Ballot]] = {}
-        for node in (1, 2):  # One after the other, so that node 1 gets the lease.
+        for node in (1, 2):  # Start them in order, so that node 1 gets the lease.
             ballots[node] = []
             options: Any = {"address": cluster.address(node), "report": ballots[node].append}
             await nursery.start(partial(run_qdevice, "device", decisions(node), 0.05, **options))
@@ -318,7 +317,7 @@ def program(name: str, *arguments: str) -> list[str]:
 
 @contextlib.asynccontextmanager
 async def started(command: list[str]) -> AsyncIterator[trio.Process]:
-    """A process with readable stderr, which has ended with the block."""
+    """Run a process with its stderr piped, and kill it at the end of the block."""
     process = await trio.lowlevel.open_process(command, env=ENVIRONMENT, stderr=subprocess.PIPE)
     try:
         yield process
@@ -340,7 +339,7 @@ async def until_flags(cluster: SimulatedCluster, process: trio.Process, wanted: 
 
 
 def run_here(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) -> None:
-    """Run a program in this process, and return or raise as it ends."""
+    """Run an example as `__main__` in this process. Exceptions, including `SystemExit`, propagate."""
     path, *words = program(name, *arguments)[1:]
     monkeypatch.setattr(sys, "argv", [path, *words])
     monkeypatch.syspath_prepend(Path(path).parent)
@@ -417,7 +416,7 @@ def test_each_program_reports_what_is_missing(
         arguments = [argument.replace("http://", "") for argument in arguments]
     with pytest.raises(SystemExit) as ended:
         run_here(monkeypatch, name, *arguments)
-    if code == 1:  # Python prints a text, and exits with 1
+    if code == 1:  # sys.exit(message) prints the message and exits with status 1.
         assert re.search(told, str(ended.value.code))
     else:
         assert ended.value.code == code
@@ -429,5 +428,5 @@ def test_each_program_says_what_it_protects_from_and_what_not() -> None:
     assert len(examples) == 4
     for example in examples:
         text = example.read_text()
-        assert re.search(r"^Protects from: ", text, re.MULTILINE), example
-        assert re.search(r"^Does not protect from: ", text, re.MULTILINE), example
+        assert re.search(r"^Protects against: ", text, re.MULTILINE), example
+        assert re.search(r"^Does not protect against: ", text, re.MULTILINE), example

@@ -1,8 +1,9 @@
-"""However the network is cut, devices with an exclusive decision never let two parts continue.
+"""Checks that devices with an exclusive callback never let two partitions be quorate at once.
 
-Strategy: an embedded cluster and real devices under one clock that the test moves. Between random cuts it
-lets random times pass, cuts devices off from their witness, and stops decisions halfway. After each step, all
-nodes with a complete and quorate membership must be in one part.
+We run an embedded cluster and real devices on one mock clock, and partition the network at random. Between
+these changes, we advance the clock by random amounts, disconnect devices from their lease store, and make
+their callbacks hang. After each step, all quorate nodes that have finished synchronizing must be in the same
+partition.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from .support import yes
 pytestmark = pytest.mark.usefixtures("without_logging")
 
 STEP = 3.0
-"""Seconds that may pass at once and still leave devices time for their polls."""
+"""How far we can advance the clock in one step without making a device miss a poll, in seconds."""
 
 WAITS: tuple[Callable[[random.Random], list[float]], ...] = (
     lambda _: [0.0],
@@ -38,17 +39,17 @@ WAITS: tuple[Callable[[random.Random], list[float]], ...] = (
     # Long enough for leases to expire.
     lambda _: [STEP] * (int((Timeouts().vote_life + 20) / STEP)),
 )
-"""Times between two cuts."""
+"""Each function returns the clock steps to take between two network changes."""
 
 
 @pytest.fixture
 def without_logging(caplog: pytest.LogCaptureFixture) -> None:
-    """Thousands of decisions fail here on purpose, so they are not logged."""
+    """Silence the log, because these tests make thousands of vote callbacks fail on purpose."""
     caplog.set_level(logging.CRITICAL, "votequorum_ipc.qdevice.run")
 
 
 class Store:
-    """Keeps the lease in memory. Nodes may be cut off from it, or wait for it for ever."""
+    """An in-memory lease store. It can be made to fail or hang for individual nodes."""
 
     def __init__(self) -> None:
         self.records: list[bytes] = []
@@ -63,7 +64,7 @@ class Store:
 
 
 class SeenStore:
-    """The store as one node reaches it."""
+    """One node's connection to the `Store`."""
 
     def __init__(self, store: Store, node: int) -> None:
         self._store = store
@@ -105,12 +106,12 @@ class Walk:
         self._store = store
         self._random = random.Random(seed)
         self.decided = 0
-        """How often exactly one part was quorate only because of the device."""
+        """How many times exactly one partition was quorate, and needed the device's vote to be so."""
 
     async def go(self, partitions: int, *, long: float) -> Sequence[tuple[int, ...]]:
-        """Cut the network this many times; `long` is the share of long times between cuts.
+        """Partition the network `partitions` times. `long` is the fraction of waits that are long.
 
-        Returns the first parts that were quorate at the same time, or nothing.
+        Return the first partitions that were quorate at the same time, or an empty list if there were none.
         """
         rest = (1 - long) / (len(WAITS) - 1)
         weights = [rest] * (len(WAITS) - 1) + [long]
@@ -188,7 +189,7 @@ async def test_with_a_lease_two_parts_never_both_continue(
     store = Store()
     async with walk(nodes, votes, store, lambda node: Lease(store.seen_by(node))) as whole:
         assert await whole.go(partitions, long=long) == []
-    # Devices have decided, and not always for the same node.
+    # Check that the device's vote actually mattered, and that the lease changed hands.
     assert whole.decided > 20
     assert len(store.holders()) > 1
 
@@ -209,5 +210,6 @@ async def test_with_a_lease_that_ignores_old_votes_two_parts_both_continue(
         lease = Lease(store.seen_by(node), silence=1.0)
         return lambda view: lease(replace(view, vote_life=0.0))
 
-    async with walk(2, 1, store, hasty, seed=11) as whole:  # which shows it soon, in most orders of tasks
+    # This seed exposes the bug quickly under most task schedules.
+    async with walk(2, 1, store, hasty, seed=11) as whole:
         assert await whole.go(1000, long=0.3) != []

@@ -1,4 +1,4 @@
-"""The record of the last ballot, as readers see it, whatever the file contains."""
+"""Tests reading and writing the file that holds a device's last ballot, including invalid files."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ RELEASED = (
 
 
 def test_the_file_has_the_format_that_was_released(tmp_path: Path) -> None:
-    """Programs of an earlier release read it, and their files are read."""
+    """The file format must stay compatible with earlier releases, in both directions."""
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(replace(BALLOT, pid=7))
         [file] = tmp_path.glob("*.json")
@@ -69,7 +69,7 @@ def test_a_second_device_with_the_same_name_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_reader_keeps_no_device_from_starting(tmp_path: Path) -> None:
-    """At no step of its reading."""
+    """We try to start a device at every step of `read_record`."""
     refusals: list[Busy] = []
     starts = 0
 

@@ -1,4 +1,4 @@
-"""The loop of a quorum device, with an embedded cluster: the effect of each kind of answer."""
+"""Tests `run_qdevice` against an embedded cluster, with each possible result of the vote callback."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def pair() -> AsyncIterator[SimulatedCluster]:
 
 @pytest.fixture
 async def hasty() -> AsyncIterator[SimulatedCluster]:
-    """The same with 150 ms, of which a decision gets 135. The cluster's own time stands still."""
+    """Like `pair`, but with a 150 ms timeout, so callbacks get 135 ms. The cluster's clock is stopped."""
     device = DeviceConfig(votes=1, timeout=150, sync_timeout=150)
     async with simulated_cluster(nodes=2, device=device) as cluster:
         yield cluster
@@ -74,7 +74,7 @@ async def flags(cluster: SimulatedCluster, node: int = 1) -> InfoFlags:
 
 
 class Running:
-    """A device in a task, and its reports."""
+    """Runs a device in a task, and collects its ballots."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self.nursery = nursery
@@ -87,7 +87,7 @@ class Running:
         self.device = await self.nursery.start(run)
 
     async def until(self, vote: bool | None, reason: str = "") -> Ballot:
-        """Wait until the last ballot is this one."""
+        """Wait until the latest ballot has this vote, and a reason that contains `reason`."""
 
         def is_it() -> bool:
             return bool(self.ballots) and self.ballots[-1].vote is vote and reason in self.ballots[-1].reason
@@ -118,7 +118,7 @@ async def running(nursery: trio.Nursery) -> Running:
     return Running(nursery)
 
 
-# --- answers ---
+# --- callback results ---
 
 
 async def test_a_view_says_what_the_decision_is_about(pair: SimulatedCluster, running: Running) -> None:
@@ -221,7 +221,7 @@ async def test_a_late_decision_is_cancelled_and_casts_no_vote(
     await running.start(hasty, vote)
     await eventually_async(lambda: running.ballots)
     assert (running.ballots[0].vote, running.ballots[0].reason) == (None, LATE)
-    # The device has not ended.
+    # The device is still running.
     await running.until(True)
 
 
@@ -257,7 +257,7 @@ async def test_without_changes_the_next_decision_is_due_after_the_interval(
 
 
 async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(hasty: SimulatedCluster) -> None:
-    """As if the process had been stopped between its decision and its vote."""
+    """Simulate a process that is paused after its callback returns, but before it casts the vote."""
     async with QuorumDevice("device", address=hasty.address(1)) as device:
         view = await device.next_view()
         await device.cast(True, view)
@@ -280,7 +280,7 @@ async def test_a_yes_is_not_cast_if_the_loop_is_blocked_before_it_is_sent(
             mock_clock.jump(6)
 
         nursery.start_soon(block)
-        with pytest.raises(Timeout, match="s late"):
+        with pytest.raises(Timeout, match="missed its deadline"):
             await device.cast(True, view)
         assert view.time_left > 0
         assert CAST not in await flags(pair)
@@ -318,7 +318,7 @@ async def test_a_membership_change_cancels_the_decision_and_starts_one_about_the
 
 
 async def test_a_yes_given_as_the_ring_changes_is_dropped(pair: SimulatedCluster, running: Running) -> None:
-    """The network is cut during the very decision that then says yes without waiting."""
+    """The callback itself partitions the network, then returns True without yielding."""
     views: list[View] = []
 
     async def vote(view: View) -> bool:
@@ -360,7 +360,7 @@ async def test_a_missed_ring_is_fetched_when_the_daemon_refuses_the_old_one(
         await device.cast(True, view)
         pair.partition({1}, {2})
         while device._votequorum.connection.next_event_nowait() is not None:
-            """The node list is lost."""
+            """Discard the node list notification."""
         assert device.ring_id == view.ring_id
         with pytest.raises(MessageError, match="is not the current ring id"):
             await device.cast(True, view)
@@ -369,7 +369,7 @@ async def test_a_missed_ring_is_fetched_when_the_daemon_refuses_the_old_one(
         assert not pair.model.is_synchronising(1)
 
 
-# --- start and end ---
+# --- startup and shutdown ---
 
 
 async def test_cancelling_withdraws_the_vote_and_unregisters(pair: SimulatedCluster) -> None:
@@ -382,7 +382,7 @@ async def test_cancelling_withdraws_the_vote_and_unregisters(pair: SimulatedClus
 
 
 async def test_cancelled_at_any_moment_a_device_leaves_nothing(pair: SimulatedCluster) -> None:
-    """At each checkpoint in turn, from the first on, until it votes before it is cancelled."""
+    """Cancel at the first checkpoint, then the second, and so on, until the device gets as far as voting."""
     ballots: list[Ballot] = []
     for checkpoints in range(1000):
         run: Any = partial(run_qdevice, "device", yes, address=pair.address(1), report=ballots.append)
@@ -414,7 +414,7 @@ async def test_a_device_waits_for_a_dead_daemon_and_registers_again(
     await running.start(pair, yes, master_wins=True)
     await running.until(True)
     pair.kill(1)
-    await running.until(None, "cannot be reached")
+    await running.until(None, "cannot connect to corosync")
     assert running.device.name == "device"
     pair.up(1)
     await running.until(True)
@@ -436,7 +436,7 @@ async def test_the_end_of_the_daemon_ends_the_decision_and_is_reported_as_such(
 
     await running.start(pair, vote)
     await running.until(None)
-    assert "cannot be reached" in running.ballots[0].reason
+    assert "cannot connect to corosync" in running.ballots[0].reason
     assert ended == [True]
 
 
@@ -446,10 +446,10 @@ async def test_a_temporary_failure_to_connect_again_does_not_end_a_device(
 ) -> None:
     await running.start(pair, yes)
     await running.until(True)
-    # The first failure happens at the device's end, when it looks for a daemon to withdraw the vote from.
+    # The first failure is used up during cleanup, when the device reconnects to withdraw its vote.
     attempts = Attempts(monkeypatch, Votequorum, 2, error("out of something"))
     pair.kill(1)
-    await running.until(None, "cannot be reached")
+    await running.until(None, "cannot connect to corosync")
     pair.up(1)
     await running.until(True)
     assert attempts.number > 2
@@ -459,7 +459,8 @@ async def test_a_temporary_failure_to_connect_again_does_not_end_a_device(
 async def test_pauses_grow_while_the_daemon_is_away_and_start_over_after_its_return(
     pair: SimulatedCluster, running: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pauses: dict[Backoff, list[float]] = defaultdict(list)  # the device's settings have a connection, too
+    # Keyed by `Backoff`, because the device's cmap connection has its own.
+    pauses: dict[Backoff, list[float]] = defaultdict(list)
 
     class Noted(Backoff):
         def pause(self) -> float:
@@ -485,12 +486,12 @@ async def test_a_device_without_descriptors_connects_when_some_are_free(
     await running.start(pair, yes)
     await running.until(True)
     pair.kill(1)
-    await running.until(None, "cannot be reached")
+    await running.until(None, "cannot connect to corosync")
     pair.up(1)
     with room_for(descriptors):
         count = len(running.ballots)
         await eventually_async(lambda: len(running.ballots) > count)
-        await running.until(None, "cannot be reached")
+        await running.until(None, "cannot connect to corosync")
     await running.until(True)
 
 
@@ -517,7 +518,7 @@ async def test_a_running_device_can_be_renamed(pair: SimulatedCluster, running: 
 
 
 async def _raised(call: Callable[[], Awaitable[Any]]) -> CsError:
-    """The error that ends a device, taken out of the nurseries' exception groups."""
+    """Return the error that makes a device exit, unwrapped from any exception groups."""
     try:
         with trio.fail_after(DEADLINE), collapse_exception_group(levels=math.inf):
             await call()
@@ -527,7 +528,7 @@ async def _raised(call: Callable[[], Awaitable[Any]]) -> CsError:
 
 
 def busy_once(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    """The daemon is busy for the first of these calls."""
+    """Make the first call to the given `Votequorum` method fail because the daemon is busy."""
     call, busy = getattr(Votequorum, name), True
 
     async def once(*args: Any, **options: Any) -> Any:
@@ -566,7 +567,7 @@ async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
     ("foreign", "error", "text"),
     [
         (lambda handle: handle.qdevice_unregister("device"), NotExist, "was unregistered; restart it"),
-        (lambda handle: handle.qdevice_update("device", "theirs"), InvalidParam, "by 'theirs'; restart"),
+        (lambda handle: handle.qdevice_update("device", "theirs"), InvalidParam, "is now 'theirs', not"),
     ],
 )
 async def test_a_device_that_another_client_unregisters_ends_with_an_error(
@@ -590,7 +591,7 @@ async def test_a_device_that_cannot_start_says_why(pair: SimulatedCluster) -> No
     async with QuorumDevice("device", address=address):
         refused = await _raised(lambda: run_qdevice("other", yes, address=address))
         assert type(refused) is Exist
-        assert "'device' is registered on this node; use that name, or run" in str(refused)
+        assert "'device' is already registered on this node; use that name, or run" in str(refused)
     assert type(await _raised(lambda: run_qdevice("", yes, address=address))) is InvalidParam
     pair.kill(1)
     assert type(await _raised(lambda: run_qdevice("device", yes, address=address))) is Library
@@ -647,7 +648,7 @@ async def test_a_cmap_that_is_unavailable_for_a_moment_is_tried_again_after_poll
     async with QuorumDevice("device", address=hasty.address(1)) as device:
         assert device._schedule.timeouts == Timeouts()
         await device.cast(True)
-        # The first failure was at the start. After some errors cmap is left alone for a moment.
+        # The first failure happened during registration. After some errors, we back off before retrying cmap.
         assert device._schedule.timeouts == Timeouts()
         while device._schedule.timeouts == Timeouts():
             await device.cast(True)

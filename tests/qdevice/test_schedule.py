@@ -1,4 +1,4 @@
-"""The schedule of a device's decisions, against a model of corosync's timers."""
+"""Checks `Schedule` against a model of corosync's timers."""
 
 from __future__ import annotations
 
@@ -80,7 +80,8 @@ def test_a_device_that_counts_as_dead_is_not_waited_for_during_synchronisation()
 
 def test_after_its_life_no_vote_counts_whose_reason_was_untrue() -> None:
     made = schedule(timeout=10.0, sync_timeout=30.0)
-    # The latest poll for an answer that was true at 100, and the latest change that prolongs the vote.
+    # The worst case for a condition that was last true at t=100: the device polls as late as it can, and the
+    # membership changes just before the vote would have expired.
     made.on_poll(100.0 + 2 * MAX_VOTE_AGE)
     made.on_ring(SECOND, (1,), now=111.99)
     life = made.timeouts.vote_life
@@ -116,7 +117,7 @@ durations = st.floats(0.01, 20.0)
 def test_an_answer_that_counts_is_never_later_than_the_daemons_own_timeout(
     timeouts: Timeouts, interval: float, steps: list[tuple[str, float]]
 ) -> None:
-    """The daemon's timer as votequorum sets it: on each poll, and on a membership change while it runs."""
+    """votequorum restarts its timer on each poll, and on a membership change unless it has expired."""
     made = Schedule(timeouts)
     now, seq, expires = 100.0, 4, float("-inf")
     made.on_ring(RingId(1, seq), (1,), now)
@@ -126,7 +127,7 @@ def test_an_answer_that_counts_is_never_later_than_the_daemons_own_timeout(
         voting_round = made.start_round(now)
         assert voting_round.deadline > now
         if alive and voting_round.deadline > expires:
-            # A whole new decision begins only when the daemon's time is almost over.
+            # The deadline may only be later than corosync's timer if that timer is about to expire anyway.
             assert expires - now <= 0.1 * min(timeouts.timeout, timeouts.sync_timeout) + 1e-6
         match step:
             case "poll":
@@ -168,6 +169,6 @@ def test_the_default_timeouts_are_those_of_the_c_header(constant: str, seconds: 
 def test_the_default_interval_polls_several_times_in_the_default_timeout(
     function: Any,
 ) -> None:
-    """One poll may be lost to a membership change without losing the vote."""
+    """The device must keep its vote even if a membership change makes it miss one poll."""
     interval = inspect.signature(function).parameters["interval"].default
     assert 0 < 2 * interval < Timeouts().timeout / 2

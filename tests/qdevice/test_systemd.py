@@ -1,4 +1,4 @@
-"""Notifications for the service manager, checked on its end."""
+"""Tests the notifications that we send to systemd, by receiving them on a fake notification socket."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ UNIT = Path(__file__).parents[2] / "contrib" / "votequorum-qdevice@.service"
 
 @contextlib.contextmanager
 def manager(address: str) -> Iterator[socket.socket]:
-    """The service manager's end; `address` is the value of $NOTIFY_SOCKET."""
+    """Open the service manager's socket. `address` is the value of $NOTIFY_SOCKET."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications:
         notifications.bind(address.replace("@", "\0", 1))
         notifications.settimeout(DEADLINE)
@@ -91,7 +91,7 @@ async def test_the_watchdog_is_notified_twice_per_interval(
 
 
 async def test_a_device_is_ready_when_it_is_registered_and_reports_its_state(tmp_path: Path) -> None:
-    """The command itself as a service: readiness, state, watchdog, and the end by SIGTERM."""
+    """Run the real command as a service, and check readiness, status, watchdog pings and SIGTERM handling."""
     address = str(tmp_path / "notify")
     environment = os.environ | {"NOTIFY_SOCKET": address, "WATCHDOG_USEC": "200000"}
     environment.pop("WATCHDOG_PID", None)
@@ -129,7 +129,7 @@ def test_the_unit_starts_the_command_and_waits_for_its_notification() -> None:
     words = shlex.split(service["ExecStart"].replace("\\\n", " "))
     assert Path(words[0]).name == "votequorum-ipc"
     arguments = [word for word in words[1:] if not word.startswith("$")]
-    # The variable part, the commands, comes from the environment file; all other options must exist.
+    # The `--exec` options come from the environment file, so we supply one. All other options must be valid.
     result = CliRunner().invoke(app, [*arguments, "--exec", "true", "--help"])
     assert result.exit_code == 0, result.output
     assert unit["Unit"]["After"] == "corosync.service"

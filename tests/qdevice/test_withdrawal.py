@@ -1,4 +1,4 @@
-"""The end of a device: every step is tried, and what could not be withdrawn is reported."""
+"""Checks that a device attempts every cleanup step on exit, and reports the steps that fail."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ async def test_if_a_reload_has_excluded_devices_the_vote_is_withdrawn_and_the_re
             device = await QuorumDevice("device", master_wins=True).__aenter__()
         await device.cast(True)
         await one.until_flags(EVERYTHING)
-        # Two expected votes leave no room for a device that has one of them.
+        # corosync rejects a one-vote device if there are only two expected votes.
         reload(pair, replace(config, quorum={"expected_votes": 2}))
         await eventually_async(lambda: log_times(pair[1], "disabling quorum device operations"))
         with pytest.raises(Access, match="must exceed"):
@@ -90,11 +90,11 @@ async def test_if_a_reload_has_excluded_devices_the_vote_is_withdrawn_and_the_re
     [left] = device.left_behind
     assert "master_wins remains enabled" in left
     assert "does not allow a quorum device" in left
-    assert f"quorum device device has stopped, but {left}" in caplog.messages
+    assert f"quorum device device did not shut down cleanly: {left}" in caplog.messages
 
 
 def reload(cluster: Cluster, config: Config) -> None:
-    """Give each node another configuration, and reload it."""
+    """Write `config` to every node, and reload corosync."""
     for node in cluster:
         text = replace(config, nodes=node.config.nodes).render(node.directory / "state")
         (node.directory / "corosync.conf").write_text(text)
@@ -143,7 +143,7 @@ async def test_a_device_that_is_cancelled_while_it_registers_is_not_left_registe
             await retry(handle.qdevice_register, "another")
 
 
-# --- cases that a real one cannot be made to show ---
+# --- failures that we can't trigger in a real corosync daemon ---
 
 
 @pytest.mark.parametrize(
@@ -178,7 +178,7 @@ async def test_a_vote_that_cannot_be_withdrawn_is_reported(
 async def test_a_lost_connection_to_a_living_daemon_leaves_no_vote(pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
-        # As if the kernel, or a person through /proc, had closed the socket.
+        # Simulate the socket being closed from outside the process.
         device._votequorum.connection._transport.setup_socket.shutdown(socket.SHUT_RDWR)
         await eventually_async(lambda: not pair_is_connected(device))
     assert await flags(pair) & EVERYTHING == NONE
@@ -240,7 +240,7 @@ async def test_a_device_that_was_refused_has_left_nothing_behind(pair: Simulated
 async def shut_out(
     pair: SimulatedCluster, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[SimulatedCluster]:
-    """Two nodes whose reload has excluded devices; one called "device" is still registered on node 1."""
+    """Two nodes that have been reconfigured to reject devices. "device" is still registered on node 1."""
     # If reading cmap timed out on a busy machine, the device would not learn that it is excluded.
     monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", 60)
     async with await pair.connect(1) as handle:
@@ -286,7 +286,7 @@ async def test_a_refused_device_leaves_a_foreign_registration_and_one_that_shall
 
 
 async def leaving_its_vote(cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch) -> QuorumDevice:
-    """A device that has ended while its vote still counts."""
+    """Return a device that has exited, but failed to withdraw its vote."""
     device = QuorumDevice("device", address=cluster.address(1))
     with monkeypatch.context() as patch:
         patch.setattr(Votequorum, "qdevice_unregister", raising(Access()))

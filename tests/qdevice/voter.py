@@ -1,9 +1,10 @@
-"""A quorum device in a separate process: it reports when its decision is made and when its vote was cast.
+"""A quorum device that runs in its own process, and prints the timing of its votes.
 
     python -m tests.qdevice.voter NAME [HANG_AFTER]
 
-Each line is a word and the seconds since the epoch: "asked" before the decision, "cast" after corosync has
-accepted the vote. The decision always says yes; after HANG_AFTER votes it never ends.
+Each output line has an event name and a time in seconds since the epoch. "asked" means that the vote callback
+was called, and "cast" means that corosync accepted the vote. The callback always returns True, except that it
+hangs forever after HANG_AFTER votes.
 """
 
 from __future__ import annotations

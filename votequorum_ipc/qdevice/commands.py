@@ -14,8 +14,8 @@ from .device import View
 from .schedule import MAX_VOTE_AGE
 
 _TIME_FRACTION: Final = 0.5
-"""The fraction of `View.time_left` that a command may use. The remaining time is for killing the command if
-it times out."""
+"""The fraction of `View.time_left` that a command may use. The rest is reserved for killing the command if it
+times out."""
 
 
 class Command:
@@ -36,13 +36,13 @@ class Command:
         self._session = SessionCommand(text, shell=shell)
 
     async def run(self, view: View) -> Outcome:
-        """Run the command. The timeout is limited to half of `view.time_left`.
+        """Run the command. The timeout is capped at half of `view.time_left`.
 
         On timeout or cancellation, every process that the command started is terminated. If the command exits
         on its own, daemons that it started in new sessions keep running.
 
         If the command succeeded but the event loop was blocked until well past the timeout, the result may be
-        outdated. In that case, the command is run again.
+        stale. In that case, the command is run again.
         """
         while True:
             timeout = min(self._timeout, _TIME_FRACTION * view.time_left)
@@ -73,7 +73,7 @@ class Commands:
         self._commands = commands
         self._require = require
         self.outcomes: tuple[Outcome, ...] = ()
-        """The outcomes of the most recent decision, in order of completion."""
+        """The most recent outcome of each command, in the order in which the commands finished."""
 
     async def __call__(self, view: View) -> bool:
         outcomes: list[Outcome] = []
@@ -88,7 +88,7 @@ class Commands:
 
     @property
     def reason(self) -> str:
-        """How many commands succeeded in the most recent decision, and why the others failed."""
+        """How many commands succeeded the last time they ran, and why the others failed."""
         return self.summary()
 
     def summary(self) -> str:

@@ -1,4 +1,4 @@
-"""`QuorumDevice`, one registered quorum device. `run_qdevice` is built on it.
+"""The `QuorumDevice` class, which is the low-level interface behind `run_qdevice`.
 
 There is no background task: events are read whenever the program calls a method. Each vote is tied to the
 ring and deadline of its `View`. `cast` does not send a vote that is late or belongs to another ring, and
@@ -28,7 +28,7 @@ from .withdrawal import withdraw
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The input to a decision: the current membership, and the votes as this node counts them.
+    """The current membership and vote counts, as seen by this node. A vote callback receives one of these.
 
     After a membership change, corosync keeps counting the device's previous vote until the device polls.
     """
@@ -43,11 +43,11 @@ class View:
     total_votes: int
     """The total votes in this partition. Includes the device's votes if it is voting."""
     deadline: float
-    """When the vote must be cast, on the event loop's clock. Use it with `trio.move_on_at` or
+    """The deadline for casting the vote, on the event loop's clock. Use it with `trio.move_on_at` or
     `asyncio.timeout_at`."""
     vote_life: float = Timeouts().vote_life
-    """How many seconds corosync may keep counting a vote after your reason for casting it no longer holds.
-    See `Timeouts.vote_life` for caveats."""
+    """How long corosync may keep counting the device's vote after your callback's condition has become false,
+    in seconds. See `Timeouts.vote_life` for caveats."""
 
     @property
     def time_left(self) -> float:
@@ -58,9 +58,9 @@ class View:
 class QuorumDevice:
     """An async context manager that registers this node's quorum device, and unregisters it on exit.
 
-    Exiting usually takes at most two seconds, even if corosync is not responding. However, if the task is
-    cancelled while the registration is pending, the device first waits up to 80 seconds for the registration
-    to complete. `left_behind` lists any state that could not be removed.
+    Leaving the block normally finishes within two seconds, even if corosync is not responding. However, if
+    the task is cancelled while the registration is pending, the device first waits up to 80 seconds for the
+    registration to complete. `left_behind` lists any state that could not be removed.
 
     If the daemon exits, every method raises `Library`. To register again, re-enter the context manager.
 
@@ -73,7 +73,7 @@ class QuorumDevice:
             same setting on all nodes.
         leave_registered: Keep the registration and the vote on exit, so that a new process with the same
             device name can take over within the timeout.
-        server_uids: The users that the server may run as. See `votequorum_ipc.ipc.connect`.
+        server_uids: The user IDs that the server is allowed to run as. See `votequorum_ipc.ipc.connect`.
 
     Raises:
         Library: On entry, if corosync is not running.
@@ -103,7 +103,8 @@ class QuorumDevice:
         self._registering = False
         """Whether a `qdevice_register` request may be pending in corosync."""
         self._info_at_rejection: NodeInfo | None = None
-        """This node's info when corosync last rejected the device. A successful poll clears it."""
+        """The `getinfo` result that we fetched after corosync last rejected the device. A successful poll
+        resets it to None."""
         self._resources = contextlib.AsyncExitStack()
         self._schedule = Schedule()
         self._votequorum: Votequorum
@@ -123,11 +124,13 @@ class QuorumDevice:
 
     @property
     def left_behind(self) -> tuple[str, ...]:
-        """A message for each piece of state that could not be removed from corosync on exit.
+        """Warning messages about any state that could not be removed from corosync on leaving the block.
 
-        The tuple is empty while the device is registered, after a clean exit, if the daemon has exited, and
-        with `leave_registered`. Each message is also logged as a warning. If entering the device again fails,
-        the messages are kept until the old registration is known to be gone.
+        Each message is also logged. The tuple is empty as long as the device is registered. It also stays
+        empty if the cleanup succeeds, if corosync is no longer running, or if you passed `leave_registered`.
+
+        If you try to enter the `async with` block again and that fails, the messages are kept until we know
+        that the old registration is gone.
         """
         return self._left_behind
 
@@ -141,13 +144,13 @@ class QuorumDevice:
         await self._resources.aclose()
 
     async def next_view(self, interval: float = 2.0) -> View:
-        """Wait until a decision is due, and return its view.
+        """Wait until it's time to vote again, and return the `View` to base the vote on.
 
-        A decision is due immediately after registration and after each membership change.
+        A vote is due immediately after registration and after each membership change.
 
         Args:
-            interval: How often to start a decision while the membership is stable, in seconds. This is
-                limited to a third of quorum.device.timeout.
+            interval: How often to vote while the membership is stable, in seconds. Capped at one third of
+                `quorum.device.timeout`.
         """
         with move_on_after(self._schedule.due(interval) - current_time()):
             await self.changed()
@@ -181,16 +184,17 @@ class QuorumDevice:
         Unless this is called again, the vote expires after quorum.device.timeout.
 
         Args:
-            vote: True to vote, or False to withdraw the vote immediately. We send False even if the deadline
-                has passed.
+            vote: True to vote, or False to withdraw the vote immediately. Unlike True, False is sent even
+                after `View.deadline` has passed.
             view: The view that the decision was based on. By default, the vote applies to the membership that
-                was current when `next_view`, `cast` or `__aenter__` last finished. This keeps a simple loop
+                was current when `next_view`, `cast` or `__aenter__` last returned. This keeps a simple loop
                 from voting for a membership that formed while it was deciding.
 
         Raises:
-            MessageError: The membership has changed. Decide again.
-            Timeout: The vote may be outdated, and was not sent. Either the deadline has passed, or `view` was
-                given and the vote was delayed by more than a second, for example by a blocked event loop.
+            MessageError: The membership has changed, so the vote no longer applies.
+            Timeout: The vote wasn't sent, because it might be stale. Either `View.deadline` has passed, or
+                `view` was given and the vote was delayed by more than a second, for example by a blocked
+                event loop.
             TryAgain: The daemon remained busy until the deadline.
             NotExist: The device was unregistered.
             InvalidParam: The device was replaced, or renamed on any node.
@@ -216,7 +220,8 @@ class QuorumDevice:
     async def rename(self, name: str) -> None:
         """Rename the device on all nodes (votequorum_qdevice_update(3)).
 
-        On the other nodes, the next `cast` raises `InvalidParam`. Restart their devices with the new name.
+        The device processes on the other nodes don't learn the new name, so their next `cast` raises
+        `InvalidParam`. You have to restart them with the new name.
 
         Raises:
             InvalidParam: The name is invalid.
@@ -240,7 +245,7 @@ class QuorumDevice:
         Raises:
             NotExist: The device was unregistered.
             InvalidParam: The device was replaced or renamed.
-            TryAgain: The daemon remained busy for quorum.device.timeout.
+            TryAgain: The daemon was still busy after `quorum.device.timeout` had elapsed.
         """
         timeout = self._schedule.timeouts.timeout
         async with self._name_lock:
@@ -317,7 +322,9 @@ class QuorumDevice:
         master_wins = self._master_wins
         info = self._info_at_rejection
         if info is not None:
-            # If a reload disallowed devices, our earlier registration may still exist, and we can remove it.
+            # corosync rejected the device, so normally there is nothing to unregister. The exception is a
+            # reload that made the configuration incompatible with a device, which leaves our earlier
+            # registration in place.
             if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name != self._name:
                 self._left_behind = ()
                 return
@@ -341,15 +348,16 @@ class QuorumDevice:
 
     async def _poll_once(self, vote: bool, voting_round: Round) -> None:
         await self._votequorum.dispatch(DispatchFlags.ALL)
-        # Don't yield between these checks and the request. Another task could block the event loop, and the
-        # checks would then be outdated.
+        # Don't yield between these checks and the request. Another task could block the event loop, so that
+        # the ring or the deadline would no longer be valid by the time we sent the vote.
         now = current_time()
         if not self._schedule.is_current(voting_round):
             raise MessageError(
-                f"the membership has changed from ring {voting_round.ring_id} to {self.ring_id}; decide again"
+                "the vote no longer applies, because the membership has changed "
+                f"(from ring {voting_round.ring_id} to {self.ring_id})"
             )
         if vote and now > voting_round.deadline:
-            raise Timeout(f"the vote is {now - voting_round.deadline:.3f} s late; decide again")
+            raise Timeout(f"the vote missed its deadline by {now - voting_round.deadline:.3f} s")
         try:
             await self._votequorum.qdevice_poll(self._name, vote, voting_round.ring_id)
         except MessageError as error:
@@ -360,13 +368,19 @@ class QuorumDevice:
         self._info_at_rejection = None
 
     async def _fetch_current_ring(self) -> None:
-        """Request the current ring. If corosync rejected our ring id, we may have missed an event."""
+        """Ask corosync to resend the current ring.
+
+        We call this when corosync rejects our ring id, because that suggests that we missed a notification.
+        """
         with contextlib.suppress(Exist):
             await self._votequorum.trackstart()
         await self._votequorum.dispatch(DispatchFlags.ALL)
 
     async def _handle_rejection(self, error: CsError) -> CsError:
-        """Record that corosync rejected the device. Return the same type of error with a helpful message."""
+        """Record that corosync rejected the device, and return the error to raise.
+
+        The result has the same type as `error`, but a more helpful message if we can work out the cause.
+        """
         info = await self._votequorum.getinfo()
         self._info_at_rejection = info
         if isinstance(error, Access):
@@ -379,20 +393,24 @@ class QuorumDevice:
         if isinstance(error, Exist):
             return Exist(_explain_name_conflict(self._name, info))
         return InvalidParam(
-            f"quorum device {self._name!r} was renamed to or replaced by {info.qdevice_name!r}; "
-            "restart it with that name, or unregister that device first"
+            f"the registered quorum device is now {info.qdevice_name!r}, not {self._name!r}; "
+            f"restart with the new name, or unregister {info.qdevice_name!r} first"
         )
 
 
 def _explain_name_conflict(name: str, info: NodeInfo) -> str:
-    conflict = f"cannot register quorum device {name!r}: {info.qdevice_name!r} is registered"
+    existing = info.qdevice_name
     if InfoFlags.QDEVICE_REGISTERED in info.flags:
-        return f"{conflict} on this node; use that name, or run 'votequorum-ipc qdevice unregister' first"
-    # A node forgets the name only when the last device in its own partition is unregistered. Until then, it
-    # sends the name to all other nodes at each membership change (see
-    # message_handler_req_exec_votequorum_qdevice_reg).
+        return (
+            f"cannot register quorum device {name!r}: {existing!r} is already registered on this node; "
+            "use that name, or run 'votequorum-ipc qdevice unregister' first"
+        )
+    # Each node remembers the device name until the last device in its partition has been unregistered. As
+    # long as a node remembers the name, it announces that name to all other nodes at each membership change
+    # (see message_handler_req_exec_votequorum_qdevice_reg).
     return (
-        f"{conflict} on another node, or was still registered there when that node crashed or was "
-        "partitioned; use that name, or unregister it there. If no node has that device any more, start and "
-        "stop a device with that name while all nodes are members"
+        f"cannot register quorum device {name!r}: {existing!r} is already registered on another node. "
+        f"Use the same name, or unregister {existing!r} first. The old name can also be left over from a "
+        f"node that crashed or was partitioned. To clear it, start and stop a device named {existing!r} "
+        "while all nodes are members"
     )

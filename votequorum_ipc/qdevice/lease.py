@@ -1,11 +1,12 @@
 """A vote callback that grants the device's vote to one partition at a time.
 
-A store outside the cluster holds a numbered record that names the lease holder. At each decision, the holder
-writes a record with the next number, as a heartbeat. If another node sees no new record for a while, it takes
-over the lease. The new holder doesn't vote until all votes for the previous holder have expired.
+A store outside the cluster holds a numbered record that names the lease holder. Each time the callback runs
+on the holder, it writes a record with the next number, as a heartbeat. If another node sees no new record for
+`silence` seconds, it takes over the lease. The new holder doesn't vote until all the votes cast in the
+previous holder's partition have expired.
 
-The protocol compares only durations measured on one node, so clocks need not be synchronized. A lease is
-never released, no matter how its holder exits.
+The protocol compares only durations measured on one node, so clocks need not be synchronized. The holder
+never releases the lease explicitly, even on a clean exit. It just lets the lease expire.
 """
 
 from __future__ import annotations
@@ -41,9 +42,10 @@ _FILE_NAME: Final = re.compile(r"lease\.(?P<number>\d{1,18})(?P<temporary>\.\w+)
 
 
 class LeaseStore(Protocol):
-    """Storage for the newest record of a `Lease`.
+    """Shared storage for a `Lease`.
 
-    All nodes must use the same store, and it must never lose a record that it has accepted.
+    All nodes must use the same store. It only needs to keep the most recent record, but writes must be
+    durable: once the store has accepted a record, it must never revert to an older one.
     """
 
     async def read(self) -> tuple[int, bytes] | None:
@@ -60,7 +62,7 @@ class LeaseStore(Protocol):
             Whether the record was stored.
 
         Raises:
-            OSError: It is unknown whether the record was stored.
+            OSError: The store failed or could not be reached. The record may or may not have been stored.
         """
 
 
@@ -70,9 +72,10 @@ class _Record:
     holder: int
     """The holder's node id."""
     since: int
-    """The number of the record with which the holder acquired the lease. It is 1 for the first holder."""
+    """The value that `number` had when the current holder acquired the lease. This is 1 for the first
+    holder."""
     age: float
-    """The holder has had the lease for at least this many seconds."""
+    """A lower bound on how long the current holder has had the lease, in seconds."""
 
     @classmethod
     def decode(cls, number: int, data: bytes) -> _Record:
@@ -89,14 +92,15 @@ class _Record:
 class Lease:
     """An exclusive vote callback: `run_qdevice("shared-disk", Lease("/shared/quorum"))`.
 
-    Only nodes in the same partition as the lease holder vote. If the holder stops renewing the lease, another
-    node takes it over after `silence` seconds. That node's partition starts voting once the old votes have
-    expired, `View.vote_life` seconds later (42 with corosync's default timeouts).
+    A node votes only if it is in the lease holder's partition, so at most one partition has the device's
+    vote. If the holder stops renewing the lease, another node takes over after a timeout (the `silence`
+    argument). That node's partition starts voting once the old votes have expired, `View.vote_life` seconds
+    later (42 with corosync's default timeouts).
 
-    This guarantee holds only after a membership change has completed. While a change is in progress,
-    `getinfo` still reports the previous vote and quorum, and a flapping link can prolong the change
-    indefinitely. Applications should therefore use `watch_quorum`, which reports `UNKNOWN` during a change,
-    and stop their work if the state stays `UNKNOWN` for too long.
+    There is one caveat. While a membership change is in progress, `getinfo` still reports the previous vote
+    and quorum, so two partitions can appear quorate. A flapping link can prolong the change indefinitely.
+    Applications should therefore use `watch_quorum`, which reports `UNKNOWN` during a change, and stop their
+    work if the state stays `UNKNOWN` for too long.
 
     Args:
         store: A directory that all nodes share, or a `LeaseStore`.
@@ -119,7 +123,7 @@ class Lease:
 
         Raises:
             OSError: The store is unavailable, or its record is invalid.
-            Timeout: The store took more than one second, so its response may be outdated.
+            Timeout: The store took more than one second, so its response may be stale.
         """
         self.reason = ""
         started = current_time()
@@ -150,13 +154,13 @@ class Lease:
             self.reason = "another node is acquiring the lease"
             return False
         if record.holder not in view.members:
-            self.reason = f"node {record.holder} holds the lease, and is not in this partition"
+            self.reason = f"the lease is held by node {record.holder}, which is not in this partition"
             return False
         self.reason = f"node {record.holder} holds the lease"
         had_previous_holder = record.since != 1
         remaining = view.vote_life - record.age
         if had_previous_holder and remaining > 0:
-            self.reason += f", but votes for the previous holder may count for another {remaining:.0f} s"
+            self.reason += f", but the previous holder's votes may take {remaining:.0f} s to expire"
             return False
         return True
 
@@ -232,7 +236,8 @@ class LeaseDirectory:
                 continue
 
     def _write(self, number: int, record: bytes) -> bool:
-        # link(2) is atomic and fails if the target exists, so only one node can create each number.
+        # link(2) is atomic and fails if the target exists, so if two nodes try to create the same lease file,
+        # only one of them succeeds.
         temporary = self._directory / f"lease.{number}.{secrets.token_hex(8)}"
         try:
             with temporary.open("xb") as file:
@@ -247,14 +252,15 @@ class LeaseDirectory:
 
         newest = self._newest_number()
         if newest is not None and newest > number:
-            # The link succeeded only because an outdated record with this number had been removed.
+            # We lost the race after all. A record with this number did exist, and we could only create the
+            # file because that record had already been cleaned up.
             self._path(number).unlink(missing_ok=True)
             return False
         self._remove_before(number - 1)
         return True
 
     def _remove_before(self, number: int) -> None:
-        """Remove outdated records, including the temporary files of writers that were killed."""
+        """Remove all files numbered below `number`, including temporary files left by killed writers."""
         for path in self._directory.iterdir():
             match = _FILE_NAME.fullmatch(path.name)
             if match and int(match["number"]) < number:

@@ -57,7 +57,7 @@ class Ballot:
 
     @property
     def effect(self) -> str:
-        """A phrase such as "votes", to follow the device's name in a log line."""
+        """The verb phrase that follows the device's name in a log line, such as "does not vote"."""
         if self.vote is None:
             return "has cast no vote"
         if self.vote:
@@ -90,7 +90,7 @@ def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[C
 
     Raises:
         Busy: Another process is running a device with this name and address.
-        OSError: The directory cannot be used.
+        OSError: The directory or the lock file could not be created or opened.
     """
     directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     path = _state_path(directory, name, address)
@@ -128,7 +128,8 @@ def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[C
 def recording(name: str, address: Address) -> Iterator[Callable[[Ballot], None] | None]:
     """Call `open_recorder` with the default state directory. If that fails, yield None.
 
-    It is not an error if the file is already locked, because `qdevice run` opens the recorder itself.
+    This includes the case where the file is already locked. The `qdevice run` command opens its own recorder
+    before it calls `run_qdevice`, so the lock may well be held by this very process.
     """
     directory = runtime_directory()
     if directory is None or isinstance(address, socket.socket):

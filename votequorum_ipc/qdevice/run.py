@@ -1,13 +1,13 @@
 """`run_qdevice`, the polling loop of a quorum device.
 
-Each round gets a view, calls the vote callback, and casts its result. The device votes only on fresh
-information:
+Each round gets a view, calls the vote callback, and casts the vote that the callback returns. The device
+votes only on fresh information:
 
     the callback returns False or raises    poll with False, which withdraws the vote immediately
-    the callback times out                  do not poll, so the vote expires at corosync's timeout
+    the callback times out                  do not poll, and let the previous vote expire
     the membership changes                  cancel the callback, and call it again for the new ring
     the daemon exits                        reconnect and register again, with backoff
-    a reload disallows devices              reconnect and register again, with backoff
+    a reload makes corosync reject us       reconnect and register again, with backoff
 
 We don't poll with False after a timeout, because it is better for corosync to consider an unresponsive device
 dead. corosync does not wait for a dead device during membership changes.
@@ -50,7 +50,7 @@ DECISION_FAILED: Final = "the vote callback failed"
 SAID_YES: Final = "the vote callback returned True"
 SAID_NO: Final = "the vote callback returned False"
 LATE: Final = "the decision took too long"
-CHANGED: Final = "the membership changed during the decision"
+CHANGED: Final = "the membership changed before the vote could be cast"
 
 _log = logging.getLogger(__name__)
 
@@ -78,13 +78,14 @@ async def run_qdevice(
     exception or returns anything else, the vote is withdrawn. If it returns True but the vote cannot be sent
     within one second, for example because another task blocks the event loop, the result is discarded.
 
-    On cancellation, the device is unregistered and its vote withdrawn. If the daemon exits, or a reload of
-    corosync.conf disallows devices, this function waits and registers the device again.
+    On cancellation, the device is unregistered and its vote withdrawn. If the daemon exits, or corosync.conf
+    is reloaded with settings that are incompatible with a device, this function waits and registers the
+    device again.
 
     Args:
         name: Same as in `QuorumDevice`.
         vote: The vote callback.
-        interval: How often to call `vote`, in seconds. This is limited to a third of quorum.device.timeout.
+        interval: How often to call `vote`, in seconds. Capped at one third of `quorum.device.timeout`.
         address: Same as in `QuorumDevice`.
         master_wins: Same as in `QuorumDevice`.
         leave_registered: Keep the registration and the vote on cancellation.
@@ -139,8 +140,8 @@ class _VotingLoop:
                         view = await device.next_view(self._interval)
                         self._report(await self._run_round(view))
             except Access as error:
-                # If the device has worked before, a configuration reload must have disallowed it. We keep
-                # retrying, because a later reload may allow it again.
+                # If the device has worked before, the configuration must have been reloaded with incompatible
+                # settings. We keep retrying, because a later reload may fix that.
                 if not self._has_polled:
                     raise
                 self._report(Ballot(None, str(error)))
@@ -148,18 +149,21 @@ class _VotingLoop:
             except (*REFUSALS, Library, QueueFull, TryAgain) as error:
                 if not has_registered:
                     raise
-                self._report(Ballot(None, f"corosync cannot be reached: {error}"))
+                self._report(Ballot(None, f"cannot connect to corosync: {error}"))
                 backoff.failed(error)
             await backoff.wait()
 
     async def _run_round(self, view: View) -> Ballot:
-        """Call the vote callback and cast its result, unless it times out or the membership changes."""
+        """Call the vote callback, and cast the vote that it returns.
+
+        If the callback times out or the membership changes, cancel the callback and don't vote.
+        """
         cancel_reason = LATE
         connection_error: CsError | None = None
 
         async def decide() -> tuple[Ballot, float]:
             ballot = await self._call_vote(view)
-            # Read the clock before any other task can run and block the event loop.
+            # Read the clock now, before another task has a chance to block the event loop.
             return ballot, current_time()
 
         async def watch_membership(cancel_decision: Callable[[], object]) -> None:

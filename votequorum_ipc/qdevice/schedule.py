@@ -1,9 +1,9 @@
 """The timing of a quorum device's decisions, with no I/O and no clock.
 
-corosync allows `timeout` between two polls, and `sync_timeout` between a membership change and the first poll
-with the new ring id. A device that misses either limit loses its vote until it polls again, so a decision
-must finish somewhat before the limit. If corosync already considers the device dead, it is not waiting for a
-poll, and we allow the decision a full `timeout`.
+corosync expects the device to poll at least every `timeout` seconds. After a membership change, it expects a
+poll with the new ring id within `sync_timeout` seconds. A device that misses either limit loses its vote
+until it polls again, so the vote callback has to finish a little before the limit. If corosync already
+considers the device dead, there is no limit to meet, and we give the callback a whole new `timeout`.
 
 The caller passes in all times, in seconds on one monotonic clock.
 """
@@ -17,7 +17,7 @@ from typing import Final
 from ..types import RingId
 
 POLL_RESERVE: Final = 0.1
-"""The fraction of a timeout that is reserved for the poll that follows a decision."""
+"""The fraction of the device timeout that we set aside for sending the vote to corosync."""
 
 MIN_POLLS_PER_TIMEOUT: Final = 3
 
@@ -27,7 +27,7 @@ MAX_VOTE_AGE: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """corosync's timeouts for a quorum device, in seconds. The defaults are those of votequorum.h."""
+    """corosync's timeouts for a quorum device, in seconds. The defaults come from votequorum.h."""
 
     timeout: float = 10.0
     """The maximum time between two polls (quorum.device.timeout)."""
@@ -36,14 +36,14 @@ class Timeouts:
 
     @property
     def vote_life(self) -> float:
-        """How many seconds corosync may keep counting a vote after the condition for voting becomes false.
+        """How long a vote can outlast the condition that the vote callback checks, in seconds.
 
         This allows one second each for checking the condition and for casting the vote. corosync then keeps
         the vote for `timeout`, plus `sync_timeout` if the membership changes at the last moment.
 
-        Every further membership change restarts `sync_timeout`, so `getinfo` can report the vote for longer.
-        corosync discards the vote before it completes the change, and until then `watch_quorum` reports
-        `UNKNOWN`.
+        If the membership keeps changing, `getinfo` can report the vote for longer than this, because each
+        change restarts `sync_timeout`. However, `watch_quorum` reports `UNKNOWN` during that time, and
+        corosync discards the old vote before the membership change completes.
         """
         return 2 * MAX_VOTE_AGE + self.timeout + self.sync_timeout
 
@@ -57,7 +57,11 @@ class Round:
 
 
 class Schedule:
-    """Tracks the ring and corosync's device timer for one registration, and derives deadlines from them."""
+    """Computes when a device should vote, and the deadline for each vote.
+
+    To do so, it tracks the current ring and mirrors corosync's timer for the device. Use a new instance for
+    each registration.
+    """
 
     def __init__(self, timeouts: Timeouts | None = None) -> None:
         self.timeouts = timeouts or Timeouts()
@@ -85,16 +89,16 @@ class Schedule:
         return now < self._expires_at
 
     def due(self, interval: float) -> float:
-        """Return when the next decision is due. After a ring change, it is due immediately."""
+        """Return the time at which the next round is due. After a ring change, this is in the past."""
         return self._round_started_at + min(interval, self.timeouts.timeout / MIN_POLLS_PER_TIMEOUT)
 
     def start_round(self, now: float) -> Round:
-        """Record the start of a decision, and return its ring and deadline."""
+        """Start a round of voting, and return the `Round`."""
         self._round_started_at = now
         return self.current_round(now)
 
     def current_round(self, now: float) -> Round:
-        """Return the ring and deadline for a decision that starts at `now`."""
+        """Return the `Round` that would start at `now`, without starting it."""
         assert self.ring_id is not None, "no nodelist notification has been received"
         shorter_timeout = min(self.timeouts.timeout, self.timeouts.sync_timeout)
         deadline = self._expires_at - POLL_RESERVE * shorter_timeout

@@ -1,10 +1,11 @@
-"""Read the quorum device settings of corosync.conf through cmap.
+"""Reads the quorum device's settings from cmap.
 
 cmap does not respond while the nodes synchronize, and the nodes may be waiting for this device's next poll.
 Reads therefore have a short timeout. If a read fails, we keep the previous values (initially the defaults)
 and read again after the next poll.
 
-See votequorum(5), and `votequorum_readconfig` in corosync 3.1.7 for the settings that disallow a device.
+See votequorum(5), and `votequorum_readconfig` in corosync 3.1.7 for the settings that are incompatible with a
+device.
 """
 
 from __future__ import annotations
@@ -38,8 +39,7 @@ class Settings:
     """The most recently read quorum device settings.
 
     Args:
-        address: The address of votequorum. If the address of cmap cannot be derived from it, the default
-            settings are used.
+        address: votequorum's address. If we can't derive cmap's address from it, we use the default settings.
         server_uids: The users that the server may run as.
     """
 
@@ -63,7 +63,7 @@ class Settings:
         return self.timeouts
 
     async def explain_rejection(self, flags: InfoFlags) -> str:
-        """Describe the setting that makes votequorum reject a device, or return "" if it is unknown.
+        """Explain which setting made votequorum reject the device. Return "" if the cause is unknown.
 
         Args:
             flags: This node's flags from `getinfo`.

@@ -1,6 +1,6 @@
 """systemd's notification protocol: one datagram per notification, sent to $NOTIFY_SOCKET.
 
-Send errors are ignored, because the programs also run without a service manager. See sd_notify(3) and
+Send errors are ignored, because there may not be a service manager listening. See sd_notify(3) and
 sd_watchdog_enabled(3).
 """
 
@@ -36,7 +36,11 @@ class Notifier:
             sock.sendto(message, self._address)
 
     async def keep_watchdog(self) -> None:
-        """Ping the watchdog twice per timeout until cancelled. Return immediately if it is disabled."""
+        """Keep pinging systemd's watchdog until cancelled.
+
+        We send a ping every `watchdog_interval / 2` seconds. If the watchdog is disabled, this method returns
+        immediately.
+        """
         await trio.lowlevel.checkpoint()
         while self.watchdog_interval is not None:
             self.notify(WATCHDOG="1")

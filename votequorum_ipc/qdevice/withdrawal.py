@@ -25,9 +25,12 @@ STEP_TIMEOUT: Final = 1.0
 """The timeout for each step, in seconds."""
 
 REGISTRATION_TIMEOUT: Final = 20.0
-"""Seconds to wait for a pending registration. If a node has failed, corosync must form a new ring first."""
+"""How long to wait for a pending registration, in seconds. The timeout is long because, if a node has just
+failed, corosync can't complete the registration until it has formed a new ring."""
 
-_MASTER_WINS_REMAINS: Final = "master_wins remains enabled on this node, and applies to the next device"
+_MASTER_WINS_REMAINS: Final = (
+    "master_wins remains enabled on this node and will apply to the next device that registers"
+)
 _VOTE_REMAINS: Final = "corosync counts its vote until quorum.device.timeout expires"
 
 _log = logging.getLogger(__name__)
@@ -48,7 +51,7 @@ async def withdraw(
         connect: Opens a new handle, in case `votequorum` has lost its connection.
 
     Returns:
-        A message for each piece of state that remains in corosync.
+        A warning message for each step that failed. The tuple is empty if everything was removed.
     """
     problems = []
     if registering:
@@ -63,7 +66,7 @@ async def withdraw(
         problems.append(f"{_VOTE_REMAINS}: {error}")
 
     for problem in problems:
-        _log.warning("quorum device %s has stopped, but %s", printable(name), printable(problem))
+        _log.warning("quorum device %s did not shut down cleanly: %s", printable(name), printable(problem))
     return tuple(problems)
 
 
@@ -87,7 +90,8 @@ async def _run_step(
                 async with await retry(connect) as new_handle:
                     await retry(step, new_handle)
         except CsError as error:
-            # Nothing remains if the device is already unregistered, or the daemon has restarted or exited.
+            # There is nothing to clean up if the device is already unregistered, or the daemon has restarted
+            # or exited.
             if not isinstance(error, NotExist) and not nothing_listens(error):
                 return str(error)
         return ""
