@@ -1,1 +1,1 @@
-"""`run` and its lock: the rules in simulated histories, the member on simulated and real clusters."""
+"""Tests for `run` and its lock, using a protocol simulation as well as simulated and real clusters."""

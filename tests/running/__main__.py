@@ -1,6 +1,7 @@
-"""`python -m tests.running --histories 10000`: two nodes never run the work of one lock at once.
+"""Simulate many random histories, and check that two nodes never hold a lock at the same time.
 
-`--seed N` prints one history. The exit code is 1 if a history went wrong.
+Run this as `python -m tests.running --histories 10000`. It exits with status 1 if any history fails. Use
+`--seed N` to print the trace of one history.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import time
 from .histories import Outcome, history
 
 PROGRESS = 1000
-"""Histories between two lines of progress."""
+"""Print a progress line after this many histories."""
 
 
 def main() -> int:
@@ -44,7 +45,7 @@ def main() -> int:
 
 
 def _judged(seed: int) -> Outcome:
-    """Without the trace, which is long."""
+    """Run one history. Discard its trace, which is too long to send back to the parent process."""
     outcome = history(seed)
     outcome.trace.clear()
     return outcome

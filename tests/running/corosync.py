@@ -1,13 +1,15 @@
-"""An abstract corosync in virtual time: what decides whether two nodes may believe that they hold one lock.
+"""A model of corosync in virtual time, limited to the behavior that affects the safety of a lock.
 
-Strategy: totem's token visits the members of a ring one after another, and each multicasts what its clients
-have asked for. A node that is frozen keeps the token and everything else that it was sent, and acts on it
-when it thaws. A ring that has lost its token is built again from whoever hear one another; what was sent in
-the old one is recovered as far as somebody has it, and later messages are delivered past missing ones. Then
-the services synchronise: cpg tells its clients the new ring, votequorum decides, and only then requests go
-on.
+The totem token visits the members of a ring in turn, and each member multicasts its clients' messages while
+it holds the token. A frozen node keeps the token and anything else that it receives, and processes it all
+when it thaws.
 
-While nothing happens in a whole ring, its token rests, so that a quiet minute costs nothing.
+When a ring loses its token, the nodes that can still reach each other form a new ring. They recover any
+messages from the old ring that one of them has, and skip the rest. Then the services synchronize: cpg reports
+the new ring to its clients, and votequorum decides quorum. Only after that are client requests processed
+again.
+
+The token is parked while a healthy ring is idle, so that long quiet periods are cheap to simulate.
 """
 
 from __future__ import annotations
@@ -22,16 +24,16 @@ from votequorum_ipc.types import RingId
 
 TOKEN: Final = 3.65
 CONSENSUS: Final = 3.8
-"""Seconds without a token until a node looks for a new ring, and until it gives up on nodes that are silent.
+"""The token timeout and the consensus timeout, in seconds.
 
-Measured: the sum is a little less than that of the configured times.
+These values were measured on a real cluster. Their sum is slightly less than that of the configured timeouts.
 """
 
 DEVICE_KEEPS: Final = 12.0
-"""Seconds for which a node may count the vote of a device that it has lost."""
+"""How long a node may keep counting a device's vote after losing contact with the device, in seconds."""
 
 HOP: Final = 0.015
-"""Seconds from one visit of the token to the next."""
+"""How long the token takes to travel from one node to the next, in seconds."""
 
 AT_ONCE: Final = 17
 """How many messages a node sends while it has the token (totem.max_messages)."""
@@ -61,7 +63,7 @@ class Ring:
 
 
 class Daemon:
-    """corosync on one node."""
+    """The state of corosync on one node."""
 
     def __init__(self, node: int) -> None:
         self.node = node
@@ -74,10 +76,10 @@ class Daemon:
         self.forget()
 
     def forget(self) -> None:
-        """Start with empty memory."""
+        """Reset the in-memory state, as a restart would."""
         self.ring: Ring | None = None
         self.gathers_since: float | None = None
-        """None while it is in `ring`."""
+        """When this node started looking for a new ring. None while it is a member of `ring`."""
         self.got: set[int] = set()
         """The positions in the ring's log that have arrived."""
         self.next = 0
@@ -85,16 +87,16 @@ class Daemon:
         self.last_visit = 0
         self.token_at = 0.0
         self.watched = False
-        """Whether `_watch_token` is due."""
+        """Whether a call to `_watch_token` is scheduled."""
         self.synchronises = True
         self.synchronised: dict[str, set[int]] = {}
         self.own: list[Any] = []
-        """Messages of the services, to be multicast when the token comes."""
+        """Messages from corosync's own services, to be multicast when the token arrives."""
         self.requests: list[Any] = []
-        """The same for clients: they wait until the services have synchronised."""
+        """Messages from clients. These also have to wait until the services have synchronized."""
         self.quorate = False
         self.kept: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
-        """What arrived while it was frozen."""
+        """The events that arrived while this node was frozen."""
 
     @property
     def runs(self) -> bool:
@@ -102,23 +104,23 @@ class Daemon:
 
 
 class Corosync:
-    """All nodes, what lies between them, and a quorum device if there is one."""
+    """A whole cluster: the nodes, the network, and an optional quorum device."""
 
     def __init__(self, seed: int, nodes: int, *, device: bool = False) -> None:
         self.random = random.Random(seed)
         self.now = 0.0
         self.trace: list[str] = []
         self.violation: str | None = None
-        """What should never happen, and did."""
+        """A description of the invariant that was violated, if any."""
         self.daemons = [Daemon(node) for node in range(nodes)]
         self.hears = [[True] * nodes for _ in range(nodes)]
-        """Whether packets from the first node reach the second."""
+        """`hears[a][b]` is true if packets from node `a` reach node `b`."""
         self.mute = [False] * nodes
-        """Nodes whose multicasts are lost, while the token passes."""
+        """For each node, whether its multicasts are dropped. The token still gets through."""
         self.device = device
         self.device_hears = [True] * nodes
         self.device_patience = self.random.choice((1.5, 8.6))
-        """Seconds of silence until the device gives a node's vote to others."""
+        """How long the device waits for a silent node before it votes for another partition, in seconds."""
         self._voters: set[int] = set()
         self._voted: RingId | None = None
         self._device_saw = [0.0] * nodes
@@ -133,7 +135,7 @@ class Corosync:
         heapq.heappush(self._events, (self.now + seconds, next(self._order), function, args))
 
     def run(self, seconds: float) -> None:
-        """Let that much time pass, or less if there is a violation."""
+        """Advance the simulation by `seconds`, stopping early if there is a violation."""
         end, events = self.now + seconds, self._events
         while self.violation is None and events and events[0][0] <= end:
             self.now, _, function, args = heapq.heappop(events)
@@ -152,7 +154,7 @@ class Corosync:
             self._wake_tokens()
             daemon.forget()
             daemon.up, daemon.frozen, daemon.life = True, False, daemon.life + 1
-            daemon.seq += 4  # it is alone in its first ring
+            daemon.seq += 4  # A node starts in a ring of its own.
             self.note(f"corosync {node} starts")
             self._gather(daemon)
 
@@ -174,7 +176,7 @@ class Corosync:
             self.note(f"corosync {node} is frozen")
 
     def thaw(self, node: int) -> None:
-        """In the worst order: requests of clients, then what the network brought, then timers."""
+        """Resume a node. It handles events in the worst order: client requests, then packets, then timers."""
         daemon = self.daemons[node]
         if daemon.up and daemon.frozen:
             daemon.frozen = False
@@ -188,7 +190,7 @@ class Corosync:
                 self.after(0.05, self._build, daemon, daemon.life)
 
     def connect(self, *groups: Iterable[int]) -> None:
-        """Nodes hear one another within each group only."""
+        """Partition the network into the given groups."""
         self._wake_tokens()
         sides = [set(group) for group in groups]
         self.note(f"connected: {sides}")
@@ -203,7 +205,7 @@ class Corosync:
                 self.hears[sender][node] = False
 
     def mend(self) -> None:
-        """Every node hears every other one, and the device."""
+        """Repair the network, so that every node can reach all other nodes and the device."""
         self.connect(range(len(self.daemons)))
         self.mute = [False] * len(self.daemons)
         self.device_hears = [True] * len(self.daemons)
@@ -211,7 +213,7 @@ class Corosync:
     # --- clients ---
 
     def request(self, node: int, message: Any) -> None:
-        """A client asks for a multicast."""
+        """Queue a client's message for multicast."""
         daemon = self.daemons[node]
         if daemon.up:
             daemon.requests.append(message)
@@ -221,7 +223,7 @@ class Corosync:
     # --- the token ---
 
     def _wake_tokens(self) -> None:
-        """Something will happen to the nodes: the token is somewhere, and does not rest."""
+        """Put all parked tokens back into circulation. Call this before injecting a fault."""
         for daemon in self.daemons:
             if daemon.ring is not None:
                 self._wake_token(daemon.ring)
@@ -249,7 +251,7 @@ class Corosync:
             self._arrives(daemon, self._take_token, daemon, daemon.life, ring, at, visit)
 
     def _arrives(self, daemon: Daemon, function: Callable[..., None], *args: Any) -> None:
-        """The network has brought something."""
+        """Handle an incoming packet, or queue it if the node is frozen."""
         if daemon.frozen:
             daemon.kept.append((function, args))
         elif daemon.up:
@@ -276,7 +278,7 @@ class Corosync:
         return daemon.ring is ring and daemon.gathers_since is None
 
     def _is_whole(self, ring: Ring) -> bool:
-        """Whether nothing is wrong, and nothing is left to send or to deliver."""
+        """Return whether the ring is healthy, and has nothing left to send or deliver."""
         length = len(ring.log)
         for node in ring.members:
             daemon = self.daemons[node]
@@ -292,7 +294,7 @@ class Corosync:
             self.after(seconds, self._watch_token, daemon, daemon.life)
 
     def _watch_token(self, daemon: Daemon, life: int) -> None:
-        """Without a token for long enough, a node looks for a new ring."""
+        """Start looking for a new ring if the token timeout has expired."""
         if daemon.life != life:
             return
         daemon.watched = False
@@ -323,7 +325,7 @@ class Corosync:
             self._deliver(daemon, ring)
 
     def _fetch_missing(self, daemon: Daemon, ring: Ring) -> None:
-        """With the token a node asks for what it has missed, and whoever has it multicasts it again."""
+        """Have other members retransmit the messages that this node has missed."""
         for position in range(daemon.next, len(ring.log)):
             if position not in daemon.got:
                 for node in ring.members:
@@ -334,7 +336,7 @@ class Corosync:
                         break
 
     def _deliver(self, daemon: Daemon, ring: Ring) -> None:
-        """In order, up to the first one that is missing."""
+        """Deliver messages in order, stopping at the first gap."""
         while daemon.next < len(ring.log) and daemon.next in daemon.got and daemon.ring is ring:
             daemon.next += 1
             self._handle(daemon, *ring.log[daemon.next - 1])
@@ -352,7 +354,7 @@ class Corosync:
                 client.deliver(sender, message)
 
     def join(self, node: int, client: Client) -> None:
-        """The client joins the group. It is told when it has."""
+        """Add a client to the group. The client is notified once the join has been delivered."""
         self.request(node, _Join(node, self.daemons[node].life, client))
 
     # --- a new ring ---
@@ -367,7 +369,7 @@ class Corosync:
             self._gather(daemon)
 
     def _build(self, daemon: Daemon, life: int) -> None:
-        """Form a ring if everybody who is expected agrees, or it has taken long enough."""
+        """Form a ring if all the expected nodes agree, or if the consensus timeout has expired."""
         if daemon.life != life or not daemon.runs or daemon.gathers_since is None:
             return
         others = [other for other in self.daemons if other is not daemon and other.runs]
@@ -396,7 +398,7 @@ class Corosync:
     def _form(self, daemons: list[Daemon]) -> None:
         ring = Ring(max(daemon.seq for daemon in daemons) + 4, [daemon.node for daemon in daemons])
         self.note(f"ring {ring.id.seq}: {ring.members}")
-        # now and then one node's recovery fails, and the others go on with a ring that it is not in
+        # Occasionally, recovery fails on one node. The others continue in the new ring without it.
         fails = self.random.choice(daemons) if len(daemons) > 1 and self.random.random() < 0.03 else None
         for old in {id(daemon.ring): daemon.ring for daemon in daemons if daemon.ring is not None}.values():
             self._recover(old, [daemon for daemon in daemons if daemon.ring is old])
@@ -414,7 +416,7 @@ class Corosync:
         self.after(1.0, self._look_for_others, ring)
 
     def _recover(self, old: Ring, together: list[Daemon]) -> None:
-        """Those who come from one ring share what they have of it, and then deliver past what is missing."""
+        """Let nodes from the same old ring exchange its messages and deliver them, skipping any gaps."""
         nodes = {daemon.node for daemon in together}
         got = set().union(*(daemon.got for daemon in together))
         for daemon in together:
@@ -426,7 +428,7 @@ class Corosync:
             daemon.next = len(old.log)
 
     def _look_for_others(self, ring: Ring) -> None:
-        """The first node of a ring finds rings that it could merge with."""
+        """Have the first node of a ring look for other rings to merge with."""
         first = self.daemons[ring.members[0]]
         if not self._is_in(first, ring):
             return
@@ -440,7 +442,7 @@ class Corosync:
     # --- services ---
 
     def _synchronised(self, daemon: Daemon, sender: int, service: str) -> None:
-        """All members have to say that they are ready, before a service tells its clients."""
+        """Record that `sender` is ready. A service only notifies its clients once all members are ready."""
         ring = daemon.ring
         ready = daemon.synchronised.setdefault(service, set())
         ready.add(sender)
@@ -455,7 +457,7 @@ class Corosync:
             self._decide(daemon, ring)
 
     def _ask_device(self, daemon: Daemon, life: int, ring: Ring, since: float) -> None:
-        """votequorum waits for the device's word on the new ring."""
+        """Make votequorum wait until the device has voted on the new ring."""
         if daemon.life != life or not self._is_in(daemon, ring):
             return
         if daemon.frozen or (
@@ -479,7 +481,7 @@ class Corosync:
         return daemon.device_lost is not None and self.now - daemon.device_lost > DEVICE_KEEPS
 
     def _poll_device(self) -> None:
-        """It votes for one ring. A node that it does not reach may count the vote for some time."""
+        """Let the device choose one ring to vote for. Unreachable nodes may still count an earlier vote."""
         reached = [daemon for daemon in self.daemons if daemon.runs and self.device_hears[daemon.node]]
         rings: dict[RingId, list[int]] = {}
         for daemon in reached:
@@ -502,7 +504,7 @@ class Corosync:
         self.after(0.5, self._poll_device)
 
     def _count_device_vote(self, daemon: Daemon) -> None:
-        """A node hears whether the device votes for it, or finds out that it does not hear it any more."""
+        """Update a node's copy of the device's vote. If the device is unreachable, the vote times out."""
         if self.device_hears[daemon.node]:
             daemon.device_lost = None
             casts = daemon.node in self._voters and daemon.ring is not None and daemon.ring.id == self._voted
@@ -516,7 +518,7 @@ class Corosync:
 
 
 class _Join:
-    """A client's wish to join the group, on its way round the ring."""
+    """A client's request to join the group. It is multicast like any other message."""
 
     def __init__(self, node: int, life: int, client: Client) -> None:
         self.node, self.life, self.client = node, life, client

@@ -1,6 +1,7 @@
-"""Rules left out on purpose, each while its context is entered: the histories must show what goes wrong.
+"""Deliberate bugs in the locking protocol, which the simulation must be able to detect.
 
-A simulation that does not find them would not find a mistake in the rules that are left either.
+Each defect is a context manager that disables one rule. If the simulation missed these bugs, we couldn't
+trust it to find real ones.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ def quorum_does_not_matter() -> contextlib.AbstractContextManager[Any]:
 
 
 def _outlasts_a_ring(*names: str) -> Defect:
-    """What a member knows of one ring counts in the next one, too."""
+    """Carry the named attributes of the ring state over into the next ring."""
     settle = Contender._update_ring_state
 
     def continued(self: Contender, now: float) -> None:
@@ -71,7 +72,7 @@ def a_lease_begins_when_its_proof_is_here() -> contextlib.AbstractContextManager
 
 
 def others_are_not_heard() -> contextlib.AbstractContextManager[Any]:
-    """Nobody's messages interrupt the quiet time."""
+    """Don't restart the quiet period when another member sends a message."""
     return mock.patch.object(Contender, "_handle_peer_message")
 
 
@@ -176,4 +177,4 @@ DEFECTS: Final[dict[str, tuple[Defect, Callable[[Scene], None]]]] = {
     ),
     "nobody ends the work of a lost run": (nobody_ends_the_work_of_a_lost_run, histories.frozen_run),
 }
-"""What is left out, and the situation that shows it soonest."""
+"""Maps each defect's name to its context manager and the situation that exposes it most quickly."""

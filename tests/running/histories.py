@@ -1,10 +1,10 @@
-"""Histories of a lock: what happens to its members and their nodes, and whether two ever ran it at once.
+"""Simulates a lock under faults, and checks that two members never run their command at the same time.
 
-A seed gives a history. Half of them are one of `SITUATIONS`, each of which breaks some simpler rules, with
-faults at random afterwards; the others are faults at random alone. At the end everything is mended, and
-somebody must run the work.
+Each seed produces one history. Half of the histories start with one of the `SITUATIONS` (scenarios that would
+break a simpler protocol) and continue with random faults. The rest consist only of random faults. At the end,
+we repair everything and check that some member runs the command.
 
-The members decide with `votequorum_ipc.running.rules`; `corosync.py` has the world around them.
+The members use the real `votequorum_ipc.running.rules`. The cluster around them is modeled in `corosync.py`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ TERMS: Final = {
     False: Terms(10.0, STOP_WITHIN),
     True: Terms(25.0, STOP_WITHIN, DEVICE_KEEPS),
 }
-"""Without a device, and with one."""
+"""The lock's timing parameters, keyed by whether the cluster has a quorum device."""
 
 
 @dataclasses.dataclass(eq=False)
@@ -35,13 +35,13 @@ class Work:
     member: Member
     until: float
     ends: bool = False
-    """Whether it has been told to end."""
+    """Whether the command has been told to stop."""
     told_by_run: bool = False
-    """Whether it was not the supervisor's own decision."""
+    """Whether `run` requested the stop, as opposed to the supervisor acting on its own."""
 
 
 class Member:
-    """`run` on a node: it hears of things late, and may be frozen or killed. Its supervisor is neither."""
+    """A `run` process. It gets events with a delay, and can be frozen or killed (unlike its supervisor)."""
 
     def __init__(self, world: World, node: int, name: str) -> None:
         self.world, self.node, self.id = world, node, name
@@ -49,7 +49,7 @@ class Member:
         self.contender._peer_terms[""] = _PeerTerms(world.longest, world.now)
         self.alive, self.frozen, self.in_group = True, False, False
         self.asked = 0
-        """The life of the corosync that it has asked to join."""
+        """The `Daemon.life` value of the corosync instance that we last sent a join request to."""
         self.work: Work | None = None
         self.leaves = False
         self.ended_meanwhile: Work | None = None
@@ -57,7 +57,7 @@ class Member:
         self._from_quorum: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
         world.after(world.random.random() * HEARTBEAT, self._tick)
 
-    # --- what corosync tells (the protocol `Client`) ---
+    # --- events from corosync (the `Client` protocol) ---
 
     def ring(self, ring: RingId) -> None:
         self._tell(self._from_cpg, 0.001, self.contender.on_ring, ring)
@@ -86,7 +86,7 @@ class Member:
                 function(*args, self.world.now)
                 self._act()
 
-    # --- what it does ---
+    # --- actions ---
 
     def _tick(self) -> None:
         if self.alive:
@@ -103,7 +103,7 @@ class Member:
         self._act()
 
     def _act(self) -> None:
-        """Send what the rules say, and start, prolong or end the work."""
+        """Send the contender's messages, and start, extend or stop the command to match its deadline."""
         contender, world = self.contender, self.world
         if contender.deadline is not None and not world.now < contender.deadline:
             contender.tick(world.now)
@@ -114,7 +114,7 @@ class Member:
             self.work = world.begin(self, contender.deadline)
         else:
             world.change(self.work, contender.deadline)
-        # The supervisor knows a shorter time before the others do.
+        # Send messages last, so that the supervisor learns of a shorter deadline before other members do.
         for message in contender.outgoing:
             world.request(self.node, message)
         contender.outgoing.clear()
@@ -122,8 +122,11 @@ class Member:
             self._gone("ends")
 
     def work_ended(self, work: Work) -> None:
-        """The supervisor reports that the work has stopped. It tells the group if this process is dead, or
-        was frozen when the time was over."""
+        """Handle the supervisor's report that the command has stopped.
+
+        The supervisor notifies the group itself if this process is dead, or was frozen when the deadline
+        passed.
+        """
         if self.alive and not self.frozen:
             self.work = None
             self.contender.on_work_stopped(self.world.now, final=self.leaves)
@@ -133,10 +136,10 @@ class Member:
             if not (self.alive and work.told_by_run):
                 self.world.say_stopped(self)
 
-    # --- what happens to it ---
+    # --- faults ---
 
     def finish(self) -> None:
-        """It is asked to end, in order."""
+        """Shut down cleanly."""
         if self.alive and not self.frozen:
             self.world.note(f"{self.id} is asked to end")
             self.leaves = True
@@ -180,27 +183,28 @@ class Member:
 
 
 class World(Corosync):
-    """The nodes, their members, and the judge: the work must never run twice."""
+    """The cluster and the lock's members. Records a violation if two commands ever run at once."""
 
     def __init__(self, seed: int, nodes: int, *, device: bool = False) -> None:
         super().__init__(seed, nodes, device=device)
         self.terms = TERMS[device]
         self.longest = self.terms.quiet_period
-        """The longest quiet time so far. A newcomer could not know of it: docs/lock.md excludes that."""
+        """The longest quiet period so far. We tell new members about it, because a real newcomer couldn't
+        know it, and docs/lock.md lists that case as unsupported."""
         self.members: list[Member] = []
         self.works: list[Work] = []
         self.mended = False
         self.ends_at_once = False
-        """Whether all work ends soon after SIGTERM."""
+        """Whether commands always exit promptly after SIGTERM."""
         self._names = 0
 
     def unless_mended(self, function: Callable[..., None], *args: Any) -> None:
-        """A fault that was planned: not after the end of all faults."""
+        """Inject a scheduled fault, unless the final repair has already happened."""
         if not self.mended:
             function(*args)
 
     def reload(self, lease: float, but: Member | None = None) -> None:
-        """Other timeouts are configured, and the members read them, except for one."""
+        """Change the lease time, and let every member except `but` read the new value."""
         self.note(f"a lease lasts {lease:g} s")
         self.terms = dataclasses.replace(self.terms, lease=lease)
         self.longest = max(self.longest, self.terms.quiet_period)
@@ -209,7 +213,7 @@ class World(Corosync):
                 member.contender.terms = self.terms
 
     def thaw(self, node: int) -> None:
-        """The members there hear of a reload, too."""
+        """Resume a node, and let its members catch up on any reload that they missed."""
         super().thaw(node)
         for member in self.members:
             if member.node == node:
@@ -239,7 +243,7 @@ class World(Corosync):
         return work
 
     def change(self, work: Work, until: float) -> None:
-        """Tell the supervisor a later time, or an earlier one."""
+        """Move the supervisor's deadline."""
         earlier, work.until = until < work.until, until
         if earlier:
             self.after(until - self.now, self._guard, work)
@@ -252,7 +256,7 @@ class World(Corosync):
                 self.end(work, "its time is over")
 
     def end(self, work: Work, why: str, *, by_run: bool = False) -> None:
-        """SIGTERM; and SIGKILL in time, or a little late."""
+        """Send SIGTERM to the command. It may take until just after the stop timeout to exit."""
         if not work.ends:
             work.ends, work.told_by_run = True, by_run
             self.note(f"WORK by {work.member.id} is told to end: {why}")
@@ -266,22 +270,22 @@ class World(Corosync):
         work.member.work_ended(work)
 
     def say_stopped(self, member: Member, times: int = 4) -> None:
-        """The supervisor says it for a `run` that cannot."""
+        """Have the supervisor send STOPPED on behalf of a dead or frozen `run` process."""
         if times:
             message = Message(MessageKind.STOPPED, member.id, None, self.now, self.terms)
             self.request(member.node, message)
             self.after(HEARTBEAT, self.say_stopped, member, times - 1)
 
     def holder(self) -> Member | None:
-        """Whose work runs, and is not ending."""
+        """Return the member whose command is running and hasn't been told to stop."""
         return next((work.member for work in self.works if not work.ends), None)
 
 
-# --- situations: each breaks some simpler rules ---
+# --- situations that would break a simpler protocol ---
 
 
 class Scene:
-    """The holder of the lock, the other nodes in random order, and times that vary."""
+    """The context for a situation: the lock holder, the other nodes in random order, and timing helpers."""
 
     def __init__(self, world: World, holder: Member) -> None:
         self.world, self.holder, self.node = world, holder, holder.node
@@ -299,7 +303,7 @@ class Scene:
         self.world.connect({node}, set(range(len(self.world.daemons))) - {node})
 
     def watch(self, seconds: float, condition: Callable[[], bool], then: Callable[[], None]) -> None:
-        """As soon as the condition is true."""
+        """Call `then` as soon as `condition` is true. Give up after `seconds`."""
         if condition():
             then()
         elif seconds > 0:
@@ -307,13 +311,13 @@ class Scene:
 
 
 def frozen_corosync(scene: Scene) -> None:
-    """The holder's corosync is frozen, and never hears that it was without quorum."""
+    """corosync freezes on the holder's node, and never finds out that it lost quorum."""
     scene.world.freeze(scene.node)
     scene.later(scene.random.choice((9, 12, 30, 45)), scene.world.thaw, scene.node)
 
 
 def thawed_for_a_moment(scene: Scene) -> None:
-    """The others soon have a ring without a frozen one, which thaws, sends on an old token, and dies."""
+    """A node freezes and is dropped from the ring. It thaws, sends with a stale token, and then dies."""
     scene.world.freeze(scene.node)
     scene.world.kill(scene.others[0])
     scene.world.after(0.1, scene.world.start, scene.others[0])
@@ -322,7 +326,7 @@ def thawed_for_a_moment(scene: Scene) -> None:
 
 
 def messages_from_the_past(scene: Scene) -> None:
-    """What the holder said in a broken ring lies in its corosync, and comes when another holds the lock."""
+    """The holder's messages get stuck in a broken ring, and are delivered after another node takes over."""
 
     def come_back() -> None:
         scene.world.mend()
@@ -334,18 +338,18 @@ def messages_from_the_past(scene: Scene) -> None:
 
 
 def restarted_corosync(scene: Scene) -> None:
-    """The holder's corosync is killed and started at once."""
+    """corosync is killed on the holder's node, and restarts immediately."""
     scene.world.kill(scene.node)
     scene.world.after(0.1, scene.world.start, scene.node)
 
 
 def killed_run(scene: Scene) -> None:
-    """`run` is killed, and its work is still ending."""
+    """`run` is killed, and its command takes a while to exit."""
     scene.holder.kill()
 
 
 def first_run_elsewhere(scene: Scene) -> None:
-    """The partition that is quorate had no member, and the first one is started there."""
+    """The holder is isolated, and the lock's only other member then starts in the quorate partition."""
     for member in scene.world.members[:]:
         if member is not scene.holder:
             member.kill()
@@ -354,44 +358,44 @@ def first_run_elsewhere(scene: Scene) -> None:
 
 
 def mended_soon(scene: Scene) -> None:
-    """The holder is cut off, and back while its work is ending."""
+    """The holder is isolated, and reconnects while its command is still stopping."""
     scene.cut_off(scene.node)
     scene.later(11, scene.world.mend)
 
 
 def mended_late(scene: Scene) -> None:
-    """The holder is cut off, another takes over, and the old one's messages come back."""
+    """The holder is isolated, another node takes over, and then the old holder reconnects."""
     scene.cut_off(scene.node)
     scene.later(40, scene.world.mend)
 
 
 def two_deaf_nodes(scene: Scene) -> None:
-    """Two nodes do not hear each other, and both hear the others."""
+    """Two nodes cannot reach each other, but both can reach all the other nodes."""
     scene.world.deafen(scene.node, scene.others[:1])
     scene.world.deafen(scene.others[0], [scene.node])
     scene.later(60, scene.world.mend)
 
 
 def waiter_changes_sides(scene: Scene) -> None:
-    """A waiting node was cut off for long. Then it is quorate with others, and the holder is cut off."""
+    """A waiting node rejoins after a long isolation, at the same moment that the holder is isolated."""
     scene.cut_off(scene.others[0])
     scene.later(35, scene.cut_off, scene.node)
 
 
 def frozen_run(scene: Scene) -> None:
-    """`run` is frozen, and thaws when another one holds the lock."""
+    """`run` is frozen, and thaws after another member has taken the lock."""
     scene.holder.freeze(scene.about(60))
 
 
 def frozen_run_cut_off(scene: Scene) -> None:
-    """`run` is frozen while its node is cut off and comes back."""
+    """While `run` is frozen, its node is isolated and then reconnected."""
     scene.holder.freeze(scene.about(25))
     scene.later(3, scene.cut_off, scene.node)
     scene.later(15, scene.world.mend)
 
 
 def unheard_claim(scene: Scene) -> None:
-    """The next one's claim reaches nobody else, because its multicasts are lost; then it is cut off."""
+    """The next holder's multicasts are lost, so no other node sees its claim. It is then isolated."""
     world, before = scene.world, scene.holder
     mute = scene.others[0]
     scene.holder.finish()
@@ -405,7 +409,7 @@ def unheard_claim(scene: Scene) -> None:
 
 
 def unheard_claim_after_waiting(scene: Scene) -> None:
-    """The same after the quiet time."""
+    """Like `unheard_claim`, but the claim follows a quiet period instead of a clean release."""
     world, before = scene.world, scene.holder
     mute = scene.others[0]
     scene.holder.kill()
@@ -418,7 +422,7 @@ def unheard_claim_after_waiting(scene: Scene) -> None:
 
 
 def killed_at_its_start(scene: Scene) -> None:
-    """The next one is killed in the moment in which it starts the work."""
+    """The next holder is killed just as it starts the command."""
     before = scene.holder
     scene.holder.finish()
     scene.watch(
@@ -427,7 +431,7 @@ def killed_at_its_start(scene: Scene) -> None:
 
 
 def frozen_after_a_reload(scene: Scene) -> None:
-    """Timeouts become shorter, and the holder's corosync is frozen before the holder has read them."""
+    """The timeouts are reduced, and the holder's daemon freezes before the holder has read them."""
     lease = scene.world.terms.lease
     scene.world.reload(2 * lease)
 
@@ -439,7 +443,7 @@ def frozen_after_a_reload(scene: Scene) -> None:
 
 
 def frozen_soon_after_a_reload(scene: Scene) -> None:
-    """Timeouts become shorter, and the holder's corosync is frozen soon after it has said that."""
+    """The timeouts are reduced, and the holder's daemon freezes soon after the holder has announced them."""
     lease = scene.world.terms.lease
     scene.world.reload(2 * lease)
 
@@ -451,7 +455,7 @@ def frozen_soon_after_a_reload(scene: Scene) -> None:
 
 
 def alone_with_the_device(scene: Scene) -> None:
-    """The holder is quorate with the device alone, and loses all. Another node starts, and gets its vote."""
+    """The holder relies on the device for quorum, and is isolated. Another node starts and gets the vote."""
     world = scene.world
     for node in scene.others:
         world.kill(node)
@@ -466,7 +470,7 @@ def alone_with_the_device(scene: Scene) -> None:
 
 
 def both_frozen(scene: Scene) -> None:
-    """The holder is quorate with the device alone. Its corosync is frozen, and the other node takes over."""
+    """The holder relies on the device for quorum. Its daemon freezes, and the other node takes over."""
     world = scene.world
     for node in scene.others:
         world.kill(node)
@@ -481,7 +485,7 @@ def both_frozen(scene: Scene) -> None:
 
 
 def started_while_frozen(scene: Scene) -> None:
-    """The same, and `run` is started again beside the frozen corosync."""
+    """Like `both_frozen`, but a new `run` process also starts on the node whose daemon is frozen."""
     both_frozen(scene)
     scene.later(45, scene.world.member, scene.node)
 
@@ -509,11 +513,11 @@ SITUATIONS: Final = (
     started_while_frozen,
 )
 WITH_DEVICE: Final = (alone_with_the_device, both_frozen, started_while_frozen)
-"""These need a device, and two nodes."""
+"""The situations that need two nodes and a quorum device."""
 
 
 def _fault(world: World) -> None:
-    """Anything that may happen, more often to the holder."""
+    """Inject a random fault. The holder's node is the most likely target."""
     chance = world.random
     nodes = range(len(world.daemons))
     holder = world.holder()
@@ -577,7 +581,7 @@ def _fault(world: World) -> None:
 
 @dataclasses.dataclass(frozen=True)
 class Outcome:
-    """How a history went."""
+    """The result of one history."""
 
     seed: int
     situation: str
@@ -586,7 +590,7 @@ class Outcome:
 
 
 def history(seed: int, situation: Callable[[Scene], None] | None = None) -> Outcome:
-    """Play one history. `situation` is chosen by the seed if it is not given."""
+    """Simulate one history. If `situation` is not given, the seed chooses one."""
     chance = random.Random(seed)
     only = situation is not None
     if situation is None and chance.random() < 0.5:
@@ -625,7 +629,7 @@ def history(seed: int, situation: Callable[[Scene], None] | None = None) -> Outc
 
 
 def _mend_all(world: World, chance: random.Random) -> None:
-    """All is well again, except that some `run` may hang for ever."""
+    """Repair all faults. One `run` process may be left hanging forever, which must not block the others."""
     world.mend()
     world.mended = True
     for node in range(len(world.daemons)):

@@ -1,4 +1,4 @@
-"""Runs `votequorum-ipc run` as a user would, and reads what it and its command say."""
+"""Runs `votequorum-ipc run` as a subprocess, and reads its log and the output of its command."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ trap '' TERM
 (setsid sh -c 'trap "" TERM; echo child; exec sleep 1000' &)
 while :; do sleep 1; done
 """
-"""A shell script that ignores SIGTERM, with a child that has left its session and does the same."""
+"""A shell script that ignores SIGTERM. It starts a child in a new session, which ignores SIGTERM too."""
 
 
 class Run:
@@ -37,15 +37,15 @@ class Run:
     def __exit__(self, *exc_info: object) -> None:
         with self.process:
             self.process.kill()
-            self.rest()  # its supervisor ends what is left
+            self.rest()  # The supervisor terminates any remaining processes.
 
     def prints(self, line: str) -> None:
-        """Wait for the next line of the command."""
+        """Read the next line of the command's output, and check that it equals `line`."""
         assert self.process.stdout
         assert self.process.stdout.readline() == line + "\n"
 
     def says(self, part: str) -> str:
-        """Wait until `run` says a line with this part, and return it."""
+        """Wait until `run` logs a line that contains `part`, and return that line."""
         assert self.process.stderr
         lines = []
         for line in self.process.stderr:
@@ -59,17 +59,17 @@ class Run:
         self.process.send_signal(number)
 
     def rest(self) -> str:
-        """Wait until nobody can write to the command's output any more, and return what was written."""
+        """Read the command's output until every process has closed the pipe."""
         assert self.process.stdout
         return self.process.stdout.read()
 
     def exit_code(self) -> int:
-        """Wait until it ends."""
+        """Wait for `run` to exit, and return its exit code."""
         return self.process.wait(DEADLINE)
 
 
 def hurry(cluster: SimulatedClusterProxy) -> None:
-    """Let an ordinary failover take little more than two seconds."""
+    """Shorten the token timeout, so that a normal failover takes just over two seconds."""
     for node in cluster.config.nodeids:
         with Cmap.initialize(address=cluster.address(node)) as cmap:
             cmap.set("totem.token", 10, ValueType.UINT32)

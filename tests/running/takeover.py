@@ -1,8 +1,8 @@
-"""How long nobody runs a lock's command, on three real nodes: `python -m tests.running.takeover`.
+"""Measures how long a lock takes to fail over on three real nodes: `python -m tests.running.takeover`.
 
-Each event happens to the node that runs it. All nodes share a log: while the command runs, it writes a line
-every 10 ms. So the log shows how long nobody ran it, and whether two ever did. `--out` writes the table into
-docs/lock.md.
+Each fault is injected on the node that holds the lock. While the command runs, it appends a line to a shared
+log every 10 ms. The log therefore shows how long the command was down, and whether it ever ran on two nodes
+at once. `--out` writes the results to docs/lock.md.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ with open(sys.argv[1], "a", buffering=1) as log:
 """
 
 LONGEST: Final = 120.0
-"""Seconds until somebody must run it again."""
+"""How long to wait for some node to restart the command, in seconds."""
 
 
 class Stage:
@@ -50,7 +50,7 @@ class Stage:
         self.runs: dict[int, Process] = {}
 
     def start(self) -> None:
-        """Start `run` on each node where it does not run."""
+        """Start `run` on each node where it isn't already running."""
         for node in self.nodes:
             if node.nodeid not in self.runs or not self.runs[node.nodeid].alive:
                 work = [sys.executable, "-S", "-c", COMMAND, str(self.log), str(node.nodeid)]
@@ -59,12 +59,12 @@ class Stage:
                 self.runs[node.nodeid] = node.host.start([*argv, "--", *work], log)
 
     def lines(self) -> list[tuple[float, int]]:
-        """Who ran it when."""
+        """Return the time and node id of each line in the shared log."""
         *lines, _unfinished = self.log.read_text().split("\n")
         return [(float(moment), int(node)) for moment, node in map(str.split, lines)]
 
     def holder(self) -> int:
-        """Wait until a node runs it, and return its id."""
+        """Wait until some node is running the command, and return that node's id."""
         since = time.monotonic()
         eventually(lambda: self._last()[0] > since, within=LONGEST, otherwise=self.describe)
         return self._last()[1]
@@ -74,15 +74,15 @@ class Stage:
         return lines[-1] if lines else (0.0, 0)
 
     def said(self, node: int) -> str:
-        """What `run` on a node has said."""
+        """Return the log of the `run` process on a node."""
         return (self._directory / f"run{node}.log").read_text()
 
     def describe(self) -> str:
-        """What the members said, for an error message."""
+        """Return the end of every member's log, for use in an error message."""
         return "\n".join([f"{NAME} runs", *(f"{node}: {self.said(node)[-2000:]}" for node in self.runs)])
 
     def measure(self, event: Callable[[Stage, int], None]) -> float:
-        """Let it happen to the holder. Returns how long nobody ran the command."""
+        """Inject a fault on the holder, and return how long the command was down, in seconds."""
         self.holder()
         holder = eventually(self._known_holder, within=LONGEST, otherwise=self.describe)
         happened = time.monotonic()
@@ -97,14 +97,17 @@ class Stage:
         return first - last
 
     def _known_holder(self) -> int:
-        """Who runs it; 0 while another member has not heard of that: it has just started, and would wait."""
+        """Return the holder's node id, or 0 if some member doesn't know the holder yet.
+
+        Such a member has only just started, and would wait longer than usual before taking over.
+        """
         holder = self._last()[1]
         others = [node for node, run in self.runs.items() if node != holder and run.alive]
         heard = all(self.said(node).endswith(f"node{holder} holds the lock\n") for node in others)
         return holder if heard else 0
 
     def mend(self) -> None:
-        """All is well again."""
+        """Undo all faults, and restart any `run` processes that have exited."""
         for process in self.runs.values():
             process.signal(signal.SIGCONT)
         for node in self.nodes:
@@ -114,7 +117,7 @@ class Stage:
         self.start()
 
     def overlaps(self) -> list[tuple[float, int, int]]:
-        """Moments at which a node ran the command that another one ran before and after."""
+        """Return the log entries that one node wrote between two entries from another node."""
         lines = sorted(self.lines())
         found = []
         for (_, before), (moment, node), (_, after) in zip(lines, lines[1:], lines[2:], strict=False):
@@ -125,14 +128,14 @@ class Stage:
 
 @contextlib.contextmanager
 def on_stage(nodes: Cluster, directory: Path, stop_within: float, *options: str) -> Iterator[Stage]:
-    """`run --lock` on each node, until the end of the block."""
+    """Start `run --lock` on each node, and kill these processes at the end of the block."""
     stage = Stage(nodes, directory, stop_within, *options)
     stage.start()
     try:
         yield stage
     finally:
         for run in stage.runs.values():
-            run.signal(signal.SIGKILL)  # the supervisors end the commands
+            run.signal(signal.SIGKILL)  # The supervisors terminate the commands.
             run.close()
 
 
@@ -173,7 +176,7 @@ EVENTS: Final[dict[str, Callable[[Stage, int], None]]] = {
     "corosync is killed": _kill_corosync,
     "corosync hangs": _freeze_corosync,
 }
-"""What happens to the node that runs the command."""
+"""The faults to inject on the node that holds the lock."""
 
 DOCUMENT: Final = Path(__file__).parents[2] / "docs" / "lock.md"
 _TABLE: Final = re.compile(r"(<!-- takeover -->\n).*?(<!-- /takeover -->)", re.DOTALL)
@@ -188,7 +191,7 @@ def _row(event: str, seconds: list[float]) -> str:
 @click.option("--times", default=3, show_default=True, help="How often each event happens.")
 @click.option("--out", is_flag=True, help=f"Write the table into {DOCUMENT.name}.")
 def main(times: int, out: bool) -> None:
-    """Measure with corosync's default timeouts; some minutes for each time."""
+    """Measure failover times with corosync's default timeouts. Each repetition takes several minutes."""
     leftovers.reap()
     table = "| Event on the holder | Seconds |\n|---|--:|\n"
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""A command whose start fails for reasons of the machine, and where `run` must not start one."""
+"""Tests how `SupervisedCommand` handles fork failures, and environments where it can't track processes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from votequorum_ipc.running.runner import Interrupted
 
 @pytest.fixture
 def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What the command says. This process must not adopt the orphans of other tests."""
+    """Collect log messages. Also keep pytest from becoming a subreaper for other tests' orphans."""
     monkeypatch.setattr(command, "become_subreaper", lambda: None)
     monkeypatch.setattr(command, "_INITIAL_RETRY_DELAY", 0.01)
     return []
@@ -51,7 +51,7 @@ def test_no_command_is_started_without_a_subreaper(monkeypatch: pytest.MonkeyPat
 def test_no_command_is_started_that_could_not_be_ended(
     said: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In another pid namespace than that of /proc, this process has another number."""
+    """If /proc belongs to another pid namespace, it lists this process under a different pid."""
     monkeypatch.setattr(os, "getpid", lambda: 1)
     with pytest.raises(OSError, match="mount /proc for this namespace"):
         SupervisedCommand(Job(["true"], {}, 1))

@@ -1,4 +1,4 @@
-"""The examples for `run` and the commands of its page, on the hosts of a real cluster."""
+"""Runs the examples for `run`, and the commands in docs/run.md, on a real cluster."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_the_floating_address_is_announced_expires_and_is_removed(cluster3: Clus
 
 
 def test_the_commands_of_the_page_work(cluster3: Cluster, tmp_path: Path) -> None:
-    """With programs that only say how they were called."""
+    """The programs are replaced with stubs that print their arguments."""
     for name in ("my-service", "docker"):
         program = tmp_path / name
         program.write_text('#!/bin/sh\necho "$(basename "$0") $*"\n')
@@ -61,7 +61,7 @@ def test_the_commands_of_the_page_work(cluster3: Cluster, tmp_path: Path) -> Non
 
 
 def is_announcement(frame: bytes, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
-    """Whether a neighbour learns from this frame which card has the address."""
+    """Return whether this frame tells neighbors which MAC address now has `ip`."""
     mac = frame[6:12]
     if ip.version == 4:
         return frame[12:14] == b"\x08\x06" and frame[22:32] == mac + ip.packed

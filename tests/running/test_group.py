@@ -1,4 +1,4 @@
-"""How a lock's group turns cpg events into events of its contender."""
+"""Tests how `LockGroup` translates CPG events into calls to its `Contender`."""
 
 from unittest import mock
 

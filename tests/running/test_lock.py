@@ -1,4 +1,4 @@
-"""The permit behind `run --lock`, and which configurations it refuses."""
+"""Tests `LockPermit`, including the configurations that it rejects."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
 
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A lock that waits for a second and a half before it is claimed."""
+    """Shorten the lock's quiet period to 1.5 seconds."""
 
     async def read(*_: object) -> tuple[Terms, str]:
         return Terms(lease=0.4, stop_within=0.1), ""
@@ -50,7 +50,7 @@ async def test_the_permission_is_renewed_until_the_work_has_ended(shm_daemon: Da
         assert boottime() < first.deadline < renewed.deadline < math.inf
         await permit.release(final=False)
         assert (await permit.next_permission()).deadline is None
-        # the others know, so it is free at once
+        # The group has been notified, so the lock can be claimed again immediately.
         while (await permit.next_permission()).deadline is None:
             pass
         await permit.release(final=True)
@@ -77,7 +77,7 @@ async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
 async def test_a_member_that_corosync_refuses_asks_more_and_more_rarely(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As when uidgid has gone from corosync.conf. corosync writes lines into its log for each refusal."""
+    """This happens if a uidgid entry is removed. corosync logs every refusal, so we must back off."""
     attempts = 0
 
     async def refused(_: LockGroup) -> NoReturn:
@@ -87,7 +87,7 @@ async def test_a_member_that_corosync_refuses_asks_more_and_more_rarely(
 
     monkeypatch.setattr(LockGroup, "connect", refused)
     async with aclosing(LockPermit("refused", stop_within=1)) as permit:
-        permit._has_read_terms = True  # it was allowed before
+        permit._has_read_terms = True  # Pretend that an earlier connection succeeded.
         assert await permit.next_permission() == Permission(None, "refused")
         with trio.move_on_after(60):
             await permit.next_permission()
@@ -107,14 +107,14 @@ async def test_the_configuration_is_looked_at_again_after_a_reload(
         await cfg.reload_config()
         while (permission := await permit.next_permission()).deadline is not None:
             pass
-        assert permission.reason.startswith("unsafe; or use --fenced")
+        assert permission.reason.startswith("unsafe (or use --fenced")
         await permit.release(final=True)
 
 
 async def test_a_lock_needs_no_new_connection_while_it_is_held(
     shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As where /dev/shm is full. A reload lets it look at the configuration again."""
+    """This happens if /dev/shm is full. We trigger a reload, so that the permit rereads the configuration."""
     monkeypatch.setattr(FailoverTimes, "total", 2.0)
     async with aclosing(LockPermit("full", stop_within=0.1)) as permit:
         while (await permit.next_permission()).deadline is None:
@@ -129,9 +129,9 @@ async def test_a_lock_needs_no_new_connection_while_it_is_held(
 
 
 async def test_a_ghost_in_the_group_does_not_keep_the_lock(shm_daemon: Daemon, quick: None) -> None:
-    """corosync may keep a member that is gone. It says nothing, so nobody waits for it."""
+    """corosync may keep listing a member that is gone. It sends no messages, so it delays no one."""
     async with await Cpg.initialize() as ghost, aclosing(LockPermit("house", stop_within=0.1)) as permit:
-        ghost._pid = 1  # not this process
+        ghost._pid = 1  # Pretend to be another process.
         await ghost.join("votequorum-ipc:house")
         while (await permit.next_permission()).deadline is None:
             pass
@@ -200,19 +200,19 @@ def test_a_configuration_in_which_any_two_quorate_partitions_have_a_node_in_comm
     assert unsafe_reason(_info(InfoFlags.WAIT_FOR_ALL), NODELIST) == ""
     assert unsafe_reason(_info(expected=2), NODELIST) == ""
     assert unsafe_reason(_info(expected=4, device=1), NODELIST) == ""
-    assert unsafe_reason(_info(expected=3, device=1), NODELIST) == ""  # it has not registered yet
+    assert unsafe_reason(_info(expected=3, device=1), NODELIST) == ""  # The device hasn't registered yet.
 
 
 @pytest.mark.parametrize(
     ("info", "advice"),
     [
-        (None, "set provider: corosync_votequorum"),
-        (_info(InfoFlags.TWONODE), "two_node: remove that option, and add a quorum device"),
-        (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing: remove it"),
-        (_info(InfoFlags.AUTO_TIE_BREAKER), "auto_tie_breaker: use a quorum device"),
-        (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale: remove it"),
-        (_info(expected=1), "the quorum is 1 of 3 votes: run votequorum-ipc setexpected 3"),
-        (_info(device=2), "the quorum is 2 of 5 votes"),
+        (None, "add 'provider: corosync_votequorum'"),
+        (_info(InfoFlags.TWONODE), "two_node allows two partitions to be quorate at once; remove that"),
+        (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing allows two partitions"),
+        (_info(InfoFlags.AUTO_TIE_BREAKER), "be quorate at once; use a quorum device"),
+        (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale allows two partitions"),
+        (_info(expected=1), "1 of 3 votes; once all nodes are up, run 'votequorum-ipc setexpected 3'"),
+        (_info(device=2), "quorum requires only 2 of 5 votes"),
     ],
 )
 def test_any_other_configuration_is_refused_with_advice(info: NodeInfo | None, advice: str) -> None:
@@ -220,7 +220,7 @@ def test_any_other_configuration_is_refused_with_advice(info: NodeInfo | None, a
 
 
 async def test_the_next_of_three_nodes_gets_it_when_the_first_is_cut_off(quick: None) -> None:
-    """On a simulated cluster, where no command runs: each permission is given back at its end."""
+    """There is no real command here, so we release the permit as soon as it is revoked."""
     holders: list[int] = []
 
     async def follow(node: int, address: str) -> None:

@@ -1,4 +1,4 @@
-"""Two nodes never run the work of one lock at once. `python -m tests.running` plays 10,000 histories."""
+"""Checks that two nodes never hold a lock at once. `python -m tests.running` runs 10,000 histories."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from .histories import SITUATIONS, Outcome, Scene, World, history
 
 FIRST = 3_000_000
 HISTORIES = 15
-"""How many random ones a test run plays."""
+"""The number of random histories in a normal test run."""
 
 SHOWING = range(43, 63)
-"""A rule that is left out shows within these histories of its situation: most do in the first."""
+"""The seeds to try for each injected defect. Most defects are caught by the first seed."""
 
 
 def _told(outcome: Outcome) -> str:
-    """What went wrong, and the end of what led to it."""
+    """Format the end of the trace and the violation, for an assertion message."""
     end = "\n".join(outcome.trace[-40:])
     return f"{end}\nseed {outcome.seed}, {outcome.situation}: {outcome.violation}"
 
@@ -50,7 +50,7 @@ def test_the_histories_show_a_rule_that_is_left_out(rule: str) -> None:
 def test_after_a_split_that_fencing_should_have_ended_one_node_keeps_it(
     nodes: int, ends_at_once: bool
 ) -> None:
-    """With `--fenced`, both halves run it if fencing fails. One of them ends when they meet."""
+    """With `--fenced`, both partitions run the command if fencing fails. One stops when they merge."""
     with quorum_does_not_matter():
         for seed in range(FIRST, FIRST + 5):
             world = World(seed, nodes)
@@ -80,7 +80,10 @@ def test_of_two_holders_that_meet_one_keeps_the_lock_though_the_other_ends_at_on
 
 
 def _together(members: list[Contender], ring: RingId, now: float) -> None:
-    """Members spend 20 seconds in a ring. What the first of them say comes first, and work ends at once."""
+    """Simulate 20 seconds in one ring.
+
+    Messages from earlier entries in `members` are delivered first, and commands stop instantly.
+    """
     for member in members:
         member.on_ring(ring, now)
         member.on_quorum(ring, True, now)
@@ -106,7 +109,7 @@ def test_after_short_timeouts_are_back_a_takeover_is_as_fast_as_before() -> None
     world.reload(10 * lease)
     _go_on(world, 10)
     world.reload(lease)
-    # The lease of the longer time runs out, and whoever asked for it is not heard for as long.
+    # Wait until the long lease has expired, and the members have forgotten its quiet period.
     _go_on(world, 20 * lease)
     holder = world.holder()
     holder.kill()
@@ -116,7 +119,7 @@ def test_after_short_timeouts_are_back_a_takeover_is_as_fast_as_before() -> None
 
 
 def _go_on(world: World, seconds: float) -> None:
-    """Also when two run it."""
+    """Advance the simulation, ignoring any violations."""
     end = world.now + seconds
     while world.now < end:
         world.violation = None

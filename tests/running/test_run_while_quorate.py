@@ -105,7 +105,7 @@ async def test_with_a_lock_it_runs_on_one_node_after_the_other(cluster: Simulate
 
 
 def test_work_that_swallows_its_cancellation_is_started_again(cluster: SimulatedClusterProxy) -> None:
-    """Many asyncio programs do that."""
+    """Many asyncio programs catch `CancelledError` without re-raising it."""
     starts = 0
 
     async def work() -> int:

@@ -1,4 +1,4 @@
-"""What a permit hears from the runner: a lock depends on it."""
+"""Tests the calls that the runner makes to its permit. The safety of a lock depends on them."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ YES, NO = Permission(math.inf, "yes"), Permission(None, "no")
 
 
 class Script:
-    """A permit that says these permissions, then nothing; and YES each time the work has ended.
+    """A permit that returns the given permissions in order, then blocks. After `release`, it returns YES.
 
-    `heard` has what the permit was told, and when the work started.
+    `heard` records each call to `release` and `aclose`, and each start of the work.
     """
 
     def __init__(self, *permissions: Permission) -> None:
@@ -46,7 +46,10 @@ class Script:
         self.announced.append(f"{decision}: {reason}")
 
     async def run(self, *outcomes: BaseException | str | None) -> str:
-        """Run work that raises or returns each of these in turn; with None it waits to be cancelled."""
+        """Run a function that raises or returns the next outcome on each call.
+
+        If the outcome is None, the function waits to be cancelled.
+        """
         left = [*outcomes]
 
         async def work() -> str:
@@ -125,7 +128,7 @@ async def test_the_end_is_not_told_if_something_may_still_run() -> None:
 
 
 async def test_the_log_tells_changes_and_not_each_detail() -> None:
-    """A text that counts seconds is another one each time."""
+    """A detail that includes an elapsed time is different on every renewal."""
     undecided = [Permission(None, "quorum is unknown", f"for about {seconds} s") for seconds in range(3)]
     permit = Script(*undecided, NO, YES, *[Permission(math.inf, "yes", str(each)) for each in range(3)], NO)
     await permit.run(None, "done")

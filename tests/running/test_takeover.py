@@ -79,7 +79,7 @@ def test_a_restart_of_corosync_does_not_interrupt_it(cluster3: Cluster, tmp_path
 
 @pytest.mark.thorough
 def test_two_nodes_and_a_device(start_cluster: StartCluster, tmp_path: Path) -> None:
-    """The holder goes on when the other node is lost, and the other one takes over when the holder is."""
+    """If the other node fails, the holder keeps the lock. If the holder fails, the other node takes over."""
     need("corosync-qdevice", "corosync-qdevice")
     need("corosync-qnetd", "corosync-qnetd")
     arbitrator = "192.0.2.100"
@@ -162,7 +162,7 @@ def test_run_refuses_a_lock_with_two_node(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1), Node(2, "127.0.0.2")), quorum={"two_node": 1})
     refused = votequorum_ipc(start_daemon(config), "run", "--lock", "web", "--", "true")
     assert refused.returncode == 125
-    assert "two partitions can both be quorate with two_node" in refused.stderr
+    assert "two_node allows two partitions to be quorate" in refused.stderr
     assert "--fenced" in refused.stderr
 
 

@@ -1,4 +1,4 @@
-"""Adapt a supervised command to `run_permitted`."""
+"""An adapter that lets `run_permitted` run a command under a supervisor."""
 
 from __future__ import annotations
 
@@ -32,16 +32,22 @@ class CommandExited(Exception):
         else:
             message = f"exited with status {exit_code}"
         if result.leftovers:
-            message += f"; terminated {result.leftovers} of its child processes: run it in the foreground"
+            message += (
+                f"; terminated {result.leftovers} of its child processes, which were still running "
+                "(the command must stay in the foreground instead of daemonizing)"
+            )
         super().__init__(message)
         self.exit_code = exit_code
 
 
 class SupervisedCommand:
-    """A restartable command that is stopped by its deadline, even if this process dies or hangs.
+    """A command that can be run repeatedly, each time under a supervisor.
+
+    The supervisor terminates the command when the deadline passes, even if this process dies or hangs.
 
     Raises:
-        OSError: Child processes cannot be tracked in this environment, so they could outlive quorum.
+        OSError: Child processes cannot be tracked in this environment, so they might keep running after
+            quorum is lost.
     """
 
     def __init__(self, job: Job) -> None:
@@ -61,7 +67,8 @@ class SupervisedCommand:
                 "allow prctl in the seccomp profile",
             ) from None
         self.exit_code: int | None = None
-        """The exit code of the last run, as a shell reports it. None until that run has finished."""
+        """The command's most recent exit code, as a shell would report it. Reset to None each time the
+        command starts."""
         self._job = job
         self._deadline = 0.0
         self._process: SupervisedProcess | None = None
@@ -69,7 +76,7 @@ class SupervisedCommand:
 
     @property
     def running(self) -> bool:
-        """Whether any process of the command may be running."""
+        """Whether any of the command's processes might still be running."""
         return self._process is not None
 
     def set_deadline(self, deadline: float) -> None:
@@ -83,11 +90,11 @@ class SupervisedCommand:
             self._process.send_signal(signum)
 
     async def run(self) -> NoReturn:
-        """Run the command once. If cancelled, wait for the command to stop first.
+        """Run the command once. On cancellation, terminate it and wait for it to exit.
 
         Raises:
             CommandExited: The command exited on its own.
-            StopFailed: Parts of the command may still be running.
+            StopFailed: Some of the command's processes may still be running.
             Interrupted: The deadline passed, or the system could not create a process.
         """
         self.exit_code = None
@@ -106,7 +113,7 @@ class SupervisedCommand:
             await trio.sleep(delay)
             raise Interrupted
         self._backoff = Backoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
-        raise Interrupted("its permission to run was not renewed in time")
+        raise Interrupted("the command's deadline expired before it could be extended")
 
     def close(self) -> None:
         """Terminate any remaining processes of the command, and its supervisor."""
@@ -116,7 +123,8 @@ class SupervisedCommand:
     def _handle_result(self, result: Result) -> None:
         """Record the result of a run, and raise `StopFailed` or `CommandExited` if appropriate."""
         supervisor_lost = bool(result.stop_error) and result.returncode is None
-        # If the supervisor is lost, keep the handle so that `close` can terminate the remaining processes.
+        # If the supervisor has died or hung, keep the handle so that `close` can terminate the remaining
+        # processes.
         if not supervisor_lost:
             self._process = None
         if result.stop_error:

@@ -1,8 +1,8 @@
 """Run an async function only while the node is quorate, under trio or asyncio.
 
 An event loop cannot force a function to stop: the function may ignore the cancellation or block the loop. We
-therefore set a kernel timer that kills the process if the work overruns its deadline. Nothing in the process
-can delay the timer.
+therefore set a kernel timer that kills the process if the function is still running when it should have
+stopped. Nothing in the process can delay the timer.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from .runner import Action, run_permitted
 T = TypeVar("T")
 
 STOP_WITHIN: Final = 10.0
-"""How long to wait for the work to stop by default, in seconds."""
+"""The default time that a command or function is given to stop, in seconds."""
 
 _TRACEBACK_SIGNAL: Final = signal.SIGRTMAX
 _TRACEBACK_LEAD_TIME: Final = 0.1
@@ -54,11 +54,11 @@ async def run_while_quorate(
     ```
 
     `work` is started when the node is quorate, and cancelled when quorum is lost. It is restarted when quorum
-    returns, but never before the previous call has finished. While quorum is unknown, for example during a
-    restart of corosync, `work` continues for at most the duration of a normal failover.
+    returns, but never before the previous call has finished. While quorum is unknown, for example while
+    corosync restarts, `work` continues for at most the duration of a normal failover.
 
-    Each action and its reason is logged to the "votequorum_ipc.running" logger. Waiting and stopping are
-    logged as warnings.
+    The "votequorum_ipc.running" logger reports when and why `work` starts, stops or has to wait. The messages
+    about waiting and stopping are warnings.
 
     Unless `watchdog` is false, there are two cases in which this process prints a traceback to stderr and is
     then killed with SIGKILL:
@@ -68,20 +68,22 @@ async def run_while_quorate(
     - The event loop is blocked for longer than a normal failover plus `stop_within` (about 17 s by default),
       even while the node is quorate. Run blocking code in a thread.
 
-    Child processes of `work` are not killed. Use `votequorum-ipc run` if you need that.
+    Child processes started by `work` are not killed. Use `votequorum-ipc run` if you need that.
 
     Args:
         work: An async function.
         *args: Positional arguments for `work`.
-        lock: The name of a cluster-wide lock. Among all callers that use this name, one runs at a time.
+        lock: The name of a cluster-wide lock. If several callers use the same name, only one of them runs
+            `work` at a time.
         stop_within: How long to wait for `work` to finish after cancelling it, in seconds.
-        fenced: Set this if something else fences lost nodes. `lock` can then be used even if two partitions
-            can both be quorate.
+        fenced: Pass True if your cluster fences failed nodes. This lets you use `lock` even if the
+            configuration allows two partitions to be quorate at once.
         watchdog: Whether to kill the process if `work` does not stop in time.
         address: The address of corosync's services; see `watch_quorum`.
 
     Returns:
-        The result of `work`, once it finishes without having been cancelled. Its exceptions propagate.
+        The result of `work`, once it finishes without having been cancelled. Any exception raised by `work`
+        propagates to the caller.
 
     Raises:
         Access: corosync does not accept connections from this user.
@@ -117,7 +119,10 @@ def make_permit(
 
 @contextlib.contextmanager
 def _open_watchdog(stop_within: float) -> Iterator[Callable[[float], None]]:
-    """Yield a function that sets a deadline. We're killed `stop_within` seconds after that deadline."""
+    """Yield a function that sets a deadline.
+
+    The watchdog kills this process `stop_within` seconds after the most recently set deadline.
+    """
     # The handler is never unregistered, because a concurrent call may still need it.
     faulthandler.register(_TRACEBACK_SIGNAL, file=_STDERR_FD)
     with (

@@ -1,4 +1,4 @@
-"""The I/O side of a lock: its CPG group, and corosync's ring and quorum events.
+"""Handles a lock's I/O: exchanges messages over CPG, and receives ring and quorum events from corosync.
 
 Members exchange JSON messages in a group named after the lock. Malformed messages are ignored.
 """
@@ -53,7 +53,9 @@ class LockGroup:
     def __init__(self, name: str, address: Address) -> None:
         length = len(os.fsencode(name))
         if not 0 < length <= _MAX_NAME_LENGTH or "\0" in name:
-            raise InvalidParam(f"lock name must be 1 to {_MAX_NAME_LENGTH} bytes without NUL, got {name!r}")
+            raise InvalidParam(
+                f"lock name must be 1 to {_MAX_NAME_LENGTH} bytes long and contain no NUL bytes, got {name!r}"
+            )
         # Validate the address early. `sibling` rejects a socket object, because we need several services and
         # a socket is connected to only one.
         for service in ("cpg", "quorum", "cmap"):
@@ -106,12 +108,12 @@ class LockGroup:
             await shielded(_CLOSE_TIMEOUT, self._connections.aclose)
 
     async def send(self, message: Message) -> None:
-        """Multicast a message, or drop it if corosync does not accept it within one heartbeat."""
+        """Multicast a message, or drop it if corosync does not accept it within one heartbeat interval."""
         with move_on_after(HEARTBEAT):
             await self._cpg.mcast(encode(message))
 
     async def wait(self, timeout: float) -> None:
-        """Wait up to `timeout` seconds for an event to `dispatch`."""
+        """Wait until there is an event for `dispatch` to handle, or until `timeout` seconds have passed."""
         await wait_for_any([self._quorum.connection, self._cpg.connection, self.cmap.connection], timeout)
 
     def dispatch(self, contender: Contender) -> None:
@@ -143,9 +145,10 @@ class LockGroup:
                     contender.on_ring(self._ring_before_join, boottime())
                 self._joined = True
             elif isinstance(event, CpgTotemConfchg):
-                # We don't receive messages that were sent before we joined, so the quiet period must not
-                # start until then. The ring arrives early if another process joins at the same time, and
-                # corosync doesn't send it again.
+                # `on_ring` starts the quiet period. That must not happen before we have joined the group,
+                # because until then we can't hear the lock holder. However, if another process joins at the
+                # same time as we do, the ring notification can arrive before our own join completes. corosync
+                # won't send it again, so we save it for later.
                 if self._joined:
                     contender.on_ring(event.ring_id, boottime())
                 else:

@@ -28,13 +28,14 @@ _RESPONSE_TIMEOUT: Final = 10.0
 
 
 class LockPermit:
-    """A `Permit` that allows the work to run on one node of the quorate partition at a time.
+    """A `Permit` that is granted to only one node at a time, and only in a quorate partition.
 
     Args:
         name: The name of the lock.
-        stop_within: How long to wait for the work to stop, in seconds. This must be the same on all nodes.
-        fenced: Set this if something else fences lost nodes. The lock can then be used even if two partitions
-            can both be quorate.
+        stop_within: How long the command or function is given to stop, in seconds. This must be the same on
+            all nodes.
+        fenced: Pass True if the cluster fences failed nodes. This lets you use the lock even if the
+            configuration allows two partitions to be quorate at once.
         address: The address of corosync's services.
 
     Raises:
@@ -75,8 +76,8 @@ class LockPermit:
         Raises:
             InvalidParam: The configuration is unsafe for a lock, or the holder uses a different
                 `stop_within`.
-            Access: The first connection failed because corosync rejects this user.
-            Security: The first connection failed because the server runs as an untrusted user.
+            Access: corosync rejected this user when we first tried to connect.
+            Security: The server was running as an untrusted user when we first tried to connect.
         """
         await checkpoint()
         if self._group.current is None:
@@ -91,7 +92,10 @@ class LockPermit:
             await self._step()
 
     async def release(self, *, final: bool) -> None:
-        """See `Permit`. If `final` and we are connected, wait until the group has been notified."""
+        """See `Permit`.
+
+        If `final` is true, this waits until the group has been notified or the connection is lost.
+        """
         self._last_permission = None
         self._contender.on_work_stopped(boottime(), final=final)
         if not final:
@@ -153,22 +157,26 @@ class LockPermit:
         outgoing = self._contender.outgoing
         while outgoing:
             message = outgoing.pop(0)
-            # If our terms may be outdated, don't claim the lock or renew the lease.
+            # If the configuration has changed, the timeouts in this message may be out of date. In that case,
+            # don't claim the lock or renew the lease.
             if message.kind is MessageKind.STOPPED or not group.config_changed:
                 await group.send(message)
         await group.wait(max(self._next_tick - boottime(), 0))
         group.dispatch(self._contender)
 
     async def _read_terms(self, group: LockGroup) -> None:
-        """Update the terms and the safety check from the configuration, unless corosync is busy."""
+        """Recompute the lock's timeouts from the configuration, and check that the configuration is safe.
+
+        If corosync is busy, leave everything unchanged so that the next call tries again.
+        """
         with contextlib.suppress(TryAgain), move_on_after(HEARTBEAT):
             terms, unsafe_reason = await read_terms(group.cmap, group.votequorum, self._stop_within)
             if self._fenced:
                 unsafe_reason = ""
             if unsafe_reason:
-                unsafe_reason += "; or use --fenced if lost nodes are fenced"
-                # If a quorum device is configured, this isn't fatal, because the configuration may become
-                # safe once the device registers.
+                unsafe_reason += " (or use --fenced if your cluster fences failed nodes)"
+                # An unsafe configuration is fatal at startup, unless it includes a quorum device. In that
+                # case, it may become safe once the device registers.
                 if not self._has_read_terms and not terms.device:
                     self._contender.fatal_error = unsafe_reason
             self._contender.terms = terms

@@ -1,7 +1,8 @@
-"""The interface that decides whether work may run on this node, and its implementation for plain quorum.
+"""Defines the `Permit` interface, and `QuorumPermit`, its simplest implementation.
 
-A permit knows about quorum or a lock, but nothing about the work. Each `Permission` carries a deadline, so
-the work can be stopped in time even if the permit is never consulted again.
+A `Permit` decides when this node is allowed to run a command or function, without knowing anything about what
+is being run. It reports each of its decisions as a `Permission` object. A `Permission` includes a deadline,
+so the command can be stopped on time even if we never hear from the permit again.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from ..node.watch import watch_quorum
 from ..types import Connected, QuorumState, QuorumView
 
 _RENEWAL_INTERVAL: Final = 1.0
-"""Seconds between renewals of a permission."""
+"""How often we query corosync in order to extend the deadline, in seconds."""
 
 _RESPONSE_TIMEOUT: Final = 3.0
 """If corosync doesn't respond within this many seconds, we report quorum as unknown."""
@@ -27,15 +28,16 @@ _RESPONSE_TIMEOUT: Final = 3.0
 
 @dataclass(frozen=True, slots=True)
 class Permission:
-    """Whether the work may run, and until when."""
+    """A decision by a `Permit`: whether the command or function is allowed to run, and until when."""
 
     deadline: float | None
-    """The `boottime` value at which the work must begin to stop. None if it may not run at all, and
-    `math.inf` if it may run until further notice."""
+    """When the command or function must start shutting down, as a `boottime` value. None means that it isn't
+    allowed to run at all, and `math.inf` means that there is no time limit."""
     reason: str
     """A short explanation, which changes only when the state does."""
     detail: str = ""
-    """Further explanation. It may differ every time, for example because it contains a duration."""
+    """Extra detail for the user. Unlike `reason`, this text can change while the state stays the same, for
+    example because it includes an elapsed time."""
 
     @property
     def text(self) -> str:
@@ -46,31 +48,32 @@ class Permission:
 
 
 class Permit(Protocol):
-    """Decides when the work may run. Every method may be cancelled and called again."""
+    """Decides when a command or function is allowed to run. All methods are safe to cancel and retry."""
 
     async def next_permission(self) -> Permission:
-        """Wait for the next change or renewal.
+        """Wait until the decision changes or the deadline is extended, and return the new `Permission`.
 
-        The first call, and the first call after `release`, return the current permission.
+        The first time you call this method, it returns the current state without waiting for a change. The
+        same applies after each `release`.
         """
 
     async def release(self, *, final: bool) -> None:
-        """Report that the work has stopped completely. If `final`, it will not be started again."""
+        """Report that the command or function has stopped. Pass `final=True` if it won't be restarted."""
 
     async def release_in_supervisor(self) -> None:
-        """Like a final `release`, but called in the forked supervisor after its parent has died or hung."""
+        """Like `release(final=True)`, but for use in the supervisor after its parent has died or hung."""
 
     async def aclose(self) -> None:
         """Close the connections to corosync."""
 
 
 class QuorumPermit:
-    """A `Permit` that allows the work to run while this node is quorate.
+    """A `Permit` that is granted for as long as this node is quorate.
 
-    Each time a query confirms quorum, the deadline becomes the time of that query plus the duration of a
-    normal failover. If corosync hangs or restarts, or a membership change is in progress, the work continues
-    until that deadline at the latest. The work is stopped immediately only if corosync reports that quorum is
-    lost.
+    Each time a query confirms quorum, we extend the deadline by enough to ride out a normal failover,
+    counting from the start of the query. If corosync hangs or restarts, or a membership change is in
+    progress, the command or function can keep running until the deadline. But if corosync reports that quorum
+    is lost, the permit is revoked immediately.
 
     A restarted corosync is not quorate until it has found the other nodes. That does not count as a loss of
     quorum.
@@ -93,8 +96,10 @@ class QuorumPermit:
         """See `Permit`.
 
         Raises:
-            Access: corosync rejects this user, and no permission has been granted.
-            Security: The server runs as an untrusted user, and no permission has been granted.
+            Access: corosync rejected this user. We only raise this before the node first becomes quorate, or
+                after it has lost quorum. At other times, we report quorum as unknown.
+            Security: The server is running as an untrusted user. Raised under the same conditions as
+                `Access`.
         """
         view = await self._next_view()
         if any(isinstance(change, Connected) for change in view.changes):

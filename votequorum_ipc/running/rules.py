@@ -1,32 +1,37 @@
 """The protocol of a cluster-wide lock, as a state machine with no I/O and no clock.
 
-The right to run the work is a lease, which the holder renews by multicasting to a CPG group. Another member
-may claim the lock only after a quiet period. If there is a holder that this member cannot see, the quiet
-period is long enough for that holder's lease to expire and its work to stop.
+The lock protects a command or function, which we call "the work". Holding the lock means holding a lease,
+which the holder renews by multicasting to a CPG group. Other members have to wait for a quiet period before
+they claim the lock. The quiet period is long enough that, even if there is a holder that they can't hear, its
+lease will have expired and its work will have stopped.
 
 * A message counts only if it is delivered in the ring in which it was sent, and votequorum has declared that
   ring quorate.
 * A member's own message is *confirmed* once it has been echoed (delivered back to its sender), and a second
   message, sent after that echo, has been echoed too. In between, the totem token has visited every node of
-  the ring. A single echo is not enough, because a corosync that was frozen can deliver it with a stale token.
+  the ring. A single echo is not enough, because a corosync daemon that was frozen can still deliver one
+  message using a stale token.
 * The work may run until `Terms.lease` seconds after the holder sent its last confirmed message. An expired
   lease is never renewed.
 * A member may claim the lock after `Terms.quiet_period` seconds in one quorate ring without a message from a
   holder or a claimant.
 * The first claim in delivery order wins, once it is confirmed. A new ring cancels all claims.
-* When the last remaining holder seen in the current ring sends STOPPED, the lock is released immediately.
+* When the holder sends STOPPED, the lock is released immediately. If a merge of two partitions has left the
+  ring with several holders, all of them must send STOPPED.
 
-Two nodes never hold the lock at the same time, because any two quorate rings share a node. The token of the
-holder's ring visited the shared node after the holder sent its last confirmed message, so the other ring must
-have formed later. The members of the other ring then waited longer than it takes for the lease to expire and
-the work to stop. Within one ring, all members agree on the winner, because they receive the same messages in
-the same order.
+Two nodes never hold the lock at the same time, because any two quorate rings share a node. Suppose that the
+holder is in ring A, and a member of ring B claims the lock. The holder's last confirmed message proves that
+the shared node was still in ring A when that message was sent, so ring B must have formed later. The quiet
+period in ring B started later still, so by the time it ends, the holder's lease has expired and its work has
+stopped. Within one ring, all members agree on the winner, because they receive the same messages in the same
+order.
 
 With a quorum device, two quorate rings may have no node in common. Both can count the device's vote for up to
-`Terms.device` seconds, so the quiet period is extended by that time. In addition, a corosync that was frozen
-may still count a vote that expired long ago. To detect this, all members send heartbeats. If an echo is slow
-to arrive, the member confirms no messages for `Terms.device` seconds. A member that has just joined cannot
-know whether corosync was frozen earlier, so it does not trust STOPPED messages at first.
+`Terms.device` seconds, so the quiet period is extended by that time. In addition, a corosync daemon that was
+frozen may still count a vote that expired long ago. To detect this, all members send heartbeats. If a
+member's echo is slow to arrive, the member neither acquires nor renews the lease for the next `Terms.device`
+seconds. A member that has just joined cannot know whether corosync was frozen earlier, so for the first
+`FREEZE_THRESHOLD` seconds, a STOPPED message doesn't let it skip the quiet period.
 """
 
 from __future__ import annotations
@@ -47,18 +52,20 @@ MARGIN: Final = 1.0
 """Seconds added to the quiet period to allow for scheduling delays."""
 
 FREEZE_THRESHOLD: Final = 2.0
-"""In a stable ring, a delay of more than this many seconds indicates that corosync was frozen."""
+"""If an echo takes longer than this many seconds to arrive, or this much time passes between two events, we
+assume that corosync was frozen."""
 
 
 class MessageKind(enum.Enum):
     """The state that a message reports for its sender. The values are part of the wire format."""
 
     HEARTBEAT = "here"
-    """The sender is waiting. Sent only with a quorum device, to detect a frozen corosync."""
+    """The sender is waiting for the lock. This message lets it detect that corosync was frozen, which only
+    matters if the cluster has a quorum device."""
     CLAIM = "claims"
     HOLD = "holds"
     STOPPED = "stopped"
-    """The sender's work has stopped completely."""
+    """The sender has stopped its command or function, and is releasing the lock."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -66,11 +73,13 @@ class Terms:
     """The timing parameters of a lock, in seconds."""
 
     lease: float
-    """How long the work may run after a confirmed message. This is longer than a normal membership change."""
+    """How long the holder keeps the lock if it can't renew its lease. This must be longer than a normal
+    membership change takes."""
     stop_within: float
-    """How long the work may take to stop."""
+    """How long the holder's command or function is given to stop."""
     device: float = 0.0
-    """How long two partitions may both count the quorum device's vote. Zero without a device."""
+    """The maximum time for which two partitions can both count the quorum device's vote. Zero if the cluster
+    has no device."""
 
     @property
     def quiet_period(self) -> float:
@@ -104,7 +113,7 @@ class _PeerTerms(NamedTuple):
 
 @dataclasses.dataclass(slots=True)
 class _RingState:
-    """A member's knowledge about one quorate ring. It is discarded when the ring changes."""
+    """The state that a member keeps for the current quorate ring. It is discarded when the ring changes."""
 
     ring: RingId
     joined_at: float
@@ -121,7 +130,7 @@ class _RingState:
     claim_won: bool = False
     """Whether this member's claim was delivered before any other."""
     last_echo: _Echo | None = None
-    """This member's own message that is waiting for confirmation."""
+    """The echo of a message that we sent. A second echo will confirm that message."""
 
     @property
     def holder(self) -> str | None:
@@ -132,7 +141,7 @@ class _RingState:
         self.holders.setdefault(member, node)
 
     def record_unknown_holder(self, now: float) -> None:
-        """Assume that another member may start the work now, for example because it claimed the lock."""
+        """Assume that some other member might hold the lock as of `now`, e.g. because it sent a claim."""
         self._restart_quiet_period(now)
         self.holders.clear()
 
@@ -141,7 +150,7 @@ class _RingState:
         self.claim_won = False
 
     def is_part_of_claim(self, message: Message) -> bool:
-        """Return whether this member sent `message` during its current claim."""
+        """Return whether we sent `message` as part of our current attempt to claim the lock."""
         return self.claimed_at is not None and message.sent >= self.claimed_at
 
     def _restart_quiet_period(self, now: float) -> None:
@@ -156,19 +165,19 @@ class Contender:
     Call `tick` every `HEARTBEAT` seconds, and the `on_*` methods as events occur. After each call, multicast
     the messages in `outgoing` in order. The work may run while `deadline` is in the future.
 
-    All times must come from one clock that keeps counting during suspend.
+    All times must come from one clock that keeps counting while the system is suspended.
     """
 
     def __init__(self, own_id: str, terms: Terms, now: float) -> None:
         self.id = own_id
         self.terms = terms
-        """The current terms. The caller may replace them at any time."""
+        """The lock's current timing parameters. The caller may replace them at any time."""
         self.deadline: float | None = None
         """When the lease expires, or None if this member has no lease."""
         self.fatal_error: str | None = None
-        """If set, why this member must leave the group."""
+        """The reason why this member has to leave the group, or None if it can stay."""
         self.names: Mapping[int, str] = {}
-        """Node names for messages, by node id."""
+        """Maps node ids to the names to use in log and error messages."""
         self.connection_error = ""
         """Why corosync is unreachable. Empty while connected."""
         self.outgoing: list[Message] = []
@@ -178,7 +187,7 @@ class Contender:
         self._lease_lost_reason = ""
         self._work_may_be_running = False
         self._stop_unannounced = False
-        """Whether the work has stopped and our STOPPED message has not been echoed yet."""
+        """True from the moment we release the lock until we receive the echo of our STOPPED message."""
         self._leaving = False
         self._ring: RingId | None = None
         self._quorum_decision: tuple[RingId, bool] | None = None
@@ -214,7 +223,10 @@ class Contender:
 
     @property
     def reason(self) -> str:
-        """A one-line explanation of why the work may or may not run. It changes only with the state."""
+        """A one-line explanation of why this node does or doesn't hold the lock.
+
+        The text only changes when the state does.
+        """
         state = self._ring_state
         if self.deadline is not None:
             return "this node holds the lock"
@@ -225,16 +237,20 @@ class Contender:
         if self.connection_error:
             return self.connection_error
         if self.quorate is False:
-            return "this node has no quorum"
+            return "this node does not have quorum"
         if self.holder is not None and state is not None and state.holder != self.id:
             return f"{name_of(self.holder, self.names)} holds the lock"
         if state is None or self._last_event_at < state.quiet_since + 2 * HEARTBEAT:
             return "the lock holder is not known yet"
-        return f"another node may still hold the lock for up to {self._quiet_period:.0f} s"
+        return f"waiting up to {self._quiet_period:.0f} s in case another node still holds the lock"
 
     @property
     def _quiet_period(self) -> float:
-        """The longest quiet period required by this member or by a recent holder or claimant."""
+        """How long we must wait before claiming the lock.
+
+        Other members may use longer timeouts than we do, so this is the maximum of our own quiet period and
+        those announced in recent HOLD and CLAIM messages.
+        """
         longest = self.terms.quiet_period
         for peer in self._peer_terms.values():
             longest = max(longest, peer.quiet_period)
@@ -256,7 +272,7 @@ class Contender:
         self._update_ring_state(now)
 
     def on_quorum(self, ring: RingId, quorate: bool, now: float) -> None:
-        """Handle votequorum's decision about a ring."""
+        """Handle votequorum's report of whether a ring is quorate."""
         self._detect_freeze(now)
         self._quorum_decision = (ring, quorate)
         self._update_ring_state(now)
@@ -289,7 +305,11 @@ class Contender:
         self._send_state(now)
 
     def set_unsafe(self, reason: str) -> None:
-        """Give up the lock because the configuration is unsafe. An empty `reason` allows claims again."""
+        """Give up the lock because the configuration is unsafe.
+
+        Once the configuration is safe, call this with an empty `reason` to let this member claim the lock
+        again.
+        """
         self._unsafe_reason = reason
         if reason:
             self._withdraw_claim()
@@ -338,10 +358,10 @@ class Contender:
         self.outgoing.append(Message(kind, self.id, self._ring, now, self.terms))
 
     def _apply_terms(self, now: float) -> None:
-        """Shorten the lease if the timeouts were reduced, and forget the terms of silent peers.
+        """Shorten our lease if the timeouts were reduced, and forget the timeouts of peers that are gone.
 
-        If a peer has been silent for its own quiet period within one quorate ring, its work has stopped, so
-        its terms no longer matter.
+        Each peer announces how long we must wait for it. If we haven't heard from a peer for that long, and
+        the ring has stayed the same and quorate throughout, the peer can no longer be using the lock.
         """
         if self.deadline is not None:
             self.deadline = min(self.deadline, now + self.terms.lease)
@@ -369,8 +389,8 @@ class Contender:
         if self.terms.device and now - message.sent > FREEZE_THRESHOLD:
             self._distrust_quorum(now)
 
-        # If this is the first echo in a ring, or our claim has just won, we send the confirming message
-        # immediately instead of waiting for the next tick.
+        # It takes a second message to confirm this one. Normally the next tick sends it, but we don't wait
+        # for the tick if this is our first echo in the ring, or if we have just won the race for the lock.
         confirm_immediately = state.last_echo is None
         if message.kind is MessageKind.HOLD:
             state.record_holder(self.id, node, now)
@@ -389,7 +409,10 @@ class Contender:
             self._send_state(now)
 
     def _handle_confirmed(self, message: Message, state: _RingState, now: float) -> None:
-        """Renew or acquire the lease, now that the token has visited every node since `message` was sent."""
+        """Renew or acquire the lease.
+
+        We call this once we know that the token visited every node after we sent `message`.
+        """
         deadline = message.sent + min(message.terms.lease, self.terms.lease)
         if self.deadline is not None:
             if now < self.deadline:
@@ -442,7 +465,10 @@ class Contender:
         self._last_event_at = now
 
     def _distrust_quorum(self, now: float) -> None:
-        """Stop trusting quorum for a while, because corosync may be counting an outdated device vote."""
+        """Don't acquire or renew the lease for the next `Terms.device` seconds.
+
+        corosync may be counting a device vote that has expired, so we can't rely on its quorum state.
+        """
         self._distrust_until = now + self.terms.device
         if self._ring_state is not None and self.deadline is None:
             self._ring_state.record_unknown_holder(now)

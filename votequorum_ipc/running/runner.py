@@ -1,8 +1,8 @@
 """The main loop that runs a command or an async function while a `Permit` allows it.
 
-The loop waits for permission, runs the work concurrently with a task that tracks the permit, and releases the
-permit once the work has stopped completely. Every deadline is passed on to an external watchdog, so that the
-work does not outlive its permission if this process hangs.
+We refer to the command or function as "the work". The loop waits until the permit is granted, runs the work
+alongside a task that tracks the permit, and releases the permit once the work has stopped. Every deadline is
+forwarded to an external watchdog, which stops the work on time even if this process hangs.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _DETAIL_LOG_INTERVAL: Final = 600.0
 
 
 class Action(enum.StrEnum):
-    """What the runner does with the work. The values appear in the log."""
+    """Whether the runner is waiting, starting, continuing or stopping. The values appear in the log."""
 
     WAIT = "waits"
     START = "starts"
@@ -42,15 +42,18 @@ Report = Callable[[Action, str], None]
 
 
 class Interrupted(Exception):
-    """Raised if the work could not start, or its watchdog stopped it.
+    """Raised by the `work` callback if it failed to start, or was stopped by the watchdog.
 
-    The work is restarted when the permit allows. The exception's message gives the reason, and is empty if
-    the work has already logged the reason itself.
+    `run_permitted` calls `work` again as soon as it is allowed to run. The exception's message gives the
+    reason. Leave the message empty if you have already logged the reason.
     """
 
 
 class StopFailed(Exception):
-    """Raised by work that may have left processes running. The permit is not released in that case."""
+    """Raised by the `work` callback if some of its processes may still be running.
+
+    `run_permitted` doesn't release the permit in that case.
+    """
 
 
 async def run_permitted(
@@ -90,7 +93,8 @@ async def run_permitted(
                 raise
             if not tracker.interrupted:
                 await _release_finally(permit)
-                return cast("T", result)  # `run_with_background_task` returns None only for cancelled work.
+                # `work` wasn't cancelled, so `result` is its return value.
+                return cast("T", result)
             await permit.release(final=False)
 
 
@@ -99,7 +103,7 @@ async def _release_finally(permit: Permit) -> None:
 
 
 class _PermitTracker:
-    """Tracks a permit before and during each run of the work, and reports changes."""
+    """Waits for a permit to be granted, keeps its deadline up to date, and reports changes."""
 
     def __init__(self, permit: Permit, set_deadline: Callable[[float], None], report: Report) -> None:
         self.interrupted = False
@@ -118,7 +122,7 @@ class _PermitTracker:
         while permission.deadline is None or permission.deadline <= boottime():
             self._report_if_new(Action.WAIT, permission)
             if permission.deadline is not None:
-                # The permission expired before it could be used.
+                # The permit was granted, but the deadline passed before we could use it.
                 await self._permit.release(final=False)
             permission = await self._permit.next_permission()
         self._deadline = permission.deadline
@@ -126,24 +130,34 @@ class _PermitTracker:
         self._report_if_new(Action.START, permission)
 
     async def track(self, cancel_work: Callable[[], object]) -> None:
-        """Pass on each new deadline, and cancel the work once it may no longer run. Runs until cancelled."""
+        """Forward each new deadline to the watchdog, and call `cancel_work` when the permit is revoked.
+
+        This method keeps running until it is cancelled.
+        """
         permission = await self._renew_until_revoked()
         self.interrupted = True
         self._set_deadline(boottime())
         self._report_if_new(Action.STOP, permission)
         cancel_work()
-        # Keep the permit's I/O running while the work stops. We ignore any new permissions in the meantime.
+        # The permit only talks to corosync while we await it, so keep doing that during the shutdown. Even if
+        # the permit is granted again, we finish stopping first.
         while True:
             await self._permit.next_permission()
 
     def record_interruption(self, reason: str) -> None:
-        """Handle work that raised `Interrupted`, possibly before `track` could cancel it."""
+        """Record that the `work` callback raised `Interrupted`.
+
+        This can happen before `track` notices that the deadline has passed.
+        """
         if reason and not self.interrupted:
             self._report_if_new(Action.STOP, Permission(None, reason))
         self.interrupted = True
 
     async def _renew_until_revoked(self) -> Permission:
-        """Keep extending the deadline. Once the work must stop, return a `Permission` that says why."""
+        """Keep extending the deadline until the permit is revoked or expires.
+
+        The returned `Permission` has no deadline, and holds the reason for stopping.
+        """
         while True:
             with move_on_after(max(self._deadline - boottime(), 0)) as timeout:
                 permission = await self._permit.next_permission()
@@ -160,7 +174,10 @@ class _PermitTracker:
             self._report_if_new(Action.CONTINUE, permission)
 
     def _report_if_new(self, action: Action, permission: Permission) -> None:
-        """Report a new action or reason. Reports that differ only in their detail are rate-limited."""
+        """Call the `report` callback if the action or the reason has changed.
+
+        If only `Permission.detail` has changed, report it at most once per `_DETAIL_LOG_INTERVAL`.
+        """
         new_action = action not in (self._reported_action, Action.CONTINUE)
         new_reason = permission.reason != self._reported_permission.reason
         new_detail = permission.text != self._reported_permission.text

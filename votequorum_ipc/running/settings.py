@@ -17,15 +17,16 @@ from ..votequorum import Votequorum
 from .rules import Terms
 
 _MAX_VOTES: Final = 510
-"""votequorum stores the quorum in 8 bits. If a cluster has more votes than this, the quorum overflows."""
+"""Maximum number of votes in a cluster. votequorum stores the quorum threshold (just over half of the votes)
+in 8 bits, so any more votes would overflow that field."""
 
 _DEVICE_TIMEOUT_FACTOR: Final = 1.6
-"""After a device loses contact with its server, its vote may still count for this multiple of
-quorum.device.timeout, because corosync-qdevice takes that long to give up on the server."""
+"""corosync-qdevice can take 1.6 times `quorum.device.timeout` to give up on an unreachable server. Its vote
+still counts until then."""
 
 
 async def read_terms(cmap: Cmap, votequorum: Votequorum | None, stop_within: float) -> tuple[Terms, str]:
-    """Return the terms of a lock in this cluster, and the result of `unsafe_reason`."""
+    """Return the lock's timing parameters for this cluster, along with the result of `unsafe_reason`."""
     nodelist = await cmap.items(PREFIX)
     times = FailoverTimes.of(await cmap.get_all(TIMEOUT_KEYS))
     info = None
@@ -39,31 +40,34 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
     """Explain why two nodes could hold a lock at the same time, and how to fix it.
 
     Args:
-        info: The result of `getinfo` for this node, or None without votequorum.
+        info: The result of `getinfo` for this node, or None if votequorum is not in use.
         nodelist: The cmap keys that start with `nodelist.`.
 
     Returns:
         The explanation, or an empty string if the configuration is safe.
     """
     if info is None:
-        return "corosync has no quorum provider: set provider: corosync_votequorum in its quorum section"
+        return (
+            "corosync has no quorum provider; add 'provider: corosync_votequorum' to the quorum section of "
+            "corosync.conf"
+        )
     for feature in FEATURES:
         if feature.instead and feature.flag in info.flags:
-            return f"two partitions can both be quorate with {feature.key}: {feature.instead}"
+            return f"{feature.key} allows two partitions to be quorate at once; {feature.instead}"
     if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
-        return "two partitions can both be quorate with the quorum device's master_wins: remove it"
+        return "master_wins allows two partitions to be quorate at once; disable it on the quorum device"
 
     node_votes = _configured_votes(nodelist)
     total_votes = node_votes + info.qdevice_votes
     if total_votes > _MAX_VOTES:
-        return f"votequorum cannot compute a quorum for {total_votes} votes: use at most {_MAX_VOTES}"
+        return f"this cluster has {total_votes} votes, but votequorum supports at most {_MAX_VOTES}"
     # A node doesn't add the device's votes to its expected votes until its device has registered. Until then,
     # those votes don't count toward quorum either.
     if 2 * info.quorum <= node_votes or 2 * info.quorum < total_votes:
         return (
-            f"two partitions can both be quorate, because the quorum is {info.quorum} of {total_votes} "
-            f"votes: run votequorum-ipc setexpected {total_votes} when all nodes are up, or correct "
-            "expected_votes"
+            f"two partitions can both be quorate, because quorum requires only {info.quorum} of "
+            f"{total_votes} votes; once all nodes are up, run 'votequorum-ipc setexpected {total_votes}', "
+            "or correct expected_votes in corosync.conf"
         )
     return ""
 
