@@ -299,7 +299,7 @@ async def test_a_daemon_without_a_provider_is_unknown_even_though_it_calls_itsel
             assert view.status
             assert (view.state, view.status.quorum_type) == (QUORATE, QuorumType.FREE)
             assert (view.status.node_id, view.status.members[0].local) == (1, True)
-        with pytest.raises(Library, match="corosync is running without votequorum"):
+        with pytest.raises(Library, match="corosync is running, but its votequorum service is not"):
             await Votequorum.initialize()
 
 

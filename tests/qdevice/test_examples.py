@@ -400,7 +400,7 @@ async def test_a_failing_decision_casts_no_vote_and_prints_one_line(tmp_path: Pa
     ("arguments", "code", "told"),
     [
         ([], 2, r"usage: .*arguments are required"),
-        (["http://127.0.0.1", "--address", "@no-votequorum"], 1, r"nothing listens on "),
+        (["http://127.0.0.1", "--address", "@no-votequorum"], 1, r"nothing is listening on "),
     ],
     ids=["no argument", "no daemon"],
 )
