@@ -34,7 +34,7 @@ ROWS: Final = (
     Row("`getinfo`, blocking, with `logging` at level INFO", "logging", "getinfo"),
     Row("`getinfo`, asyncio", "asyncio", "getinfo"),
     Row("`getinfo`, trio", "trio", "getinfo"),
-    Row(f"`getinfo_all` with the local node {TASKS} times, per request", "blocking", "batch"),
+    Row(f"`getinfo_all`, batch of {TASKS}, per request", "blocking", "batch"),
     Row(f"`getinfo` from {TASKS} concurrent asyncio tasks, per call", "asyncio", "tasks"),
     Row(f"`getinfo` from {TASKS} concurrent trio tasks, per call", "trio", "tasks"),
     Row("`qdevice_poll`", "blocking", "poll", "poll"),

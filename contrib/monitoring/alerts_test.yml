@@ -111,10 +111,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations:
-              summary: the quorum device does not vote on a
+              summary: the quorum device is not casting a vote for a
               description: &device Its daemon is stopped or hung, or it votes for no node.
           - exp_labels: {severity: warning, job: d, instance: g}
-            exp_annotations: {summary: the quorum device does not vote on g, description: *device}
+            exp_annotations: {summary: the quorum device is not casting a vote for g, description: *device}
   - name: a link of a member is down, and so are those of a node that has left
     interval: 15s
     input_series:

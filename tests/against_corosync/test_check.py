@@ -59,7 +59,7 @@ def test_corosyncs_own_code_confirms_the_stories(name: str, capsys: pytest.Captu
     [
         (["10", "11"], True, "confirmed by"),
         (["10", "01", "10"], True, "not confirmed"),
-        (["10", "10", "10"], False, "DISAGREES: the quorate nodes are {1}, expected {1 2}"),
+        (["10", "10", "10"], False, "disagrees with the model: expected quorate nodes {1 2}, got {1}"),
     ],
 )
 def test_only_an_end_that_chance_does_not_explain_is_a_disagreement(

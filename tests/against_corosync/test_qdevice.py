@@ -465,7 +465,7 @@ async def test_a_device_waits_for_a_dead_daemon_and_votes_again(single: Daemon) 
             await eventually_async(lambda: ballots and ballots[-1].vote)
             single.kill()
             await eventually_async(lambda: ballots[-1].vote is None)
-            assert "cannot be reached" in ballots[-1].reason
+            assert "cannot connect to corosync" in ballots[-1].reason
             single.start()
             await eventually_async(lambda: ballots[-1].vote)
             async with watch(single) as (one,):
@@ -517,7 +517,7 @@ async def test_after_a_split_an_unused_device_name_is_remembered_until_a_device_
         await until_name(one, "device")
         assert not (await one.info()).flags & REGISTERED
         with pytest.raises(
-            Exist, match=r"'device' is registered on another node, or .* start and stop a device with that"
+            Exist, match=r"'device' is already registered on another node.* start and stop a device named"
         ):
             async with device_on(pair[1], "another"):
                 pass

@@ -26,12 +26,12 @@ REFERENCE = (3, 1, 7)
 FIGURES = ("node_expected_votes", "quorum", "flags")
 
 LEFT_TO_THE_MACHINE = {
-    "No valid name found": "whether the host names match",
-    "failed to parse": "what these names resolve to",
-    "An IPV6 network requires": "what these names resolve to",
-    "appears twice": "what these names resolve to",
+    "No valid name found": "is named after its host",
+    "failed to parse": "the IP addresses of these hosts",
+    "An IPV6 network requires": "the IP addresses of these hosts",
+    "appears twice": "the IP addresses of these hosts",
     "is not found in /etc/": "whether these users and groups exist",
-    "Can't open logfile": "whether these files can be written",
+    "Can't open logfile": "write access to these log files",
     "are now bound to localhost": "addresses are configured on an interface",
 }
 """corosync's reasons, and what the reader says instead."""
@@ -100,7 +100,7 @@ def says_the_same(reason: str, log: str) -> bool:
 
 def names_decide(conf: CorosyncConf) -> bool:
     """Whether node ids depend on a name server."""
-    return "name resolves to" in " ".join(conf.warnings)
+    return "no nodeid is set" in " ".join(conf.warnings)
 
 
 def read(content: bytes) -> CorosyncConf | ConfigurationError:

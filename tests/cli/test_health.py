@@ -91,7 +91,7 @@ async def test_with_two_node_the_missing_node_is_said_to_be_quorate_perhaps() ->
         cluster.partition({1}, {2})
         result = await health(cluster)
         status = await trio.to_thread.run_sync(without_daemon, "status", "--address", cluster.address(1))
-    said = "node2 (with two_node it may be quorate too)"
+    said = "node2 (with two_node, that node may also be quorate)"
     assert f"missing: {said}" in result.stdout
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
 

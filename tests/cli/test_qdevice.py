@@ -157,7 +157,7 @@ def test_a_device_survives_the_end_of_the_daemon(shell: Shell) -> None:
     with shell.device("--exec", "true", "--interval", "0.05") as process:
         line(process, "device votes")
         shell.cluster.kill(1)
-        line(process, "cannot be reached")
+        line(process, "cannot connect to corosync")
         shell.cluster.up(1)
         line(process, "device votes")
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
@@ -279,6 +279,6 @@ def test_a_vote_that_cannot_be_withdrawn_is_an_exit_code_and_two_complaints(shel
         event = json.loads(line(process, "left_behind"))
         assert "counts its vote until quorum.device.timeout" in event["left_behind"][0]
         assert process.wait() == 1
-        assert "votequorum-ipc: quorum device device has stopped, but corosync counts its vote" in complaints(
+        assert "quorum device device did not shut down cleanly: corosync counts its vote" in complaints(
             process
         )

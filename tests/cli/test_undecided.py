@@ -49,7 +49,7 @@ def test_if_two_of_three_nodes_do_not_hear_each_other_every_command_says_so_at_o
     assert float(metrics["ha_cluster_corosync_undecided_memberships"]) > 1
     assert float(metrics["ha_cluster_corosync_last_decision"]) == 1
     assert "ha_cluster_corosync_quorate" not in metrics
-    pair = re.compile("node[13] .*node[13] cannot reach each other")
+    pair = re.compile("node[13] .*it has no connection to .*node[13]")
     eventually(lambda: any(map(pair.search, status(cluster[2])["remarks"])))
 
 

@@ -156,7 +156,7 @@ def test_the_command_mails_the_state_at_once_and_its_end(served: Served, tmp_pat
         subjects.append(sent.read_text())
     assert [subject.partition(": ")[2] for subject in subjects] == [
         "quorate: 3 of 4 votes, 3 needed\n",
-        "monitor has stopped: quorum is no longer monitored\n",
+        "monitor has stopped: quorum changes will no longer be reported\n",
     ]
 
 

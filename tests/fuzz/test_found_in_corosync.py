@@ -132,7 +132,7 @@ print(attack("@{service}", truncated_file.STEPS))
     ("uids", "seen"),
     [
         ((65534,), "alone: nothing listens any more"),
-        ((), "refused: the abstract socket 'votequorum' refuses uid 65534"),
+        ((), "refused: the abstract socket 'votequorum' denied access to uid 65534"),
     ],
     ids=["listed in uidgid", "not listed"],
 )

@@ -255,7 +255,7 @@ async def test_a_broken_link_is_in_the_table_and_in_the_timeline(three: Simulate
 async def test_without_a_provider_quorum_is_unknown() -> None:
     with simulated_cluster_in_thread(2, provider="") as cluster:
         async with following(cluster.address(1)) as app:
-            await app.until(QuorumState.UNKNOWN, "corosync runs without a quorum provider")
+            await app.until(QuorumState.UNKNOWN, "without a quorum provider")
 
 
 def test_it_says_unknown_while_a_real_corosync_is_frozen(shm_daemon: Daemon) -> None:

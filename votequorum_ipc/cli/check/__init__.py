@@ -126,7 +126,7 @@ from .usage import validate_options, validate_property_names
     help="Number of nodes for --suggest, if no FILE is given.",
 )
 def command(**parameters: Any) -> None:
-    """Check which failures a corosync.conf survives.
+    """Check which failures a configuration can tolerate.
 
     The report shows which failures cause a loss of quorum or a split brain. If you pass several FILES, they
     are compared side by side.
