@@ -139,6 +139,27 @@ def test_what_reasoning_rules_out_is_in_no_state(name: str) -> None:
     assert (search.found, search.stopped) == ({}, Stopped.COMPLETE)
 
 
+@pytest.mark.parametrize(
+    ("config", "device", "reason"),
+    [
+        (ClusterConfig.of(2, expected_votes=9), None, "no partition has enough votes"),
+        (
+            ClusterConfig.of(2, expected_votes=9, device=DEVICE),
+            DeviceKind.EXCLUSIVE,
+            "no partition has enough votes",
+        ),
+        (
+            ClusterConfig.of(2, device=DeviceConfig(votes=3)),
+            DeviceKind.EXCLUSIVE,
+            "a partition needs the device's vote",
+        ),
+    ],
+)
+def test_a_proof_never_requires_more_votes_than_exist(config, device, reason):
+    text = ruled_out(HealthyCluster(config, device))["split brain"]
+    assert text.startswith(reason)
+
+
 def test_a_story_that_the_model_contradicts_is_noticed() -> None:
     one = next(one for one in check(ClusterConfig.of(2, two_node=True)).verdicts if one.stories)
     *before, last = one.stories[0]

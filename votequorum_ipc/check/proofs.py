@@ -69,9 +69,13 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
     if 2 * without_device <= total:
         return None
     if cluster.device is None or cluster.device.kind is DeviceKind.NONE:
+        if without_device > total:
+            return "no partition has enough votes to be quorate"
         return f"a partition needs {without_device} of {total} votes, so at most one can be quorate"
 
     with_device = _minimum_votes(cluster, total, device_vote=True)
+    if with_device > total:
+        return "no partition has enough votes to be quorate, even with the device's vote"
     if 2 * with_device > total:
         return f"a partition needs {with_device} of {total} votes even with the device's vote"
     if cluster.device.kind is DeviceKind.FFSPLIT:
@@ -79,6 +83,8 @@ def _rule_out_split_brain(cluster: HealthyCluster, total: int) -> str | None:
         with_device = max(with_device, (total + 1) // 2)
     if without_device + with_device <= total or cluster.device.kind not in _EXCLUSIVE_DEVICES:
         return None
+    if without_device > total:
+        return "a partition needs the device's vote, and the device only votes for one partition at a time"
     return (
         f"a partition needs {without_device} of {total} votes, or {with_device} with the device's vote, "
         "and the device only votes for one partition at a time"
