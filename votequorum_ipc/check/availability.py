@@ -5,10 +5,10 @@ all failures happen at the same time. The result of these failures is called a *
 nodes are still running, and which of them are connected. If two situations are identical except that
 interchangeable nodes have swapped places, we treat them as the same situation.
 
-To compute the probability of each situation, we divide the cluster into *areas* and add one area at a time.
-Each site is an area. If there are no sites, each node is an area. Whenever the number of situations gets too
-large, we continue with a random sample of them. In that case the result is approximate, so we also report its
-standard error.
+To compute the probability of each situation, we divide the cluster into *areas*: one per site, or one per
+node if there are no sites. We start with the possible outcomes for the first area, combine them with the
+outcomes for the second area, and so on. Whenever the number of situations gets too large, we continue with a
+random sample of them. In that case the result is approximate, so we also report its standard error.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from .networks import normalize
 MINUTES_PER_YEAR: Final = 365.25 * 24 * 60
 
 _MAX_SITUATIONS: Final = 40_000
-"""The maximum size of the probability distribution. Beyond this size, we switch to random sampling.
+"""The maximum number of situations that we keep track of. If there are more, we take a random sample.
 
 If only nodes can fail, it takes more than 15 nodes to reach this limit.
 """
@@ -42,10 +42,13 @@ _Counts = tuple[int, ...]
 """The number of nodes from each class of interchangeable nodes."""
 
 _Situation = tuple[_Counts, ...]
-"""The nodes in the main partition, followed by those in each isolated partition."""
+"""The node counts for each partition. The main partition comes first, followed by any isolated areas."""
 
 _AreaOutcome = tuple[_Counts, bool, float]
-"""A (running node counts, is isolated, probability) tuple that describes one possible state of an area."""
+"""One possible state of an area.
+
+The tuple holds the counts of running nodes, whether the area is isolated, and the probability of this state.
+"""
 
 
 def unavailability(mtbf: float, mttr: float) -> float:
@@ -58,11 +61,11 @@ class FailureProbabilities:
     """The probability that each component is down at a given moment. Failures are independent.
 
     Attributes:
-        node: The probability for each node.
-        device: The probability for the quorum device.
-        site: The probability for each site. A site failure stops all of the site's nodes.
-        link: The probability for each link. A link failure isolates a site or, if there are no sites, a
-            node. Isolated nodes keep running.
+        node: The probability that a node is down.
+        device: The probability that the quorum device is down.
+        site: The probability that a site is down. A site failure stops all of the site's nodes.
+        link: The probability that a link is down. A link failure isolates a site or, if there are no sites,
+            a node. Isolated nodes keep running.
         nodes: Overrides for `node`, by node id.
         sites: Overrides for `site`, by site number (starting at 1).
         links: Overrides for `link`, by site number or node id.
@@ -112,7 +115,7 @@ class Availability:
 
 
 class Estimate:
-    """The availability of one cluster for given failure probabilities.
+    """Estimates a cluster's availability from the failure probabilities of its components.
 
     Args:
         config: The cluster's configuration.
@@ -121,7 +124,7 @@ class Estimate:
         sites: The node ids at each site.
 
     Attributes:
-        availability: The result.
+        availability: How much of the time the cluster is quorate.
 
     Raises:
         ValueError: If `sites` is given but does not list every node exactly once.
@@ -151,7 +154,7 @@ class Estimate:
         self.availability = self._compute(probabilities)
 
     def at_node_probability(self, node: float) -> Availability:
-        """Return what the availability would be if nodes were down with probability `node`."""
+        """Recompute the availability, using `node` as the probability that a node is down."""
         return self._compute(replace(self.probabilities, node=node))
 
     def _compute(self, probabilities: FailureProbabilities) -> Availability:
@@ -191,7 +194,10 @@ class Estimate:
     def _running_nodes(
         self, nodeids: Sequence[int], probabilities: FailureProbabilities
     ) -> dict[_Counts, float]:
-        """Compute a probability distribution that says how many of `nodeids` are running in each class."""
+        """Return the probability distribution of the number of running nodes in each class.
+
+        Only the nodes in `nodeids` are counted.
+        """
         distribution = {(0,) * len(self._classes): 1.0}
         for nodeid in nodeids:
             down = probabilities.nodes.get(nodeid, probabilities.node)

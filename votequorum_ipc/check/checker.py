@@ -2,7 +2,7 @@
 
 Cheap methods run first: vote counting (`proofs`), simultaneous failures (`failures`) and, for large clusters,
 known counterexamples (`known_scenarios`). A single search then covers all remaining properties. If the
-search runs out of time, it has still covered every scenario with up to N faults, and the verdict states N. We
+search runs out of time, the verdict says how far it got, for example "not found with up to 2 faults". We
 replay every counterexample in the model before we report it.
 """
 
@@ -68,7 +68,8 @@ def check(
         device: How the quorum device votes, if one is configured. Defaults to `DeviceKind.EXCLUSIVE`.
         bounds: Limits for the search. By default there are none.
         properties: Custom properties to check in addition to the built-in ones.
-        operator: Whether an operator may set expected votes and cancel wait_for_all at any time.
+        operator: If True, assume that an operator might change the expected votes or cancel wait_for_all at
+            any time.
         processes: Ignored. This parameter is kept for backward compatibility.
         progress: Called periodically during the search.
         absent: The ids of nodes on which corosync never starts.
@@ -159,7 +160,7 @@ def _verdict(
 
 
 def _decide_without_search(cluster: HealthyCluster, bounds: Bounds) -> dict[str, Verdict]:
-    """Return the verdicts that follow from a proof or a known scenario, by property name."""
+    """Return the verdicts that follow from a proof or a known scenario, keyed by property name."""
     verdicts = {}
     proofs = ruled_out(cluster)
     remaining = []
@@ -218,8 +219,8 @@ def _search_verdict(prop: Property, search: Search) -> Verdict:
 def _single_failure_verdict(config: ClusterConfig, failures: Sequence[Failure]) -> Verdict | None:
     """Report whether a single failure causes loss of quorum.
 
-    A one-node cluster obviously can't survive the loss of its node, so we don't report that. For a one-node
-    cluster, we return None unless a failure of the quorum device would cause loss of quorum.
+    A one-node cluster can never survive the loss of its node, so in that case we only consider a failure of
+    the quorum device. If that failure is harmless, or there is no device, we return None.
     """
     fatal = [failure for failure in failures if failure.is_fatal and failure.size == 1]
     if len(config.nodes) == 1:
@@ -254,8 +255,7 @@ def _cold_start_verdict(
         outcome = Reachability.UNSETTLED
         text = "no set of one or two nodes can become quorate, and there are too many larger sets to check"
     else:
-        # The cases above are just informational. This case is more serious, because the cluster would never
-        # recover from a power outage.
+        # Unlike the cases above, this is a real problem: the cluster would never recover from a power outage.
         meaning = "the cluster can regain quorum after a power outage"
         text = "no set of nodes can become quorate"
         return Verdict(COLD_START, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=True)
@@ -263,7 +263,7 @@ def _cold_start_verdict(
 
 
 def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdict:
-    """Report whether quorum depends on the history of failures, and not just on which nodes remain."""
+    """Report whether quorum depends on the order or timing of failures, and not just on which nodes fail."""
     meaning = "the outcome of several failures depends on their order or timing"
     rules = cluster.rules
     node_count = len(cluster.nodeids)
@@ -289,8 +289,8 @@ def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdi
             omitted.append(f"failures of more than {MAX_ORDERED_FAILURES} nodes")
         if rules.config.last_man_standing:
             omitted.append(
-                "sequences in which the last_man_standing window expires between some failures "
-                "but not between others"
+                "sequences in which some failures are more than one last_man_standing window apart "
+                "and others are not"
             )
 
     outcome = Reachability.NOT_WITHIN if omitted else Reachability.CANNOT_HAPPEN

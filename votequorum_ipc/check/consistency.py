@@ -37,7 +37,7 @@ _CONSEQUENCES: Final = {
         "the nodes apply different quorum rules; according to votequorum(5), the result is unpredictable"
     ),
 }
-"""The consequence of a difference, by key pattern. The first matching pattern applies."""
+"""Maps key patterns to what goes wrong if the nodes disagree on a matching key. The first match wins."""
 
 _DERIVED_KEYS: Final = ("totem.consensus", "totem.hold", "totem.token_retransmit")
 """Keys whose defaults are computed from the token timeout and the node count.
@@ -51,7 +51,7 @@ _SECRET_KEYS: Final = ("totem.key",)
 
 @dataclass(frozen=True)
 class Difference:
-    """A setting on which the files disagree. `values` holds each file's value, by file name."""
+    """A setting on which the files disagree. `values` maps each file name to the value in that file."""
 
     subject: str
     values: dict[str, str]
@@ -73,7 +73,10 @@ def differences(files: Mapping[str, CorosyncConf]) -> list[Difference]:
 
 
 def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
-    """Yield the membership, votes, addresses and quorum from each file, whether or not they differ."""
+    """Compare the files' node lists, votes, addresses and quorum thresholds.
+
+    This yields a `Difference` for every comparison, even if the files agree.
+    """
     node_lists = {name: {node.nodeid: node for node in conf.cluster.nodes} for name, conf in files.items()}
     nodeids = sorted(set(chain.from_iterable(node_lists.values())))
     for nodeid in nodeids:
@@ -98,8 +101,8 @@ def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
         yield Difference(
             f"addresses of node {nodeid}",
             addresses,
-            f"if a node's file has the wrong address for node {nodeid}, "
-            f"it cannot reach node {nodeid} on that link",
+            f"a node whose file has the wrong address for node {nodeid} "
+            f"cannot reach node {nodeid} on that link",
         )
     quorums = {}
     for name, conf in files.items():
@@ -109,7 +112,7 @@ def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
         "quorum",
         quorums,
         "the nodes use the highest value while they are connected, "
-        "but separate partitions may use different values and both be quorate",
+        "but after a split, two partitions may use different values and both be quorate",
     )
 
 

@@ -21,7 +21,7 @@ WARNING_PREFIX: Final = "WARNING: "
 _MAX_EXACT_COUNT: Final = 1_000_000
 
 _MAX_LISTED_RUN: Final = 8
-"""If there are more consecutive node ids than this, we abbreviate them as a range."""
+"""The longest run of consecutive node ids that we list in full. Longer runs are shown as a range."""
 
 
 def describe_rules(config: ClusterConfig) -> list[str]:
@@ -63,9 +63,9 @@ def _describe_options(config: ClusterConfig, rules: Rules) -> Iterator[str]:
         yield f"{name}: {feature.meaning.format(window=window, tie_breaker=tie_breaker)}"
     if rules.config.last_man_standing:
         if rules.tie_breaker is TieBreaker.NONE:
-            yield "The last node is not quorate on its own; that requires auto_tie_breaker."
+            yield "Without auto_tie_breaker, the last remaining node cannot stay quorate on its own."
         else:
-            yield f"Of the last two nodes, only {tie_breaker} stays quorate on its own."
+            yield f"If the last two nodes lose contact, only {tie_breaker} stays quorate."
     if rules.expected_votes_tracking:
         yield (
             "expected_votes_tracking: votequorum uses the highest expected_votes value that it has ever "
@@ -92,7 +92,7 @@ def _warnings(config: ClusterConfig, rules: Rules) -> Iterator[str]:
 def _describe_tie_breaker(rules: Rules) -> str:
     if rules.tie_breaker is TieBreaker.LIST:
         nodeids = ", ".join(map(str, rules.tie_breaker_nodes))
-        return f"the side with the earliest node in the tie breaker list ({nodeids})"
+        return f"the side with the node that comes first in the tie breaker list ({nodeids})"
     return f"the side with the {rules.tie_breaker.name.lower()} node id"
 
 

@@ -2,11 +2,11 @@
 
 Any program can register as a quorum device, and votequorum trusts it. The models therefore range from a
 well-behaved device to an adversarial one. `exclusive` covers every device that never votes for two
-partitions.
+partitions at the same time.
 
-`ffsplit` and `lms` follow corosync-qnetd, assuming that there are no heuristics and that either all nodes or
-none can reach it. See qnetd-algo-ffsplit.c, qnetd-algo-lms.c and qdevice-net-algo-lms.c in corosync-qdevice
-3.0.3.
+`ffsplit` and `lms` follow corosync-qnetd, assuming that there are no heuristics and that qnetd is reachable
+either from all nodes or from none. See qnetd-algo-ffsplit.c, qnetd-algo-lms.c and qdevice-net-algo-lms.c in
+corosync-qdevice 3.0.3.
 
 qnetd's lms algorithm only reconsiders a node's vote when that node's ring changes. This means that a small
 partition can keep the vote even after a larger partition has formed elsewhere and received the vote too.
@@ -31,10 +31,9 @@ class DeviceKind(enum.StrEnum):
     NONE = "none"
     """A device is configured, but it is not running or never votes."""
     FFSPLIT = "ffsplit"
-    """qnetd's ffsplit algorithm, which votes for the partition that has more than half of the nodes.
+    """qnetd's ffsplit algorithm, which votes for a partition that has at least half of the nodes.
 
-    If the largest partition has exactly half of the nodes, that is enough too. In an even split, only one of
-    the two halves gets the vote.
+    In an even split, only one of the two halves gets the vote.
     """
     LMS = "lms"
     """qnetd's last-man-standing algorithm, which votes for the largest partition."""
@@ -97,7 +96,7 @@ class DeviceModel:
 
     @property
     def is_qnetd(self) -> bool:
-        """Whether this models corosync-qnetd.
+        """Whether the device uses one of corosync-qnetd's algorithms.
 
         The search has a separate event for a failure of qnetd. The other kinds of device don't need that
         event, because they may stop voting at any time anyway.
@@ -132,7 +131,7 @@ class DeviceModel:
     def spontaneous_changes(
         self, groups: Groups, works: bool, voted_for: frozenset[int]
     ) -> Iterator[frozenset[int]]:
-        """Yield each set of nodes that the device may switch its vote to while the membership is stable."""
+        """Yield each set of nodes that the device could start voting for without a membership change."""
         if self.kind is DeviceKind.CARELESS:
             for nodeid in chain.from_iterable(groups):
                 yield voted_for ^ {nodeid}

@@ -1,7 +1,7 @@
 """Lay out the diagram for one step of a scenario. The page template renders it as SVG.
 
 We draw each node as a circle, and each partition as a frame around its nodes. The frames are placed from left
-to right, and start a new row when they run out of space.
+to right, and wrap onto a new row when necessary.
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ class CancelWaitForAll(_NodesEvent):
 
 @dataclass(frozen=True)
 class ExpectedVotes(Event):
-    """The operator sets the expected votes on a node, which propagates them to its partition."""
+    """The operator sets the expected votes on one node. The new value spreads to the whole partition."""
 
     nodeid: int
     expected_votes: int

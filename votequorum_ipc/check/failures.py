@@ -1,7 +1,7 @@
 """The outcomes of simultaneous failures and cold starts, computed without a search.
 
 We assume that the cluster is healthy before each failure, and that all nodes are down before each cold start.
-That lets `HealthyCluster` compute the outcome directly. For sequential failures that isn't possible, so we
+That lets `HealthyCluster` compute the outcome directly. This doesn't work for sequential failures, so we
 simulate them in the full model. If several node sets are equivalent, we only examine one of them.
 """
 
@@ -23,9 +23,9 @@ from .partitions import Side
 from .scenario import Story, StoryStep, expire_windows, observe
 
 _MAX_NODE_SETS: Final = 4096
-"""The maximum number of subsets of nodes that we examine, counting equivalent subsets only once.
+"""The maximum number of node sets that we examine. Equivalent sets only count once.
 
-If a cluster has more subsets than this, we only examine the subsets with up to `_MAX_SMALL_SET` nodes.
+If there would be more, we only examine sets of up to `_MAX_SMALL_SET` nodes.
 """
 
 _MAX_SMALL_SET: Final = 2
@@ -58,7 +58,7 @@ class Failure:
 
     @property
     def size(self) -> int:
-        """The number of failed components, counting nodes and the device."""
+        """The number of failed nodes, plus one if the quorum device fails."""
         return len(self.nodeids) + int(self.device)
 
     def __str__(self) -> str:
@@ -79,7 +79,7 @@ class FailureAnalysis:
 
     Attributes:
         has_device: Whether the cluster has a quorum device with at least one vote.
-        is_limited: True if there are too many node sets to examine all of them.
+        is_limited: Whether there are too many node sets to examine them all.
     """
 
     def __init__(self, cluster: HealthyCluster) -> None:
@@ -103,7 +103,7 @@ class FailureAnalysis:
         return self.count_quorate((survivors,), device_fails=device_fails) > 0
 
     def tolerated(self, *, device_fails: bool = False) -> int:
-        """Return how many nodes can fail simultaneously without loss of quorum, no matter which ones.
+        """Return the largest N such that the cluster keeps quorum when any N nodes fail simultaneously.
 
         The result is -1 if quorum is lost even without a node failure. If `is_limited` is true, we only try
         up to two failures, so the result is at most 2.
@@ -114,7 +114,7 @@ class FailureAnalysis:
         return _MAX_SMALL_SET
 
     def up_to_two(self) -> list[Failure]:
-        """Return the outcomes of up to two node failures, with and without a device failure."""
+        """Return what happens when up to two nodes fail at once, with and without a device failure."""
         failures = []
         for nodeids in distinct_subsets(self._classes, 2):
             for device_fails in self._device_cases:
@@ -132,7 +132,7 @@ class FailureAnalysis:
         return [self._failure((members[0],), isolated=True) for members in self._classes]
 
     def fatal_sets(self) -> list[Failure]:
-        """Return the minimal sets of failures that leave no node quorate."""
+        """Return the minimal sets of failures that cause the whole cluster to lose quorum."""
         fatal: list[Failure] = []
         node_sets = self._node_sets()
         for device_fails in self._device_cases:
@@ -156,11 +156,11 @@ class FailureAnalysis:
         return minimal
 
     def order_dependent_stories(self) -> tuple[Story, ...]:
-        """Look for nodes that leave the cluster in a different state depending on when each of them fails.
+        """Look for a set of node failures whose outcome depends on their order or timing.
 
         Returns:
             Two scenarios with different outcomes. The nodes fail simultaneously in the first scenario, and
-            one after another in the second. If there are no such nodes, the result is an empty tuple.
+            one after another in the second. If there is no such set, the result is an empty tuple.
         """
         max_size = min(MAX_ORDERED_FAILURES, len(self._nodeids) - 1)
         for nodeids in sorted(distinct_subsets(self._classes, max_size)):
@@ -222,7 +222,10 @@ class FailureAnalysis:
         return StoryStep.of(event, sides, self._cluster.config)
 
     def _sequential_stories(self, nodeids: tuple[int, ...]) -> Iterator[Story]:
-        """Crash the nodes one by one in every order, both in quick succession and with long delays."""
+        """Crash the nodes one by one, trying every possible order.
+
+        We run each order twice: once in quick succession, and once with a long delay after each crash.
+        """
         for order in permutations(nodeids):
             crashes: list[tuple[int, ...]] = [(nodeid,) for nodeid in order]
             yield self._simulate(crashes, wait_for_windows=False)
@@ -254,4 +257,4 @@ def validate_sites(nodeids: Sequence[int], sites: Sequence[Sequence[int]]) -> No
             raise ValueError(f"node {nodeid} is assigned to a site but is not in the cluster")
         count = assigned.count(nodeid)
         if count != 1:
-            raise ValueError(f"node {nodeid} must belong to exactly one site, but belongs to {count}")
+            raise ValueError(f"node {nodeid} must belong to exactly one site, but belongs to {count} sites")

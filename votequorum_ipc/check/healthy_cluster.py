@@ -34,8 +34,8 @@ class HealthyCluster:
         config: The cluster's configuration.
         device: How the quorum device votes, if one is configured. Defaults to `DeviceKind.EXCLUSIVE`.
         absent: The ids of nodes that are configured but not running.
-        wait_for_all: Pass False if the nodes have already seen each other, so that wait_for_all no longer
-            blocks them.
+        wait_for_all: Whether the wait_for_all option can still block quorum, if it is enabled. Pass False if
+            the nodes have already seen each other.
 
     Attributes:
         nodeids: The ids of the running nodes, sorted.
@@ -101,7 +101,7 @@ class HealthyCluster:
         return state.quorum, state.db.us.expected_votes
 
     def state_after_start(self, nodeids: tuple[int, ...], *, device_vote: bool) -> VotequorumState:
-        """Return the state of a node after `nodeids` have started together."""
+        """Return the state that each of the given nodes is in after they have all started together."""
         state = self._new_state(nodeids, self.rules.initial_expected_votes(0), device_vote)
         state.previous_members = nodeids[:1]
         state.wait_for_all_status = self.rules.wait_for_all and self._wait_for_all
@@ -128,9 +128,9 @@ class HealthyCluster:
             for group in groups:
                 quorate |= self._quorate_nodes(group, voted_for, cold_start)
             outcomes.append(Outcome(frozenset(quorate), voted_for))
-        # A generic device is free to vote however it likes, so we assume that it keeps as many nodes quorate
-        # as it can. With corosync-qnetd, several outcomes are only possible if there is a race, so we assume
-        # the worst case.
+        # We don't know how a generic device picks a partition, so we give it the benefit of the doubt and
+        # assume that it keeps as many nodes quorate as it can. corosync-qnetd follows a known algorithm. If
+        # that algorithm allows more than one outcome, then there is a race, and we assume the worst case.
         if self.device is not None and not self.device.is_qnetd:
             return max(outcomes, key=lambda outcome: len(outcome.quorate))
         return min(outcomes, key=lambda outcome: len(outcome.quorate))
@@ -145,7 +145,7 @@ class HealthyCluster:
         return [frozenset()]
 
     def _quorate_nodes(self, group: tuple[int, ...], voted_for: frozenset[int], cold_start: bool) -> set[int]:
-        """Return the quorate nodes of a partition. The device might vote for only some of its members."""
+        """Return the quorate nodes in `group`. The device might vote for only part of the group."""
         compute_state = self.state_after_start if cold_start else self._state_after_split
         with_vote = voted_for.intersection(group)
         without_vote = set(group) - with_vote

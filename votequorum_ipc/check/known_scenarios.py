@@ -1,6 +1,6 @@
 """Counterexamples from small clusters, scaled up to clusters that are too large to search.
 
-By searching a four-node cluster, we can see how each option leads to a split brain or to flapping. The same
+With only four nodes, the search can show how certain options lead to a split brain or to flapping. The same
 scenarios work in a large cluster if we replace individual nodes with groups of nodes. We run each scenario in
 the model, and only report it if the problem actually occurs.
 """
@@ -28,8 +28,8 @@ class _Scenario:
     Attributes:
         splits: The partitions after each split.
         wait_for_windows: Whether the last_man_standing windows expire after each split.
-        first_sender: Selects the node that sends its state before the others do after a split. This is an
-            index into the first partition. If None, we use the default order.
+        first_sender: Which node is the first to send its state after a split, as an index into the first
+            partition. If None, we use the default order.
     """
 
     splits: tuple[Groups, ...]
@@ -104,7 +104,8 @@ def _scenarios(healthy: HealthyCluster) -> Iterator[_Scenario]:
         halves = normalize([(first, *rest[:moved]), (second, *rest[moved:])])
         yield _Scenario((isolation, halves))
     if rules.config.last_man_standing:
-        # The majority lowers its expected votes. Then it splits, and its smaller part joins the minority.
+        # After the first split, the majority lowers its expected votes. Then some of its nodes move over to
+        # the minority partition.
         remaining = majority // 2 + 1
         yield _Scenario((majority_split, (nodeids[:remaining], nodeids[remaining:])), wait_for_windows=True)
     if rules.wait_for_all:

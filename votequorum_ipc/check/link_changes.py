@@ -23,7 +23,7 @@ _WAIT: Final = "wait until 'corosync-cfgtool -s' shows every link as connected o
 
 
 def moved_links(old: NodeConfig, new: NodeConfig) -> set[int]:
-    """Return the links on which a machine's address changes."""
+    """Return the numbers of the links on which `old` and `new` have different addresses."""
     moved = set()
     for link in old.links.keys() & new.links.keys():
         if canonical_address(old.links[link]) != canonical_address(new.links[link]):
@@ -32,7 +32,7 @@ def moved_links(old: NodeConfig, new: NodeConfig) -> set[int]:
 
 
 class LinkChanges:
-    """The differences between the links of two files.
+    """The differences between the link settings in two corosync.conf files.
 
     Args:
         old: The current file.
@@ -73,8 +73,8 @@ class LinkChanges:
         """
         if not self:
             return []
-        # If the new file reuses the port of a link that it drops, we have to remove that link before the
-        # reload, just like a modified link.
+        # Modified links have to be removed before the reload. So does any obsolete link whose port is reused
+        # in the new file.
         blocking = {link for link in self._removed if self._old_ports[link] in self._new_ports.values()}
         to_remove = self._modified | blocking
         steps = []

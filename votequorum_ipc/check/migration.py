@@ -2,10 +2,10 @@
 
 We change as little as possible with each reload. The order is:
 
-1. Stop the quorum device, if its settings change.
+1. Stop the quorum device, if the device settings change.
 2. Change the links (see `link_changes`).
 3. Add and remove nodes, one at a time. A machine that gets a new node id is removed and added again, because
-   corosync only reads its id at startup.
+   corosync only reads the local node id at startup.
 4. Reload the new file.
 5. Restart the nodes one at a time, if a setting is only read at startup.
 6. Start the quorum device.
@@ -96,7 +96,8 @@ class _Planner:
         self._successors = _match_machines(self._old, self._new)
         machines = [(self._old.node(nodeid), node) for nodeid, node in self._successors.items()]
         self._moved_nodes = [before.nodeid for before, after in machines if moved_links(before, after)]
-        # Only knet supports a second link. Otherwise, a node has to leave and rejoin to change its address.
+        # To change the address of a running node, we need a second link, and only knet supports that. With
+        # the other transports, the node has to leave the cluster and rejoin instead.
         self._links = LinkChanges(old, new, machines if self._is_knet else [])
 
         # Work out what the running nodes will use after they reload the new file. Options that are only
@@ -150,7 +151,7 @@ class _Planner:
         return None
 
     def _full_stop(self, reason: str) -> Plan:
-        """Return a plan that restarts the whole cluster. A full restart can apply any change."""
+        """Return a plan that restarts the whole cluster. This works for any kind of change."""
         stop = "stop corosync on all nodes"
         if self._old.device is not None:
             stop += ", along with corosync-qdevice"
@@ -223,7 +224,7 @@ class _Planner:
         """
         updated = []
         for node in nodes:
-            # Nodes that stay get their new votes with the first reload.
+            # If a node remains in the cluster, the first reload already gives it its new votes.
             updated.append(self._successors[node.nodeid] if self._stays(node.nodeid) else node)
         self._current = replace(
             self._reloaded,
@@ -234,7 +235,7 @@ class _Planner:
         )
 
     def _add_reload(self, targets: str, *, absent: Collection[int] = (), device_runs: bool = True) -> None:
-        """Add a step that installs and reloads the current configuration.
+        """Add a step that installs and reloads the configuration that we've planned so far.
 
         If this is only an intermediate configuration, the step's text lists how it differs from the new file.
         """
@@ -249,10 +250,11 @@ class _Planner:
         differences = []
         if set(self._current.nodes) != set(self._new.nodes):
             differences.append(f"with nodes {format_nodeids(sorted(self._current.nodeids))}")
-            # Find the node ids that also appear in the new file, but whose entries we haven't updated yet.
+            # Find the nodes that are listed in the new file but still have their old entry.
             outdated = set(self._current.nodes).difference(self._new.nodes)
             if reused := sorted({node.nodeid for node in outdated}.intersection(self._new.nodeids)):
-                differences.append(f"with the old entry for node {', '.join(map(str, reused))}")
+                entries = "entry for node" if len(reused) == 1 else "entries for nodes"
+                differences.append(f"with the old {entries} {', '.join(map(str, reused))}")
         if self._has_old_links:
             differences.append("with the old links")
         for option in ("expected_votes", "two_node", "device"):
@@ -318,7 +320,7 @@ def _tolerated(
 
 
 def _match_machines(old: ClusterConfig, new: ClusterConfig) -> dict[int, NodeConfig]:
-    """Map the id of each old node to the new node on the same machine, if there is one."""
+    """Map each node id in `old` to the entry for the same machine in `new`, if there is one."""
     matches: dict[int, NodeConfig] = {}
     matched_ids: set[int] = set()
     # There are several ways to recognize a machine. Try the most reliable one first.

@@ -1,7 +1,7 @@
 """Enumerate the ways in which a network change can regroup the running nodes.
 
 Some nodes are interchangeable (see `Symmetry.interchangeable`). Two regroupings are equivalent if their
-partitions take the same number of nodes from each class of interchangeable nodes. If several regroupings are
+partitions have the same number of nodes from each class of interchangeable nodes. If several regroupings are
 equivalent, we only return one. The result depends only on the partitions and the classes, so it is cached.
 
 For a small cluster, we try every possible regrouping. For a large cluster, we only try *simple* changes: one
@@ -21,7 +21,7 @@ NodeClasses = tuple[Group, ...]
 """Groups of interchangeable nodes."""
 
 Regrouping = tuple[Groups, bool]
-"""A (new partitions, heals) pair. `heals` is True if partitions were merged and none were split."""
+"""A `(partitions, heals)` tuple. `heals` is True if partitions were merged and none were split."""
 
 
 @lru_cache(4096)
@@ -70,7 +70,7 @@ def _only_merges(before: Groups, after: Groups) -> bool:
 
 
 def _count_vectors(sizes: list[int], max_total: int) -> Iterator[tuple[int, ...]]:
-    """Yield every tuple where `counts[i] <= sizes[i]` and the sum of the counts is at most `max_total`."""
+    """Yield every tuple `counts` such that `counts[i] <= sizes[i]` and `sum(counts) <= max_total`."""
     if not sizes:
         yield ()
         return

@@ -1,8 +1,8 @@
 """A cache for the state transitions of individual partitions.
 
 To find out how a partition reacts to a membership change, we have to run the model. However, the result
-depends only on the states of the members. A search evaluates millions of membership changes, but there are
-typically only a few thousand different ones, so the cache avoids most calls to the model.
+depends only on the states of the members. A search evaluates millions of membership changes, but typically
+only a few thousand of them are distinct, so the cache avoids most calls to the model.
 
 Partitions and nodes are interned, so they can be compared and hashed by identity.
 """
@@ -111,9 +111,10 @@ class PartitionCache:
     def form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> tuple[Partition, ...]:
         """Return the possible results of forming a ring from `nodes`, which must be sorted by id.
 
-        If the outcome depends on which member sends its state first, there are several results. A newly
-        started timer gets a temporary rank that is higher than any other. `renumber_timers` assigns its final
-        rank later.
+        If the outcome depends on which member sends its state first, there are several results.
+
+        Forming a ring may start a last_man_standing timer. The new timer temporarily gets a higher rank than
+        any existing timer (see `Partition.timers`), and `renumber_timers` assigns its final rank later.
         """
         key = (nodes, voted_for)
         if key not in self._rings:
@@ -122,9 +123,10 @@ class PartitionCache:
 
     def _form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> Iterator[Partition]:
         if self.rules.config.last_man_standing and any(node.timer != 0 for node in nodes):
-            # votequorum starts and stops timers without checking whether they are running. So we can set
-            # all timers to rank 0, and reuse that one result for every combination of ranks. If a timer
-            # still has rank 0 afterwards, votequorum didn't touch it, and we restore its original rank.
+            # votequorum starts and stops timers without checking whether they are running. So we can run
+            # the model once with all timers at rank 0, and reuse the result for every combination of ranks.
+            # If a timer still has rank 0 afterwards, votequorum didn't touch it, and we restore its original
+            # rank.
             all_running = tuple([self._intern_node(replace(node, timer=0)) for node in nodes])
             for ring in self.form_ring(all_running, voted_for):
                 timers = [new.timer or old.timer for old, new in zip(nodes, ring.nodes, strict=True)]
@@ -151,7 +153,7 @@ class PartitionCache:
         return self._changes[key]
 
     def started_node(self, nodeid: int) -> Placed:
-        """Return the state of a node that has just started and is alone in its first ring."""
+        """Return the state of a node that has just started and hasn't seen any other nodes yet."""
         if nodeid not in self._started:
             self.tick()
             self._workbench.place(())
@@ -162,7 +164,10 @@ class PartitionCache:
         return self._started[nodeid]
 
     def renumber_timers(self, partitions: tuple[Partition, ...], *, in_order: bool) -> tuple[Partition, ...]:
-        """Renumber the running timers consecutively from 0. If `in_order` is false, all get rank 0."""
+        """Renumber the running timers consecutively from 0.
+
+        If `in_order` is false, number them all 0 instead, which means that they expire together.
+        """
         old_ranks: set[int] = set()
         for partition in partitions:
             old_ranks.update(partition.timers)

@@ -1,7 +1,7 @@
 """Lay out the plot of yearly downtime against node failure probability. The page template renders it as SVG.
 
-Inline SVG needs no plotting library, follows the page's color scheme and prints sharply. Both axes are
-logarithmic.
+We use inline SVG because it doesn't need a plotting library, follows the page's color scheme, and stays sharp
+when printed. Both axes are logarithmic.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ class Plot:
     """The elements of the plot, in pixel coordinates.
 
     Attributes:
-        cluster: The curve for the checked cluster.
+        cluster: The curve for the cluster that is being checked.
         single_node: The curve for one unclustered node, for comparison.
-        marker: The point for the failure probability that the user gave, or None if it is outside the plot.
+        marker: The point that marks the user's own failure probability, or None if it is outside the plot.
         x_ticks: The label for each position on the x axis.
         y_ticks: The label for each position on the y axis.
     """
@@ -60,7 +60,7 @@ class Plot:
 
 
 def plot(estimate: Estimate) -> Plot:
-    """Compute the curves by varying the estimate's node failure probability."""
+    """Plot the yearly downtime as a function of the probability that a node is down."""
     cluster = []
     single_node = []
     for index in range(_SEGMENTS + 1):

@@ -11,8 +11,8 @@ node that holds all of the partition's votes. The reasoning for each property is
   total votes of the nodes and the device, whichever is higher. If the full cluster is quorate when the
   expected votes are at this upper bound, then it is also quorate when they are lower.
 - *Flapping.* Likewise, if a majority is quorate at the upper bound, it is always quorate. However,
-  wait_for_all can still block a majority. If that option is enabled, the proof only holds if a majority has
-  to include every node.
+  wait_for_all can still block a majority. With that option enabled, the proof only holds if the full cluster
+  is the only possible majority.
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ def ruled_out(cluster: HealthyCluster) -> dict[str, str]:
 def _assumptions_hold(cluster: HealthyCluster, total: int) -> bool:
     """Return whether the proofs are valid for this cluster.
 
-    They are not valid if the quorum can overflow. They are also not valid if a node has no votes and
-    last_man_standing or allow_downscale is enabled.
+    They are not valid if the quorum calculation can overflow. They are also not valid if a node has no votes
+    while last_man_standing or allow_downscale is enabled.
     """
     rules = cluster.rules
     max_expected = max(rules.expected_votes, total + (rules.device_votes or 0))

@@ -22,9 +22,9 @@ class Situation:
     rules: Rules
     """The rules that votequorum derives from the configuration."""
     partitions: tuple[Side, ...]
-    """The partitions of the running nodes."""
+    """How the running nodes are divided into partitions."""
     down: tuple[int, ...]
-    """The nodes that are down. Does not include the nodes that were passed to `check` as `absent`."""
+    """The nodes that are down, excluding any that were passed to `check` as `absent`."""
     timers_run: bool
     """Whether a last_man_standing timer is running on any node."""
     device_works: bool
@@ -142,7 +142,4 @@ FLAPPING = Property(
 )
 
 BUILT_IN = (SPLIT_BRAIN, STUCK, FLAPPING)
-"""The built-in properties that may require a search.
-
-They are named "split brain", "stuck" and "flapping".
-"""
+"""The built-in properties that the search looks for: "split brain", "stuck" and "flapping"."""

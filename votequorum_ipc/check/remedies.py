@@ -1,8 +1,8 @@
 """Find configuration changes that prevent the problems in a report.
 
-We apply each candidate change to the configuration and run the full check again. The change only counts as a
-remedy if that check rules the problem out. If the check merely times out without finding the problem, that
-isn't enough. The checks are independent of each other, so they can run in several processes.
+We apply each candidate change to the configuration and run the full check again. A change only counts as a
+remedy if we can prove that the problem is gone. Timing out without finding the problem isn't enough. The
+candidates are independent of each other, so they can be checked in several processes.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ def with_remedies(
 ) -> Report:
     """Return a copy of the report with remedies for its problems.
 
-    A `KeyboardInterrupt` stops the checks, and the remedies found so far are returned.
+    On `KeyboardInterrupt`, stop early and return the remedies found so far.
 
     Args:
         report: The result of checking the original configuration.
         seconds: The time limit for each candidate change.
         processes: The number of processes that check candidates.
-        total_seconds: The approximate time limit for all candidates together.
+        total_seconds: The approximate overall time limit.
         absent: The ids of nodes on which corosync never starts.
     """
     if not report.bad:
@@ -94,7 +94,7 @@ def _candidates(config: ClusterConfig, device: DeviceKind | None) -> list[_Candi
 
 
 def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]]:
-    """Yield the changes that administrators commonly make, cheapest first."""
+    """Yield the changes that administrators commonly make, starting with the easiest."""
     if config.device is not None and startup_error(config):
         one_vote = replace(config, device=replace(config.device, votes=1))
         if not startup_error(one_vote):
@@ -108,7 +108,7 @@ def _common_changes(config: ClusterConfig) -> Iterator[tuple[str, ClusterConfig]
     # ffsplit only helps with an even number of nodes.
     if len(config.nodes) % 2 == 0:
         with_device = ClusterConfig(config.nodes, device=DeviceConfig(votes=1))
-        yield "use an ffsplit quorum device with one vote, and no other options", with_device
+        yield "use an ffsplit quorum device with one vote, and remove all other quorum options", with_device
 
 
 def _disable(config: ClusterConfig, option: str) -> ClusterConfig:

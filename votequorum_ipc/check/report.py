@@ -24,7 +24,7 @@ COLD_START: Final = "cold start"
 MEMORY: Final = "memory"
 
 BUILT_IN_NAMES: Final = (*(prop.name for prop in BUILT_IN), ONE_FAILURE, COLD_START, MEMORY)
-"""The names of all built-in verdicts, which custom properties must not use."""
+"""The names of all built-in verdicts. Custom properties must not reuse these names."""
 
 _PROBLEM_SUMMARIES: Final = {
     ONE_FAILURE: "has a single point of failure",
@@ -40,11 +40,11 @@ class Reachability(enum.StrEnum):
     CANNOT_HAPPEN = "cannot happen"
     """Ruled out by a proof or by an exhaustive search."""
     HAPPENS = "happens"
-    """The check found a scenario that leads to such a state."""
+    """The check found a scenario that leads to a state with the property."""
     NOT_WITHIN = "not found"
-    """The search found no such scenario, but it did not cover every state."""
+    """The search did not find a state with the property, but it did not cover every state."""
     UNSETTLED = "not settled"
-    """The result is inconclusive, because the search was stopped too early."""
+    """The result is inconclusive, because the search stopped before it could finish."""
 
 
 @dataclass(frozen=True)
@@ -78,7 +78,7 @@ class Verdict:
     text: str
     """A human-readable explanation of the outcome."""
     is_bad: bool
-    """True if the property is a problem, False if it is informational."""
+    """True if the property describes a problem, False if it is informational."""
     stories: tuple[Story, ...] = ()
     """The scenarios that demonstrate the outcome, or an empty tuple if none were found.
 
@@ -88,7 +88,7 @@ class Verdict:
     not_looked_at: tuple[str, ...] = ()
     """The cases that the search did not cover. Empty if the outcome is `HAPPENS` or `CANNOT_HAPPEN`."""
     remedies: tuple[Remedy, ...] = ()
-    """Verified configuration changes that prevent the problem. `check` itself leaves this empty."""
+    """Configuration changes that have been shown to prevent the problem. `check` itself leaves this empty."""
 
     @property
     def answer(self) -> str:
@@ -130,7 +130,7 @@ _REACH_DESCRIPTIONS: Final = {
 
 
 def describe_stop(stopped: Stopped) -> str:
-    """Return the reason why a search stopped, as shown in reports."""
+    """Describe why a search stopped, for use in reports."""
     return _STOP_REASONS[stopped]
 
 
@@ -147,7 +147,7 @@ class Effort:
     stopped: Stopped
     """Why the search stopped."""
     faults: int | None
-    """How far the search got before it stopped. It covered every scenario with this many faults or fewer.
+    """The largest N such that the search covered every scenario with up to N faults.
 
     This is None if the search ran to completion, or if it didn't even cover all single-fault scenarios.
     """
@@ -189,9 +189,9 @@ class Report:
     ignored: tuple[str, ...]
     """The settings that votequorum disables or ignores, with the reasons."""
     failures: tuple[Failure, ...]
-    """The outcomes of up to two simultaneous node failures, and of isolating one node."""
+    """What happens when up to two nodes fail at the same time, or when one node is isolated."""
     fatal_sets: tuple[Failure, ...]
-    """The minimal sets of failures that leave no node quorate."""
+    """The minimal sets of failures that cause the whole cluster to lose quorum."""
     cold_start: tuple[tuple[int, ...], ...]
     """The minimal sets of nodes that can become quorate after a power outage."""
     verdicts: tuple[Verdict, ...]
@@ -236,7 +236,7 @@ class Report:
 
     @property
     def bad(self) -> tuple[Verdict, ...]:
-        """The verdicts for the problems that were found."""
+        """The verdicts that report a problem."""
         return tuple(filter(is_problem, self.verdicts))
 
     @property

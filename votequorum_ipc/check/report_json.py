@@ -6,7 +6,7 @@ All keys are always present. Values that do not apply are null.
   alone.
 - `rules`, `ignored`, `warnings`, `not_looked_at`: lists of sentences that describe the effective rules, the
   settings that votequorum ignores, likely mistakes, and what was not checked.
-- `before_upgrade`: the changes required before an upgrade beyond corosync 3.1.10, or an empty string.
+- `before_upgrade`: the changes that you must make before upgrading past corosync 3.1.10, or an empty string.
 - `device`: the assumed behavior of the quorum device.
 - `failures`: a list of simultaneous failures and their outcomes. Each entry has these keys:
 
@@ -35,7 +35,8 @@ All keys are always present. Values that do not apply are null.
   - `states`, `changes`: the number of states and the number of transitions.
   - `seconds`: how long the search took.
   - `stopped`: why the search stopped.
-  - `faults`: if the search stopped early, it covered every scenario with this many faults or fewer.
+  - `faults`: if the search stopped early, the largest N such that it covered every scenario with up to N
+    faults.
   - `network`: the kinds of network change that the search covered.
   - `windows_in_order`: whether the search tracked the order in which last_man_standing windows expire.
   - `symmetry`: whether equivalent states were merged by symmetry reduction.

@@ -3,8 +3,9 @@
 A scenario is a sequence of events, together with the state of the cluster after each event. It is represented
 by the `Story` type.
 
-We replay every counterexample from the search in the full model, without caching or symmetry reduction, and
-require the same result. That way, a bug in the search can't make us report a problem that doesn't exist.
+Whenever the search finds a counterexample, we replay it in the full model, without caching or symmetry
+reduction, and check that the result is the same. That way, a bug in the search can't make us report a problem
+that doesn't exist.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class StoryStep:
     event: Event | None
     """The event, or None for the initial state."""
     sides: tuple[Side, ...]
-    """The partitions of the running nodes."""
+    """How the running nodes are divided into partitions."""
     down: tuple[int, ...]
     """The nodes that are not running."""
 
@@ -54,7 +55,7 @@ class StoryStep:
 
     @property
     def quorate(self) -> frozenset[int]:
-        """The quorate nodes of all partitions."""
+        """All nodes that are quorate, in any partition."""
         return frozenset(chain.from_iterable(side.quorate for side in self.sides))
 
     @property
@@ -90,7 +91,7 @@ def story_from_path(config: ClusterConfig, path: Iterable[tuple[Event | None, St
 
 
 def observe(cluster: Cluster, event: Event | None) -> StoryStep:
-    """Record the current state of a simulated cluster as the step for `event`."""
+    """Return a step that records `event` and the current state of the simulated cluster."""
     nodes = cluster.nodes
     sides = []
     for members in cluster.partitions():

@@ -34,8 +34,8 @@ Each event adds 1, so `divmod(cost, _FAULT_COST)` gives the number of faults and
 """
 
 # Once we have a counterexample for one property, we limit the effort that we spend on the others. We stop
-# after expanding _EXTRA_STATES + _EXTRA_FACTOR * N states, where N is the number of states that it took to
-# find the latest counterexample.
+# after expanding _EXTRA_STATES + _EXTRA_FACTOR * N states, where N is the number of states that we had
+# expanded when we found the latest counterexample.
 _EXTRA_STATES: Final = 2500
 _EXTRA_FACTOR: Final = 10
 
@@ -48,7 +48,7 @@ class Stopped(enum.StrEnum):
     SETTLED = "everything was found that was looked for"
     """A counterexample was found for every property."""
     ENOUGH = "something was found, and the rest was looked for as well"
-    """The search found a counterexample, and gave up on the other properties after a limited effort."""
+    """The search found a counterexample, kept looking for the other properties for a while, and gave up."""
     FAULTS = "all states within the bound on faults were looked at"
     """Every state within `Bounds.faults` was examined."""
     STATES = "the bound on states was reached"
@@ -80,7 +80,7 @@ class Progress:
     waiting: int
     """The number of states that have not been expanded yet."""
     depth: int
-    """The number of events that lead to the current state."""
+    """The number of events that led to the current state."""
     seconds: float
     """The time since the search started."""
     found: tuple[tuple[str, str], ...] = ()
@@ -115,7 +115,7 @@ class _TimeLimitError(Exception):
 
 
 class Search:
-    """A search for states and transitions that have any of the given properties.
+    """Searches the state space for the given properties, and records a counterexample for each one it finds.
 
     Attributes:
         found: Maps each property name to the best counterexample so far. We prefer counterexamples with fewer
@@ -177,7 +177,10 @@ class Search:
         return faults if faults > 0 else None
 
     def run(self) -> Search:
-        """Search from the healthy cluster. On `KeyboardInterrupt`, stop and keep the results so far."""
+        """Explore the states that are reachable from a healthy cluster.
+
+        On `KeyboardInterrupt`, stop and keep the results so far.
+        """
         self.successors.partitions.tick = self._tick
         try:
             if self._properties:
@@ -247,7 +250,7 @@ class Search:
             self._visit(move.after, cost, visit, move.event)
 
     def _visit(self, state: State, cost: int, parent: Visit | None, event: Event | None) -> None:
-        """Queue and check a state, unless we've already reached an equivalent one at least as cheaply."""
+        """Queue and check a state, unless we've reached an equivalent one at the same or a lower cost."""
         identity = self.successors.symmetry.identity(state)
         visit = self._visits.get(identity)
         if visit is None:

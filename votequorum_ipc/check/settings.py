@@ -1,4 +1,4 @@
-"""Compute a corosync.conf's effective settings, and work out how a running cluster can change each setting.
+"""Compute a corosync.conf's effective settings, and work out how to change each one in a running cluster.
 
 We compare files by their effective settings. That way, a line doesn't count as a difference if it only spells
 out a default, or if it has no effect in its file.
@@ -24,14 +24,14 @@ from ..cluster.corosync_conf.totem import crypto
 from ..types import Value
 
 Settings = dict[str, Value]
-"""Values by cmap key name."""
+"""Maps cmap key names to their values."""
 
 DEFAULT_PORT: Final = 5405
 """The default port of link 0. Link N defaults to this port plus N."""
 
 
 class Method(enum.Enum):
-    """How a running cluster can apply a changed setting."""
+    """How to apply a changed setting to a running cluster."""
 
     RELOAD = enum.auto()
     """Reload the file."""
@@ -74,7 +74,7 @@ _NONZERO_TOTEM_DEFAULTS: Final = {
     "totem.token_retransmits_before_loss_const": 4,
     "totem.window_size": 50,
 }
-"""More reloadable keys and their defaults. For these keys, a value of 0 means "use the default"."""
+"""The defaults of the reloadable keys for which a value of 0 means "use the default"."""
 
 _STARTUP_DEFAULTS: Final[Settings] = {
     "system.allow_knet_handle_fallback": "no",
@@ -129,7 +129,7 @@ _LINK_KEY: Final = re.compile(r"totem\.interface\.(\d+)\..+")
 
 
 def method_for(key: str) -> Method | None:
-    """Return the method for changing `key` in a running cluster, or None if we don't know of a method."""
+    """Return how to change `key` in a running cluster, or None if there is no known way."""
     if key in _TOTEM_DEFAULTS or key in _NONZERO_TOTEM_DEFAULTS:
         return Method.RELOAD
     for pattern, method in _METHODS.items():
@@ -183,7 +183,7 @@ def differing_keys(confs: Sequence[CorosyncConf]) -> list[str]:
 
 
 def link_numbers(config: ClusterConfig) -> set[int]:
-    """Return the numbers of the links for which the node list has addresses."""
+    """Return the link numbers that are used in the node list."""
     links: set[int] = set()
     for node in config.nodes:
         links.update(node.links)

@@ -5,8 +5,8 @@ partition describes its members without their ids, and states that consist of th
 
 With any quorum option enabled, the order in which the members of a ring send their messages can affect the
 result. Strictly speaking, no two nodes are interchangeable in that case, so we turn off symmetry reduction if
-the cluster is small. A larger cluster has too many states for that, so we apply the reduction anyway. The
-search is then no longer exhaustive (see `Symmetry.is_exact`).
+the cluster is small. A larger cluster has too many states to search without the reduction, so we apply it
+anyway. The search is then no longer exhaustive (see `Symmetry.is_exact`).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from ..cluster import TieBreaker
 from .partitions import Partition, PartitionCache
 
 _MAX_UNREDUCED_NODES: Final = 4
-"""If message order matters, we disable symmetry reduction for clusters with up to this many nodes."""
+"""The size of the largest cluster that we search without symmetry reduction when message order matters."""
 
 _MAX_UNREDUCED_NODES_WITH_TIE_BREAKER: Final = 6
 """Like `_MAX_UNREDUCED_NODES`, but for clusters that break ties by the lowest or highest node id.
@@ -44,14 +44,14 @@ class Symmetry:
     """Determines which nodes are interchangeable and which states are equivalent.
 
     Args:
-        partitions: Provides the configuration and the rules.
+        partitions: The cluster's partition cache. We only use its configuration and rules.
         special_nodes: Extra nodes to treat as unique, such as the quorum device's tie breaker. You don't need
             to list the nodes that are special to votequorum itself.
         enabled: If False, no two nodes are interchangeable.
 
     Attributes:
         is_trivial: True if no two nodes are interchangeable.
-        is_exact: True if the reduction cannot hide any behavior.
+        is_exact: True if symmetry reduction cannot hide any behavior.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class Symmetry:
         return tuple(sorted(map(self.shape, state.parts))), state.device_works
 
     def shape(self, partition: Partition) -> int:
-        """Return the partition's shape as a number. Equivalent partitions have the same shape."""
+        """Return a number that identifies the partition. Equivalent partitions get the same number."""
         if partition not in self._shape_cache:
             signatures = tuple(sorted(self._signatures(partition)))
             number = self._shape_numbers.setdefault(signatures, len(self._shape_numbers))
@@ -96,7 +96,7 @@ class Symmetry:
         return list(map(tuple, classes.values()))
 
     def _signatures(self, partition: Partition) -> list[tuple[Any, ...]]:
-        """Describe each member of a partition without using node ids."""
+        """Return a signature for each member of a partition. The signatures don't contain node ids."""
         rows = [node.snapshot.row for node in partition.nodes]
         signatures = []
         for index, node in enumerate(partition.nodes):

@@ -1,12 +1,12 @@
 """The transition relation of the search: all events that can happen in a state, and their results.
 
-Most events regroup the running nodes. `_Transitions` looks up the result of each new ring in the
-`PartitionCache`, applies the quorum device's vote and renumbers the timers. `Successors` has one generator
-per kind of event. If several nodes are interchangeable, we only try the one with the lowest id.
+Most events regroup the running nodes. For each new ring, `_Transitions` gets the members' new states from the
+`PartitionCache`. It also applies the quorum device's vote and renumbers the timers. `Successors` has one
+generator per kind of event. If several nodes are interchangeable, we only try the one with the lowest id.
 
 For a small cluster, we try every possible regrouping (`Reach.ANY_NETWORK`). That also covers the failure of a
 single link: if B can reach both A and C but A cannot reach C, the membership protocol keeps forming new
-rings. B moves back and forth between A and C without ever being alone.
+rings. B alternates between a ring with A and a ring with C, and never forms a ring by itself.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MAX_SMALL_CLUSTER: Final = 6
 """If a cluster has at most this many nodes, we try every network change and every combination of crashes."""
 
 _MAX_SIMULTANEOUS_CRASHES: Final = 2
-"""In clusters larger than `MAX_SMALL_CLUSTER`, we crash at most this many nodes of a partition at a time."""
+"""In clusters larger than `MAX_SMALL_CLUSTER`, we crash at most this many nodes per partition at a time."""
 
 _MAX_NODES_WITH_ORDERED_WINDOWS: Final = 4
 """If a cluster has more nodes than this, we assume that all last_man_standing windows expire together."""
@@ -50,7 +50,7 @@ class Move(NamedTuple):
 
 
 class Reach(enum.StrEnum):
-    """Specifies which kinds of network change a search explores."""
+    """The kinds of network change that a search explores."""
 
     ANY_NETWORK = "any change of the network"
     """The running nodes can be regrouped in any way."""
@@ -63,9 +63,9 @@ class Successors:
 
     Args:
         cluster: The cluster to explore.
-        operator: Whether an operator may set expected votes and cancel wait_for_all.
+        operator: If True, assume that an operator might change the expected votes or cancel wait_for_all.
         reduce: If False, disable symmetry reduction and keep complete node states. Tests use this to verify
-            the reductions.
+            that these two optimizations don't change the results.
     """
 
     def __init__(self, cluster: HealthyCluster, *, operator: bool = False, reduce: bool = True) -> None:
@@ -261,9 +261,10 @@ class _Transitions:
         return frozenset(chain.from_iterable(partition.voted_for for partition in self.state.parts))
 
     def regroup(self, groups: Groups) -> Iterator[State]:
-        """Yield the possible states after the nodes form `groups`. Unlisted nodes are down.
+        """Yield the states that can result when the nodes are divided into `groups`. Unlisted nodes are down.
 
-        There can be more than one state if the device has a choice or if the order of messages matters.
+        There can be several results if the device could vote in more than one way, or if the order of
+        messages matters.
         """
         works = self.state.device_works
         if self._device is None:

@@ -92,7 +92,7 @@ class Suggestion:
             about 10.
         prerequisites: A description of what the configuration requires.
         device: The algorithm of the quorum device, if there is one.
-        nodeids_to_add: The nodes that the cluster does not have yet.
+        nodeids_to_add: The ids of the nodes that would have to be added to the cluster.
         report: The result of checking the configuration. Set by `suggestions`.
     """
 
@@ -119,7 +119,7 @@ class Suggestion:
 
     @property
     def costs(self) -> list[str]:
-        """Human-readable prerequisites and limitations."""
+        """The prerequisites and limitations of this configuration, as human-readable strings."""
         costs = [self.prerequisites]
         if (tolerated := self.without_device) is not None:
             costs.append(_describe_device_outage(tolerated))
@@ -148,8 +148,8 @@ def suggestions(
 
     Args:
         requirement: The nodes, and the failures that they must survive.
-        seconds: The time limit for all searches together.
-        progress: Called periodically with the name of the current candidate and its progress.
+        seconds: The overall time limit, which is shared by all of the searches.
+        progress: Called periodically with the current candidate's name and a `Progress` object.
     """
     checked: list[Suggestion] = []
     deadline = time.monotonic() + seconds
@@ -186,8 +186,8 @@ def _candidates(requirement: Requirement) -> Iterator[Suggestion]:
     for candidate in _with_existing_nodes(requirement):
         if _meets(requirement, candidate):
             yield candidate
-    # Find the smallest number of extra nodes that meets the requirement without any options. If that number
-    # is zero, we've already yielded the configuration above.
+    # Find the smallest number of extra nodes that meets the requirement with plain majority voting. If that
+    # number is zero, we've already yielded the configuration above.
     for count in range(_MAX_ADDED_NODES + 1):
         candidate = _with_added_nodes(requirement, count)
         if _meets(requirement, candidate):
@@ -227,7 +227,7 @@ def _with_added_nodes(requirement: Requirement, count: int) -> Suggestion:
 def _meets(requirement: Requirement, candidate: Suggestion) -> bool:
     """Return whether a suggested configuration keeps quorum in every failure scenario of `requirement`.
 
-    We try each scenario twice: once with the affected nodes crashing, and once with them being isolated.
+    We try each scenario twice: first we crash the affected nodes, and then we isolate them instead.
     """
     nodeids = candidate.config.nodeids
     sites = requirement.sites

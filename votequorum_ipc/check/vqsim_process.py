@@ -33,7 +33,7 @@ _START_SCRIPT: Final = (
 
 
 def why_unavailable() -> str:
-    """Check whether vqsim can run on this machine. Return an error message if not, or "" if it can."""
+    """Return the reason why vqsim can't run on this machine, or an empty string if it can run."""
     for program in ("corosync-vqsim", "unshare", "stdbuf"):
         if shutil.which(program) is None:
             return f"{program} is not installed"

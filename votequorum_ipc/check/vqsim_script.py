@@ -93,7 +93,7 @@ class _Translator:
     def _choose_partitions(self, groups: list[list[int]]) -> tuple[int, ...]:
         """Assign a distinct partition number to each group of running nodes.
 
-        vqsim forms new rings after every command, so we choose the numbers that need the fewest moves.
+        vqsim forms new rings after every command, so we pick the numbering that requires the fewest commands.
         """
         unused = self._unused_partition()
         options = []

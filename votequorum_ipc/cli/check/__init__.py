@@ -53,7 +53,9 @@ from .usage import validate_options, validate_property_names
     help="The corosync version whose parser to emulate, such as '3.1.10' or 'main'. Default: 3.1.7.",
 )
 @click.option(
-    "--operator", is_flag=True, help="Assume that an operator may set expected votes and cancel wait_for_all."
+    "--operator",
+    is_flag=True,
+    help="Assume that an operator may change the expected votes or cancel wait_for_all.",
 )
 @click.option(
     "--property",
@@ -131,8 +133,8 @@ def command(**parameters: Any) -> None:
     The report shows which failures cause a loss of quorum or a split brain. If you pass several FILES, they
     are compared side by side.
 
-    Exit status: 0 if all problems were ruled out, 2 if a problem was found, 3 if the check is inconclusive, 1
-    if the configuration is invalid or unreadable, 64 for a usage error.
+    Exit status: 0 if all problems were ruled out, 1 if the configuration was invalid or unreadable, 2 if a
+    problem was found, 3 if the check was inconclusive, 64 for a usage error.
     """
     options = Options(**parameters)
     validate_options(options)

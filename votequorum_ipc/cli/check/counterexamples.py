@@ -63,7 +63,7 @@ def confirm(config: ClusterConfig, name: str, story: Story) -> bool:
 
     Returns:
         False if vqsim contradicts the model, and True otherwise. An unexpected result only counts as a
-        contradiction if we get it on every attempt, and the counterexample doesn't depend on message order.
+        contradiction if it occurs on every attempt and the counterexample doesn't depend on message order.
     """
     if reason := why_unavailable():
         click.echo(f"{name}: not confirmed: {reason}", err=True)

@@ -119,7 +119,7 @@ def parse_down(text: str) -> Down:
 
 
 def _parse_probability(text: str) -> float | None:
-    """Parse a probability or an MTBF/MTTR pair. Return None if the text is invalid."""
+    """Parse a probability, given either directly or as MTBF/MTTR. Return None if the text is invalid."""
     try:
         if match := _MTBF_MTTR.fullmatch(text):
             mtbf = float(match["mtbf"]) * _SECONDS_PER_UNIT[match["mtbf_unit"]]

@@ -14,7 +14,7 @@ _ERASE_LINE: Final = "\r\033[K"
 
 
 def show_status(text: str) -> None:
-    """Replace the status line on stderr, if that is a terminal. An empty string clears the line."""
+    """If stderr is a terminal, replace the status line with `text`. An empty string clears the line."""
     if sys.stderr.isatty():
         click.echo(_ERASE_LINE + text, nl=False, err=True)
 

@@ -79,7 +79,7 @@ class Result:
 def check_all(
     sources: Sequence[Source], properties: Sequence[Property], options: Options, *, find_remedies: bool
 ) -> list[Report]:
-    """Check each configuration in turn. Each one gets an equal share of the remaining time."""
+    """Check the configurations in turn, dividing the remaining time equally among them."""
     deadline = time.monotonic() + options.seconds
     reports = []
     for index, source in enumerate(sources):
@@ -89,7 +89,7 @@ def check_all(
 
 
 def estimate_availability(source: Source, options: Options) -> Estimate | None:
-    """Return the estimate requested with `--down`, or None."""
+    """Return the estimate requested with `--down`, or None if that option wasn't given."""
     if not options.down:
         return None
     config = source.conf.cluster

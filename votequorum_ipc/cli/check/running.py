@@ -36,7 +36,7 @@ async def query_running_cluster(address: str | None) -> tuple[CorosyncConf, Clus
 
 
 def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[str]:
-    """Yield a warning for each value that differs between the running cluster and its configuration."""
+    """Yield a warning wherever the current votes or expected votes differ from the configured values."""
     configured_votes = {node.nodeid: node.votes for node in config.nodes}
     for member in status.members:
         if member.info is not None and member.info.node_votes != configured_votes.get(member.node_id):
@@ -47,8 +47,8 @@ def runtime_changes(config: ClusterConfig, status: ClusterStatus) -> Iterator[st
     if status.info is None:
         return
 
-    # In normal operation, the expected votes stay within a certain range. If the current value is outside
-    # that range, an operator must have changed it.
+    # votequorum adjusts the expected votes by itself, but it keeps them between `minimum` and `maximum`. If
+    # the current value is outside that range, an operator must have changed it.
     rules = effective_rules(config)
     minimum = rules.initial_expected_votes(0)
     configured_total = sum(configured_votes.values()) + (rules.device_votes or 0)

@@ -1,4 +1,4 @@
-"""Print reports on the terminal: the summary first, then warnings, failures and verdicts."""
+"""Print reports to the terminal: the summary first, then warnings, failures and verdicts."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ def _warn_about_ignored_options(options: Options) -> None:
 
 
 def _warn_about_ignored_processes(options: Options) -> None:
-    """Warn if `--processes` has no effect. Only the search for remedies uses it."""
+    """Warn if `--processes` has no effect. That option only speeds up the search for configuration fixes."""
     if options.processes > 1:
         if options.suggest:
             _warn("--processes is ignored with --suggest")
@@ -104,7 +104,7 @@ def _validate_inputs(options: Options) -> None:
 
 
 def _report_flags(options: Options) -> list[str]:
-    """Return the options that the user passed and that only apply to the regular report."""
+    """Some options only apply to the regular report. Return the ones that the user passed."""
     flags = {
         "--down": options.down,
         "--html": options.html,
