@@ -76,7 +76,7 @@ class Started:
         return self.returncode
 
     def wait(self, timeout: float | None = None) -> int:
-        """Block until the command has ended, and return its exit code."""
+        """Block until the command has exited, and return its exit code."""
         if self.returncode is None:
             if not select.select([self._answer], [], [], timeout)[0]:
                 raise subprocess.TimeoutExpired(self.args, timeout or 0)
@@ -85,7 +85,7 @@ class Started:
         return self.returncode
 
     def send_signal(self, number: int) -> None:
-        """Send a signal to the command, unless it has ended."""
+        """Send a signal to the command, unless it has exited."""
         if self.poll() is None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, number)

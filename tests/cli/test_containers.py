@@ -32,7 +32,7 @@ NO_PROC = mounting("umount -l /proc")
 _AS_USER = f"""
 import ctypes, os, sys
 from pathlib import Path
-# Where the interpreter is, another user may not read.
+# Another user may not be able to read the interpreter's directory.
 import votequorum_ipc.blocking, votequorum_ipc.ipc.datagram, votequorum_ipc.ipc.shm
 from votequorum_ipc.cli import app, main, status
 from votequorum_ipc.cli.common import tables
@@ -42,7 +42,7 @@ os.setresuid({USER}, {USER}, {USER})
 """
 _ROOTLESS = f"""
 libc = ctypes.CDLL(None)
-libc.prctl(4, 1)  # PR_SET_DUMPABLE: else /proc/self stays root's
+libc.prctl(4, 1)  # PR_SET_DUMPABLE: otherwise root still owns /proc/self
 assert libc.unshare(0x10000000) == 0  # CLONE_NEWUSER
 Path("/proc/self/uid_map").write_text("0 {USER} 1")
 Path("/proc/self/setgroups").write_text("deny")

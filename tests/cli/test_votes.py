@@ -99,7 +99,9 @@ def test_refused_expected_votes_say_whether_they_are_below_the_votes_present_or_
     cluster3: Cluster,
 ) -> None:
     below, above = (votequorum_ipc(cluster3[1], "setexpected", votes) for votes in ("2", "6"))
-    assert below.stderr == "votequorum-ipc: expected votes must be at least the 3 votes present, got 2\n"
+    assert below.stderr == (
+        "votequorum-ipc: expected votes must be at least 3 (the number of votes present), got 2\n"
+    )
     assert above.stderr == (
         "votequorum-ipc: the cluster would lose quorum: with 6 expected votes, quorum is 4, "
         "but the cluster has only 3 votes; "

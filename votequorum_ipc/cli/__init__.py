@@ -1,7 +1,7 @@
 """The `votequorum-ipc` command.
 
-Each subcommand is a module that defines a click `command`. `app` lists the subcommands and imports only the
-one that is invoked. Shared options and helpers are in `common`.
+Each subcommand is a module that defines a click `command`. The `app` module lists the subcommands and
+imports only the one that is invoked. Shared options and helpers are in `common`.
 """
 
 from __future__ import annotations
@@ -57,7 +57,10 @@ def _prepare_standard_streams() -> None:
 
 
 def _abort(reason: str) -> NoReturn:
-    """Print an error and exit. If the subcommand is `health`, report UNKNOWN like a monitoring plugin."""
+    """Print an error and exit.
+
+    The `health` subcommand is a monitoring plugin, so it has to report the failure as UNKNOWN.
+    """
     message = f"votequorum-ipc: {reason}"
     print(message, file=sys.stderr)
     if sys.argv[1:2] == ["health"]:

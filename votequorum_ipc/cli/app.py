@@ -63,5 +63,5 @@ COMMANDS: Final = {
 def app() -> None:
     """Query, monitor and change the quorum state of a corosync cluster.
 
-    Exit status: 0 quorate or success, 2 not quorate, 1 error, 64 usage error.
+    Exit status: 0 on success (or if quorate), 1 on error, 2 if not quorate, 64 on a usage error.
     """

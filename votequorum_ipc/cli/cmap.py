@@ -187,7 +187,7 @@ def set_key(key: str, kind: str, text: str, yes: bool, target: _Target) -> None:
     """Set KEY to VALUE, creating the key if necessary.
 
     TYPE is i8, u8, i16, u16, i32, u32, i64, u64, flt, dbl, str or bin. For bin, VALUE is a file name, or -
-    for standard input. This command asks for confirmation if the change would affect the running daemon.
+    for standard input. This command asks for confirmation if the change would alter corosync's behavior.
     """
     type_ = TYPE_NAMES[kind]
     value = _parse_value(type_, text)
@@ -224,8 +224,8 @@ def _parse_value(kind: ValueType, text: str) -> Value:
 def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, target: _Target) -> None:
     """Delete keys.
 
-    Asks for confirmation if the change would affect the running daemon. Exits with status 1 if a key does not
-    exist.
+    Asks for confirmation if deleting a key would alter corosync's behavior. Exits with status 1 if a key does
+    not exist.
     """
 
     async def expand_prefixes(cmap: Cmap) -> list[str]:
@@ -239,7 +239,7 @@ def delete_keys(keys: tuple[str, ...], prefix: bool, yes: bool, target: _Target)
             try:
                 await cmap.delete(key)
             except NotExist:
-                # With --prefix, this only means that someone else deleted the key after we listed it.
+                # With --prefix, a missing key just means that someone else deleted it after we listed it.
                 if not prefix:
                     raise
 
@@ -263,7 +263,9 @@ def track_keys(
     """Print changes to keys until interrupted.
 
     In the stats map, corosync reports changed values once per second. If you track that map with --prefix,
-    corosync only reports keys that are created or deleted. Exits with status 1 if corosync stops.
+    corosync only reports keys that are created or deleted.
+
+    If corosync stops, this command exits with status 1.
     """
     kinds = ALL_TRACK_TYPES
     if not prefix:
@@ -280,7 +282,8 @@ def track_keys(
             async for change in cmap.events():
                 _print_change(change, binary=binary, as_json=as_json)
 
-    # Importing these two functions at the top would load trio, which the other cmap commands don't need.
+    # We access these two functions through `common` so that trio is loaded lazily. The other cmap commands
+    # don't need trio.
     common.run(partial(common.until_interrupted, track), as_json=as_json)
 
 
@@ -299,7 +302,10 @@ def _print_change(change: KeyChange, *, binary: bool, as_json: bool) -> None:
 
 
 def _confirm_live_keys(keys: Iterable[str], question: str) -> None:
-    """Prompt before modifying keys that affect the running daemon. Exit with status 1 unless confirmed."""
+    """Prompt before modifying keys that affect the running daemon.
+
+    Exit with status 1 if the user declines, or if stdin is not a terminal.
+    """
     live_keys = [key for key in keys if _is_live(key)]
     if not live_keys:
         return

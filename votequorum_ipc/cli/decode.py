@@ -58,7 +58,7 @@ def command(arguments: tuple[str, ...]) -> None:
 
 
 def _parse_arguments(arguments: Sequence[str]) -> tuple[Sequence[str], str]:
-    """Return the services to try, and the file name or "-"."""
+    """Return the services to try and the name of the input file ("-" for stdin)."""
     services: Sequence[str] = KNOWN_SERVICES
     files = list(arguments)
     if files and files[0] in KNOWN_SERVICES:

@@ -53,7 +53,8 @@ async def _find_holder(group: LockGroup) -> int:
         NotExist: If this node is not quorate, or no node claims to hold the lock.
     """
     listener = Contender("", Terms(0, 0), boottime())
-    listener.on_work_stopped(boottime(), final=True)  # Never claim the lock.
+    # We only want to listen. Passing `final=True` ensures that the contender never claims the lock.
+    listener.on_work_stopped(boottime(), final=True)
     deadline = math.inf
     async with contextlib.aclosing(group):
         await group.connect()

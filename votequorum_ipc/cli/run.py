@@ -32,7 +32,7 @@ EXIT_RUN_FAILED: Final = 125
 
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
-@click.option("--lock", metavar="NAME", help="Run COMMAND on one node of the cluster at a time.")
+@click.option("--lock", metavar="NAME", help="Use a cluster-wide lock so that only one node runs COMMAND.")
 @seconds_option("--stop-within", STOP_WITHIN, "Seconds from SIGTERM to SIGKILL when stopping COMMAND.")
 @click.option(
     "--cleanup",
@@ -64,8 +64,8 @@ def command(
 
     COMMAND is also terminated if 'run' itself is killed or hangs. If COMMAND exits on its own, so does 'run'.
 
-    Exit status: that of COMMAND, or 64 for a usage error, 125 if 'run' itself failed, 126 if COMMAND cannot
-    be executed, 127 if COMMAND was not found.
+    The exit status is normally that of COMMAND. It is 64 for a usage error, 125 if 'run' itself failed, 126
+    if COMMAND could not be executed, and 127 if COMMAND was not found.
     """
     if fenced and lock is None:
         raise click.UsageError("--fenced requires --lock")
@@ -84,7 +84,7 @@ def command(
 
 
 class _Runner:
-    """Connects `run_permitted` to signals, the log and systemd."""
+    """Wraps `run_permitted` with signal handling, logging and systemd notifications."""
 
     def __init__(
         self, permit: Permit, command: tuple[str, ...], stop_within: float, cleanup: str | None
@@ -124,7 +124,7 @@ class _Runner:
         return self._command.exit_code or 0
 
     async def _main(self) -> None:
-        # If we were started with a signal ignored, for example by nohup, keep ignoring it.
+        # If a signal was already ignored at startup (under nohup, for example), keep ignoring it.
         handled_signals = []
         for signum in (signal.SIGWINCH, *FORWARDED_SIGNALS):
             if signal.getsignal(signum) is not signal.SIG_IGN:
@@ -166,7 +166,7 @@ class _Runner:
     def _release_in_supervisor(self) -> None:
         """Notify the other nodes that the command has stopped.
 
-        The supervisor process calls this if `run` has died or is hung.
+        The supervisor process calls this if `run` dies or hangs.
         """
 
         async def release() -> None:

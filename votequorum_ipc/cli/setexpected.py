@@ -17,8 +17,8 @@ from .common import MAX_VOTES, on_votequorum, options, print_result, run_without
 def command(expected_votes: int, timeout: float, as_json: bool, address: str | None) -> None:
     """Set the cluster's expected votes.
 
-    N is the new number of expected votes. corosync rejects the change if N is less than the votes present, or
-    if the cluster would lose quorum.
+    N is the new number of expected votes. corosync rejects the change if N is less than the number of votes
+    currently present, or if the cluster would lose quorum.
     """
 
     async def set_expected(votequorum: Votequorum) -> None:
@@ -37,9 +37,11 @@ def _explain_rejection(expected_votes: int, present: int) -> str:
 
     These rules come from `message_handler_req_lib_votequorum_setexpected` in exec/votequorum.c.
     """
-    votes = pluralize(present, "vote")
     if expected_votes < present:
-        return f"expected votes must be at least the {votes} present, got {expected_votes}"
+        return (
+            f"expected votes must be at least {present} (the number of votes present), got {expected_votes}"
+        )
+    votes = pluralize(present, "vote")
     quorum = expected_votes // 2 + 1
     max_expected = 2 * present - 1
     return (

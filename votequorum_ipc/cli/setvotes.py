@@ -1,4 +1,4 @@
-"""`votequorum-ipc setvotes NODE VOTES`: set the votes of a node."""
+"""`votequorum-ipc setvotes NODE VOTES`: set how many votes a node has."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def command(node: int | str, votes: int, timeout: float, as_json: bool, address:
 
 
 async def _resolve_node(node: int | str, address: str | None) -> int:
-    """Return the id of a node that is given by id or name.
+    """Resolve a node name to a node id. If `node` is already an id, return it unchanged.
 
     Raises:
         NameNotFound: If the name is unknown or ambiguous.

@@ -35,13 +35,13 @@ from .common.tables import status_text
 
 QUORATE: Final = 0
 NOT_QUORATE: Final = 2
-"""corosync-quorumtool uses the same exit statuses."""
+"""The exit status if the node is not quorate. This matches corosync-quorumtool."""
 
 _LINK_SHARE: Final = 0.2
 """The fraction of the timeout that the link query may use, so that it can't delay the rest of the output."""
 
 _DECISION_SHARE: Final = 0.5
-"""If a quorum decision is pending, we wait for it for at most this fraction of the timeout."""
+"""The fraction of the timeout that we may spend waiting for a pending quorum decision."""
 
 _RESOLVE_TIMEOUT: Final = 1.0
 """Total timeout for reverse DNS lookups, in seconds."""
@@ -54,14 +54,14 @@ _RESOLVE_TIMEOUT: Final = 1.0
     "awaited",
     metavar="NODE",
     multiple=True,
-    help="Wait until NODE (an id or a name) is a member before showing the status. Waits indefinitely unless "
-    "--timeout is given. May be repeated.",
+    help="Wait until NODE (an id or a name) is a member before showing the status. There is no time limit "
+    "unless --timeout is given. May be repeated.",
 )
 @seconds_option(
     "--timeout",
     None,
     "Fail if corosync does not respond within SECONDS. "
-    f"The default is {DEFAULT_TIMEOUT:g}, or longer if a quorum device has yet to vote.",
+    f"The default is {DEFAULT_TIMEOUT:g}, or longer if a quorum device has not voted yet.",
     "-t",
 )
 @options
@@ -142,7 +142,7 @@ async def _wait_for_members(address: str | None, nodes: Collection[str], timeout
     Raises:
         Timeout: If a node is still missing after `timeout` seconds.
         NameNotFound: If a node is not in the node list.
-        Access: If corosync refuses this user.
+        Access: If corosync denies access to this user.
         Security: If the server runs as an untrusted user.
     """
     missing = set(nodes)

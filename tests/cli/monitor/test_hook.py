@@ -246,7 +246,7 @@ async def test_a_link_and_a_device_are_reported_with_their_values(
         await eventually_async(
             lambda: "qdevice 1 QDEVICE_REGISTERED" in log.read_text(), otherwise=log.read_text
         )
-    assert down.pop("times_down") in (0, 1)  # 0 if monitor first looked at the links afterwards
+    assert down.pop("times_down") in (0, 1)  # 0 if monitor first polled the links afterwards
     assert down == {"node_id": 2, "name": "node2", "link": 0, "connected": False}
     assert (up["connected"], up["times_down"]) == (True, 0)
 

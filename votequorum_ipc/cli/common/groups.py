@@ -1,4 +1,7 @@
-"""Our subclasses of `click.Group`, which add lazy imports, typo suggestions and exit status 64."""
+"""Our subclasses of `click.Group`.
+
+They import subcommands lazily, suggest corrections for typos, and exit with status 64 on a usage error.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,8 @@ class Subcommands(CommandGroup):
 
     Args:
         package: The package that contains one module per subcommand. Each module defines `command`.
-        summaries: The one-line summary of each subcommand, so that `--help` need not import the modules.
+        summaries: The one-line summary of each subcommand, so that `--help` doesn't have to import the
+            modules.
         hidden_names: Subcommands that can be invoked but are not listed.
     """
 

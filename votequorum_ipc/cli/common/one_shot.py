@@ -49,7 +49,7 @@ async def on_votequorum(address: str | None, call: Callable[[Votequorum], Awaita
     try:
         votequorum_address = sibling(address, "votequorum")
     except InvalidParam:
-        # The address names a single socket, so assume that votequorum listens there.
+        # The address refers to a single socket, so we assume that it is votequorum's socket.
         votequorum_address = address
     async with Votequorum.initialize(address=votequorum_address) as votequorum:
         return await call(votequorum)

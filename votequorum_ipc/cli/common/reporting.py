@@ -1,4 +1,4 @@
-"""Printing results and errors, as text or JSON."""
+"""Helpers that print results and errors as text or JSON."""
 
 from __future__ import annotations
 

@@ -191,7 +191,7 @@ def _totem_rows(status: ClusterStatus, overview: Overview) -> Iterator[Row]:
     """Yield the rows of the "Totem information" section.
 
     The section shows totem's counters. If the link status is inconsistent with the membership, we add a
-    remark that points this out.
+    remark saying so.
     """
     statistics = overview.statistics
     if statistics is not None:

@@ -1,7 +1,8 @@
-"""The script of the demo.
+"""The demo script.
 
-The statements are executed as shown. They share one namespace, which starts with two simulated clusters:
-`cluster` has three nodes, and `pair` has two nodes and a configured quorum device.
+Each statement is executed exactly as it appears on the screen. The statements share one namespace, which
+starts with two simulated clusters: `cluster` has three nodes, and `pair` has two nodes and a configured
+quorum device.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ class Scene:
     heading: str = ""
     """If this scene starts a new section of the demo, the section's title."""
     show_votes_of: str = ""
-    """The name of the cluster whose votes are shown at the end of the scene, or "" to show no votes."""
+    """Which cluster's votes to show at the end of the scene ("" for none)."""
 
 
 INTRODUCTION: Final = (
@@ -40,7 +41,7 @@ SCENES: Final = (
     ),
     Scene(
         heading="Events",
-        text="trackstart subscribes to changes, and dispatch runs your callbacks. The first two events "
+        text="trackstart() subscribes to changes, and dispatch() runs your callbacks. The first two events "
         "describe the current state.",
         statements=(
             "tracker = await Votequorum.initialize(\n"
@@ -55,7 +56,7 @@ SCENES: Final = (
     ),
     Scene(
         heading="Frames",
-        text="Every message is defined with construct. This is the request that getinfo sent.",
+        text="Every message is defined with the construct library. This is the request that getinfo() sent.",
         statements=(
             "from votequorum_ipc.wire.votequorum import GETINFO",
             'frame = GETINFO.construct.build({"nodeid": 0})',
@@ -87,7 +88,7 @@ SCENES: Final = (
     ),
     Scene(
         text="Your program can be that device. It registers on node 1 and votes for the current membership, "
-        "which breaks the tie. A real device must keep polling; run_qdevice does that for you.",
+        "which breaks the tie. A real device must keep polling; run_qdevice() does that for you.",
         statements=(
             "device = await Votequorum.initialize(address=pair.address(1))",
             'await device.qdevice_register("witness")',

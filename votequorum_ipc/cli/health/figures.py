@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple
 
+from ..._util.printing import pluralize
 from ...node.explain import configuration_warnings, connectivity_remarks, missing_label, name_of
 from ...node.links import slowest
 from ...node.overview import Overview
@@ -32,7 +33,7 @@ class Figure(NamedTuple):
 
     name: str
     value: float | None
-    """None if unknown."""
+    """The value, or None if it is unknown."""
     problem: str
     """The message to show if the value is out of range."""
 
@@ -63,8 +64,8 @@ def figures_of(overview: Overview, status: ClusterStatus, off: Collection[str] =
 def _margin(status: ClusterStatus) -> Iterator[Figure]:
     """Yield the "margin" metric, which is the number of additional failures the partition can tolerate.
 
-    We skip this metric if the quorum device is on standby. We also skip it for a one-node cluster, unless the
-    node depends on the device for quorum.
+    We skip this metric if the quorum device votes for only some of the members (`Margin.standby`). We also
+    skip it for a one-node cluster, unless the node depends on the device for quorum.
     """
     margin = status.margin
     is_multi_node = len(status.configured) > 1
@@ -91,7 +92,7 @@ def _device_votes(status: ClusterStatus) -> Iterator[Figure]:
         InfoFlags.QDEVICE_ALIVE in info.flags and InfoFlags.QDEVICE_CAST_VOTE not in info.flags
     )
     if alive_without_vote and status.margin is not None and status.margin.standby:
-        return  # The device is voting for another node, so we don't expect a vote here.
+        return  # The device is voting for another node, so this node isn't expected to have its vote.
     votes = 0
     if status.device and status.device.casts_vote:
         votes = status.device.votes
@@ -122,7 +123,7 @@ def _token_losses(overview: Overview) -> Figure:
     losses = None
     if overview.statistics and overview.statistics.totem:
         losses = overview.statistics.totem.token_losses
-    return Figure("token_losses", losses, f"the token was lost {losses} times")
+    return Figure("token_losses", losses, f"the token was lost {pluralize(losses or 0, 'time')}")
 
 
 def _configuration(status: ClusterStatus, off: set[str]) -> Figure:

@@ -54,7 +54,7 @@ class Health:
 
     def line(self) -> str:
         """Return the plugin output: the state, the messages and the performance data."""
-        # "|" separates the performance data, so it must not appear in the text.
+        # "|" marks the start of the performance data, so it must not appear in the text.
         text = f"QUORUM {self.state.name} - {'; '.join(self.sentences)}".replace("|", "/")
         perfdata = []
         for name, value in self.figures.items():
@@ -131,7 +131,7 @@ def _without_status(overview: Overview, warning: Ranges, critical: Ranges, down:
 
 
 def _is_covered(figure: Figure, quorum_loss: str) -> bool:
-    """Return whether `figure.problem` would be redundant next to the `quorum_loss` message."""
+    """Return whether the `quorum_loss` message already covers `figure.problem`."""
     return figure.name in _COVERED_BY_QUORUM_LOSS or figure.problem in quorum_loss
 
 

@@ -1,4 +1,4 @@
-"""`votequorum-ipc monitor`: print the current state and every change, across corosync restarts."""
+"""`votequorum-ipc monitor`: print the current state and then every change, even if corosync restarts."""
 
 from __future__ import annotations
 
@@ -70,8 +70,9 @@ def command(
     Runs until interrupted. If corosync stops, 'monitor' reports the outage, reconnects, and shows the state
     again. If corosync denies access at startup, 'monitor' exits with status 1.
 
-    COMMAND receives the current state in QUORUM_STATE (quorate, not quorate or unknown), the change in
-    QUORUM_CHANGE, and both as JSON on standard input. See votequorum-ipc-monitor(1) for all variables.
+    With --exec, COMMAND receives the current state in QUORUM_STATE (quorate, not quorate or unknown), the
+    change in QUORUM_CHANGE, and both as JSON on standard input. See votequorum-ipc-monitor(1) for all
+    variables.
     """
     if live or demo:
         others = {"--exec": text, "--on": on, "--shell": shell, "--json": as_json}
@@ -87,7 +88,7 @@ def command(
             hook_command = SessionCommand(text, shell=shell)
         except ValueError as error:
             raise click.UsageError(f"--exec: {error}") from None
-        # The hook must keep running even if our output is not being read.
+        # The hook must keep running even if nobody is reading our output.
         show = partial(_show, LossyOutput().line, as_json)
         all_events = frozenset().union(*KINDS.values())
         hook = Hook(hook_command, on or all_events, exec_timeout, report=show)

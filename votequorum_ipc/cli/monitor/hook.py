@@ -1,7 +1,7 @@
 """`monitor --exec`: run a command for each change.
 
-Changes are queued, and one command runs at a time. The command receives both the change, which may be
-outdated by then, and the current state, which is queried just before the command starts. A command that acts
+Changes are queued, and one command runs at a time. A change may be out of date by the time its command runs,
+so the command also receives the current state, which we query just before starting it. A command that acts
 only on the current state will therefore behave correctly no matter how long the queue gets. When `monitor`
 exits, the command runs once more with the state "unknown".
 """
@@ -33,7 +33,10 @@ KINDS: Final[Mapping[str, frozenset[str]]] = {
 """The events that each value of `--on` selects."""
 
 QUEUE_LIMIT: Final = 1000
-"""The maximum number of queued changes. If the queue is full, we drop the oldest change and count it."""
+"""The maximum number of queued changes.
+
+If the queue is full, we drop the oldest change. The next command is told how many changes were dropped.
+"""
 
 _STDERR_FD: Final = 2
 
@@ -80,18 +83,18 @@ class Hook:
         self._wakeup.set()
 
     async def run(self, get_view: Callable[[], Awaitable[QuorumView]]) -> NoReturn:
-        """Run the command for each queued change. Cancellation terminates a running command.
+        """Run the command for each queued change. If cancelled, terminate the running command.
 
         Args:
-            get_view: Queries the current state.
+            get_view: A function that queries the current state.
         """
         while True:
             await self._wakeup.wait()
             self._wakeup = trio.Event()
             while self._queue:
                 view = await get_view()
-                # Only dequeue the change now. If we are cancelled during the query, the change must still be
-                # in the queue so that `stop` counts it as dropped.
+                # Don't dequeue the change until the query has finished. If we are cancelled during the query,
+                # the change must still be in the queue so that `stop` counts it as dropped.
                 await self._run_command(self._queue.popleft(), view)
 
     async def stop(self) -> None:
@@ -117,7 +120,7 @@ class Hook:
             with _open_anonymous_file() as stdin:
                 stdin.write(json_text(payload).encode() + b"\n")
                 stdin.seek(0)
-                # The command's output goes to stderr, because stdout is reserved for the changes.
+                # The command's output goes to stderr, because stdout is reserved for reporting changes.
                 outcome = await self._command.run(
                     self._timeout, _variables(payload), stdin=stdin.fileno(), stdout=_STDERR_FD
                 )

@@ -38,7 +38,7 @@ def run_live(
     if find_spec("textual") is None:
         exit_with_error("monitor --live requires textual: pip install 'votequorum-ipc[live]'")
 
-    # Import these only now, because they load textual and trio.
+    # Import these lazily, because they pull in textual and trio.
     from ...live.app import LiveApp, run_on_terminal
     from ...live.demo import demo_cluster, scenes
 

@@ -1,4 +1,4 @@
-"""Watches quorum and the links for `monitor`, and reports each change as a `Notice`.
+"""The core of `monitor`, which watches quorum and link status and reports each change as a `Notice`.
 
 One task waits for quorum changes, using a watcher from `watch_quorum`. A second task polls the links. With
 `--exec`, a third task queries the current state each time it is about to run the user's command. Only one
@@ -24,7 +24,10 @@ LINK_SECONDS: Final = 2.0
 """How often to poll the links, in seconds. We have to poll because corosync doesn't report link changes."""
 
 _LINK_TIMEOUT: Final = 0.5
-"""How many seconds to wait for the link status. After that, we report the cluster state without the links."""
+"""How many seconds to wait for the link status.
+
+If the query times out, we report the cluster state without any link information.
+"""
 
 
 class Watching:

@@ -1,4 +1,4 @@
-"""`votequorum-ipc qdevice run`: run a quorum device that votes while commands succeed."""
+"""`votequorum-ipc qdevice run`: run a quorum device that votes as long as the given commands succeed."""
 
 from __future__ import annotations
 
@@ -142,7 +142,7 @@ def command(
 
 
 async def _run_until_interrupted(run_device: Callable[..., Any], notifier: Notifier) -> QuorumDevice | None:
-    """Run the device until a signal arrives. Return the device, or None if it was not registered yet."""
+    """Run the device until a signal arrives. Return the device, or None if it hadn't been registered yet."""
     device: QuorumDevice | None = None
 
     async def serve() -> None:
@@ -187,7 +187,10 @@ class _Reporter:
             self._print_ballot(ballot)
 
     def report_left_behind(self, problems: Sequence[str]) -> None:
-        """With `--json`, print what we failed to clean up in corosync. We've already logged it to stderr."""
+        """With `--json`, print the warnings about device state that we couldn't remove from corosync.
+
+        These warnings have already been logged to stderr.
+        """
         if self._as_json:
             self._print_json("left_behind", left_behind=list(problems))
 

@@ -1,4 +1,4 @@
-"""`votequorum-ipc qdevice status`: show corosync's view of this node's device, and its last vote."""
+"""`votequorum-ipc qdevice status`: show this node's device and its last vote, as corosync sees them."""
 
 from __future__ import annotations
 

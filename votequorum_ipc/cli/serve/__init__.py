@@ -43,7 +43,7 @@ from .line_input import LineInput, open_line_input
 _DEFAULT_NODES: Final = 3
 
 _DEFAULT_PREFIX: Final = "vqsim"
-"""The address prefix of the nodes that do not use corosync's addresses."""
+"""The default socket name prefix for every node except the one that `--node` selects."""
 
 
 @click.command("serve")
@@ -80,9 +80,10 @@ def command(
 ) -> None:
     """Run a simulated cluster, for development without corosync.
 
-    Any client of votequorum, quorum, cmap, cfg or cpg can connect, including corosync's own tools. Commands
-    on standard input change the cluster; type 'help' for a list. To stop the cluster, type 'exit', press
-    Ctrl-C or send SIGTERM. End of input also stops it, but only if standard input is a terminal.
+    Any client of votequorum, quorum, cmap, cfg or cpg can connect, including corosync's own tools. You can
+    control the cluster by typing commands on standard input; type 'help' for a list. To stop the cluster,
+    type 'exit', press Ctrl-C or send SIGTERM. End of input also stops it, but only if standard input is a
+    terminal.
 
     Exit status: 0 after a normal shutdown, 1 if the services cannot listen on their addresses.
     """
@@ -103,7 +104,11 @@ def command(
 
 
 def _load_conf(file: Path | None, nodes: int, device_votes: int | None) -> CorosyncConf:
-    """Read or generate the configuration and print its warnings. Raise `click.UsageError` if invalid."""
+    """Read or generate the configuration and print its warnings.
+
+    Raises:
+        click.UsageError: If the configuration is invalid or cannot be read.
+    """
     try:
         if file is not None:
             conf = parse_corosync_conf(file.read_bytes())
@@ -189,7 +194,7 @@ def _read_config(file: Path) -> ClusterConfig:
 
 
 async def _run_console(cluster: Simulation, file: Path | None) -> None:
-    """Execute the commands on stdin, while background tasks advance the clock and update the display."""
+    """Execute commands read from stdin, while background tasks advance the clock and update the display."""
     read_config = None
     if file is not None:
         read_config = partial(_read_config, file)

@@ -204,7 +204,7 @@ class Console:
         self._link(["latency", *arguments])
 
     def _show(self, arguments: Sequence[str]) -> None:
-        """There is nothing to do here, because the caller already displays the nodes after each command."""
+        """Do nothing, because the caller already displays the nodes after each command."""
 
     def _help(self, arguments: Sequence[str]) -> None:
         for usage, description in HELP:

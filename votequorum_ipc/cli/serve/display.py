@@ -13,7 +13,7 @@ from .console import Console
 from .line_input import LineInput
 
 _MIN_REFRESH_INTERVAL: Final = 0.1
-"""The minimum number of seconds between automatic updates. This doesn't delay the output of a command."""
+"""The minimum number of seconds between automatic updates. The limit doesn't apply to command output."""
 
 
 class Display:
@@ -25,7 +25,7 @@ class Display:
         self._line_input = line_input
         self._last_lines: list[str] = []
         self.lock = trio.Lock()
-        """Held while a command runs, so that its result is printed only once."""
+        """Held while a command runs, so that `watch` doesn't print the same changes a second time."""
 
     async def show(self, *, only_changes: bool = False) -> None:
         """Wait for the cluster to settle, and print the nodes. The caller must hold `lock`."""
@@ -40,7 +40,7 @@ class Display:
         self._line_input.show(lines)
 
     async def watch(self) -> None:
-        """Print the changes caused by clients and timers, until cancelled."""
+        """Print the state of the nodes whenever a client or a timer changes it, until cancelled."""
         while True:
             await self._cluster.happened()
             # Sleep before we read the state. If we slept afterwards, we would miss changes during the sleep.

@@ -1,4 +1,4 @@
-"""Reads lines from stdin. If stdin is a terminal, this includes line editing, history and completion.
+"""Reads lines from stdin, with line editing, history and completion if stdin is a terminal.
 
 A blocking read cannot be cancelled, so it runs in a thread that is abandoned on cancellation. The terminal
 settings are restored on exit even if that thread is still reading.

@@ -1,4 +1,4 @@
-"""`votequorum-ipc trace`: show the messages between corosync and the programs on this machine."""
+"""`votequorum-ipc trace`: show the messages between corosync and its clients."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ from ..common import DEFAULT_TIMEOUT, Seconds, fail, options, print_error, run_w
 from .report import Report, TraceLines, TraceObjects, TraceSummary
 
 _NICENESS: Final = -10
-"""The tracer needs a high scheduling priority, because a fast client overwrites its messages within 0.1 s."""
+"""The tracer's nice value.
+
+We need a high scheduling priority, because a fast client can overwrite a message in the ring within 0.1 s.
+"""
 
 Batch = tuple[float, list[Seen]]
 """The time of one poll and the records that it found."""
@@ -43,7 +46,7 @@ class Filter:
 
     def wants(self, client: Client) -> bool:
         """Return whether to trace a client."""
-        # If a connection was refused, we don't know which service it was for, so --service doesn't hide it.
+        # If a connection was refused, we don't know which service it was for, so we ignore --service.
         if self.services and client.service and client.service not in self.services:
             return False
         if not self.clients:
@@ -51,7 +54,7 @@ class Filter:
         return client.program.name in self.clients or str(client.program.pid) in self.clients
 
     def shows(self, seen: Seen) -> bool:
-        """Return whether a record passes --changes, --errors and --slow."""
+        """Return whether a record matches the --changes, --errors and --slow filters."""
         if isinstance(seen, SeenCall):
             return self._shows_call(seen)
         if self.only_changes or self.min_seconds is not None:

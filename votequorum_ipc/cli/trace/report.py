@@ -21,7 +21,10 @@ _REPEAT_INTERVAL: Final = 10.0
 _SLOW_CALL_SECONDS: Final = 0.1
 
 _BULK_EVENTS: Final = {"deliver_callback", "partial_deliver_callback"}
-"""The events that deliver cpg messages. There can be thousands, so we count them like repeated calls."""
+"""The events that deliver cpg messages.
+
+There can be thousands of these events, so we collapse them into a count, as we do for repeated calls.
+"""
 
 _MAX_PROGRAMS: Final = 1000
 """Maximum number of programs to remember. If a forgotten program reappears, we print its command again."""
@@ -48,7 +51,7 @@ class Report(abc.ABC):
 class TraceLines(Report):
     """Prints one line per record, but collapses repetitions.
 
-    We print a routine message the first time that a client sends it. After that we only count it, and print
+    We print a routine message the first time a client sends it. After that we only count it, and print
     the counts every ten seconds. Calls that modify state, fail or are slow are always printed.
     """
 
