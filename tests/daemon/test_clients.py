@@ -1,4 +1,4 @@
-"""Our own clients against the embedded daemon, over both transports, without a corosync."""
+"""Tests our clients against the embedded daemon, over both transports. These tests don't need corosync."""
 
 from __future__ import annotations
 

@@ -454,7 +454,7 @@ async def test_a_client_that_leaves_an_unread_event_for_another_socket_ends_at_t
     liar.close()
 
 
-# --- anything at all ---
+# --- arbitrary input ---
 
 
 def requests(service: str) -> st.SearchStrategy[bytes]:

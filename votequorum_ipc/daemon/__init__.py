@@ -1,7 +1,8 @@
 """A libqb server, and corosync's services implemented on top of the cluster model.
 
 `open_server` runs a generic libqb server for any `Service`. `open_simulation` runs a whole cluster whose
-nodes provide votequorum, quorum, cmap, cfg and cpg, and works with corosync's own command-line tools.
+nodes provide votequorum, quorum, cmap, cfg and cpg. corosync's own command-line tools can connect to these
+nodes.
 """
 
 from ..ring.sockets import Credentials

@@ -29,7 +29,7 @@ class AccessRule:
 
     @classmethod
     def of(cls, uids: Iterable[int] = (), gids: Iterable[int] = ()) -> AccessRule:
-        """Create a rule that allows the given users and groups, and the user who runs the server."""
+        """Create a rule that allows the given users and groups, as well as the server's own user."""
         return cls(frozenset(uids) | {os.geteuid()}, frozenset(gids))
 
     def allows(self, client: Credentials) -> bool:
@@ -45,7 +45,7 @@ class Admission:
     Attributes:
         rule: Who may connect.
         ready: While this is False, clients are rejected with EAGAIN, as they are during corosync's startup.
-        connections: The number of clients connected to all services.
+        connections: The total number of connected clients, across all services.
     """
 
     def __init__(self, rule: AccessRule) -> None:

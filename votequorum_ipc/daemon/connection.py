@@ -35,7 +35,7 @@ from .transport import ServerTransport
 _FLOW_OPEN: Final = 0
 _FLOW_PAUSED: Final = 2
 
-# The exponential backoff for retrying a send to a full transport, in seconds.
+# If the transport is full, we retry the send with exponential backoff. These are the limits, in seconds.
 _MIN_BACKOFF: Final = 0.001
 _MAX_BACKOFF: Final = 0.1
 
@@ -60,7 +60,7 @@ class Outbox:
         return len(self._queue)
 
     def put(self, message: bytes) -> None:
-        """Send a message, or queue it if that is not possible.
+        """Send a message, or queue it if it can't be sent immediately.
 
         Raises:
             QueueFull: If the queue would exceed its limit.
@@ -79,7 +79,7 @@ class Outbox:
 
 
 class ServerConnection:
-    """An accepted client, as passed to the handlers of a `Service`.
+    """The connection to an accepted client, as passed to the handlers of a `Service`.
 
     `respond`, `notify` and `close` never block, and do nothing once the connection is closed.
 
@@ -108,10 +108,10 @@ class ServerConnection:
             transport: The transport created for the client.
             credentials: The client's credentials.
             process: Handles one request.
-            is_paused: Returns True if we should not read requests at the moment, because of flow control.
+            is_paused: A function that returns True while flow control forbids reading requests.
             on_close: Called when the connection has been closed.
             max_outbox_bytes: The maximum total size of the queued events. Defaults to `MAX_OUTBOX_BYTES`.
-            gate: While this gate is closed, the connection neither reads nor sends.
+            gate: A `Gate` that suspends the connection. While the gate is closed, nothing is read or sent.
         """
         self.credentials = credentials
         self.max_msg_size = transport.max_msg_size

@@ -1,9 +1,9 @@
 """The server side of the socket transport: one datagram per message, plus a small control file.
 
-The server binds one socket for requests and responses, and another for events. The client binds its ends only
-after it has learned their names, so the server connects lazily, on the first send. The setup socket is only
-used to detect a disconnect. The only field that the server writes in the control file is the flow control
-level. The file also has message counts, but clients ignore them.
+The server binds one socket for requests and responses, and another for events. The client can't bind its own
+sockets until it has learned their names, so the server connects lazily, on the first send. The setup socket
+is only used to detect a disconnect. The only field that the server writes in the control file is the flow
+control level. The file also has message counts, but clients ignore them.
 
 Any local user can send to an abstract address, so the server checks the sender's uid on every request.
 
@@ -44,7 +44,7 @@ class ServerDatagram:
         self._client = client
         self._connected: set[socket.socket] = set()
         self._has_received_request = False
-        # Set when `receive` gives up after discarding a full batch of datagrams from other users.
+        # Set when `receive` stops early because it has discarded `MAX_BATCH` datagrams from other users.
         self._may_have_more = False
         directory = make_directory(client, setup.fileno())
         self._control_path = f"{directory}/qb-control-{service}"
@@ -105,7 +105,10 @@ class ServerDatagram:
         return True
 
     def _connect(self, sock: socket.socket, channel: str) -> bool:
-        """Connect to the client's end if necessary. Return False if the client has not bound it yet."""
+        """Connect `sock` to the client's socket, unless it is already connected.
+
+        Return False if the client has not bound its socket yet.
+        """
         if sock in self._connected:
             return True
         try:

@@ -1,7 +1,7 @@
-"""The per-connection directory in /dev/shm, named as in libqb.
+"""The per-connection directory in /dev/shm, which follows libqb's naming scheme.
 
-C clients expect to own the directory. Once the client owns it, the client can change its contents at any
-time, so the server creates all files before it transfers ownership.
+C clients expect to own the directory. The owner can change the directory's contents at any time, so the
+server creates all files before it transfers ownership.
 
 Source: `handle_new_connection` in libqb's lib/ipc_setup.c.
 """
@@ -38,6 +38,7 @@ def transfer_ownership(directory: str, client: Credentials) -> None:
         for entry in (*path.iterdir(), path):
             os.chown(entry, client.uid, client.gid, follow_symlinks=False)
     except PermissionError:
-        # An unprivileged server cannot change the owner, but a root client can open the files anyway.
+        # An unprivileged server cannot change the owner. We ignore the error if the client is root, because
+        # root can open the files anyway.
         if client.uid != 0:
             raise

@@ -70,7 +70,7 @@ class Engine:
         self._activity = trio.Event()
         self._alarms: dict[int, _Alarm] = {}
         self._alarm_ids = itertools.count()
-        # The trio time up to which the model has been advanced, or None if `keep_time` isn't running.
+        # The trio time when we last advanced the model's clock, or None if `keep_time` isn't running.
         self._synced_at: float | None = None
 
     def attach(self, nodeid: int, kind: ServiceKind, receive: Callable[[Output], None]) -> Conn:
@@ -90,8 +90,8 @@ class Engine:
 
     def submit(self, conn: Conn, request: Request) -> None:
         """Pass a client's request to the model. The response may be delivered now or later."""
-        # We don't call `on_change` for the requests in `_READS`. We also skip it for cpg requests, because
-        # they can be frequent and don't affect the other services.
+        # We skip `on_change` for the requests in `_READS`, because they don't affect other clients. We also
+        # skip it for cpg requests, because they can be frequent and don't affect the other services.
         is_cpg = conn.service is ServiceKind.CPG
         if not is_cpg and not isinstance(request, _READS):
             self.apply(self.model.request, conn, request)

@@ -6,7 +6,7 @@ import trio
 
 
 class Gate:
-    """Like `trio.Event`, but it can be reset. A new gate is open."""
+    """Like `trio.Event`, but it can be reset. An open gate corresponds to a set event. Gates start open."""
 
     def __init__(self) -> None:
         self.is_open = True

@@ -23,7 +23,8 @@ HANDSHAKE_SECONDS: Final = 10.0
 MAX_BATCH: Final = 50
 """The maximum number of consecutive requests that we handle for one client (libqb's MAX_RECV_MSGS).
 
-This also limits how many datagrams from other users we discard before we yield to other clients.
+With the socket transport, we discard any datagram whose sender has a different uid than the client. This is
+also the number of such datagrams that we discard before we let other tasks run.
 """
 
 MAX_OUTBOX_BYTES: Final = 1 << 20

@@ -1,8 +1,8 @@
-"""A listening socket for one service, and the clients accepted on it.
+"""Accepts and serves the clients of one service.
 
 The socket starts listening when the `Listener` is created, so clients can connect immediately. `run` accepts
 the clients and starts one task per client. That task performs the handshake and then serves the connection.
-`close` closes everything synchronously, without waiting for those tasks.
+`close` closes the socket and all connections synchronously, without waiting for those tasks.
 
 If the process forks, the child closes its copies of the sockets. Otherwise, closing the listener in the
 parent wouldn't free the address, and clients would be left waiting for a response.
@@ -46,11 +46,14 @@ _ACCEPT_RETRY_DELAY: Final = 0.1
 _log = logging.getLogger(__name__)
 
 TransportFactory = Callable[[socket.socket, str, Credentials, int], ServerTransport]
-"""Creates a transport from the setup socket, the service name, the client and the message size."""
+"""A function that creates a transport.
+
+Its arguments are the setup socket, the service name, the client's credentials and the maximum message size.
+"""
 
 
 class Listener:
-    """A service that accepts clients until `close` is called. Use `Server.listen` to create one."""
+    """Accepts clients for one service until `close` is called. Use `Server.listen` to create one."""
 
     def __init__(
         self,
@@ -77,7 +80,7 @@ class Listener:
         _all_listeners.add(self)
 
     def wake(self) -> None:
-        """Make all connections check for work. Call this after changing `Service.paused`."""
+        """Wake every connection so that it checks for requests. Call this after changing `Service.paused`."""
         for client in list(self._clients):
             client.wake()
 

@@ -1,8 +1,9 @@
 """The network of a simulated cluster: link quality and reachability.
 
-A test can change the quality of links and partition the network. Two nodes can reach each other if they are
-in the same partition and at least one link between them works in both directions. corosync requires full
-connectivity within a ring, so a partition splits further if two of its nodes cannot reach each other.
+A test can degrade individual links, or split the network into partitions. Two nodes can reach each other if
+they are in the same partition and at least one link between them works in both directions. corosync only
+forms a membership from nodes that can all reach each other, so a partition splits further if two of its nodes
+lose contact.
 
 Links are numbered as in corosync.conf. The per-node link statistics are in `node.knet`.
 """
@@ -69,7 +70,7 @@ class SimulatedNetwork:
     def __init__(self) -> None:
         self._partitions: tuple[frozenset[int], ...] = ()
         self.qualities: Qualities = {}
-        """The quality of each link that has been changed. All other links have the default quality.
+        """Per-link quality overrides. A link that isn't listed here has the default quality.
 
         We replace this mapping instead of mutating it, so it is safe to keep a reference as a snapshot.
         """
@@ -93,7 +94,7 @@ class SimulatedNetwork:
         return {(nodeid, peer) for (nodeid, peer, _), link in self.qualities.items() if not link.connected}
 
     def partition(self, groups: Collection[Collection[int]]) -> None:
-        """Partition the network into these groups. Nodes that are not listed form one more group."""
+        """Partition the network into these groups. Any unlisted nodes form an additional group."""
         self._partitions = tuple(frozenset(group) for group in groups)
 
     def heal(self) -> None:
@@ -102,7 +103,9 @@ class SimulatedNetwork:
         self.change(self.qualities, connected=True)
 
     def groups(self, config: ClusterConfig) -> list[set[int]]:
-        """Return the groups of mutually reachable nodes. Nodes that are not listed form one more group.
+        """Return the groups of mutually reachable nodes.
+
+        The result may omit nodes that aren't in any partition. The omitted nodes form an additional group.
 
         If broken links prevent some nodes in a partition from reaching each other, we split that partition
         further, keeping the nodes with the lowest ids together. A real cluster would split too, but it might

@@ -35,10 +35,10 @@ class Server:
         self._listeners: list[Listener] = []
 
     def listen(self, service: Service, address: str | os.PathLike[str] | None = None) -> Listener:
-        """Start serving a service. Clients can connect as soon as this returns.
+        """Start listening for clients of `service`. Clients can connect as soon as this returns.
 
         Args:
-            service: The service.
+            service: The service that handles the clients' requests.
             address: "@name" for an abstract socket, a path, or None to use the service's name. "{service}"
                 is replaced with the service's name.
 
@@ -53,7 +53,7 @@ class Server:
         return listener
 
     def withdraw(self, listener: Listener) -> None:
-        """Stop serving a service, and close its connections."""
+        """Stop a listener and close its connections."""
         self._listeners.remove(listener)
         listener.close()
 

@@ -1,4 +1,4 @@
-"""The base class of libqb services, and their routing tables.
+"""Base class and routing tables for libqb services.
 
 A service's table maps each message id to the layout that decodes the request and the function that handles
 it. Unknown and malformed requests get the same error response that corosync would send. Handlers therefore
@@ -26,7 +26,10 @@ OVERLOADED = REFUSAL.encode(error=CsErrorCode.TRY_AGAIN)
 """The response that an overloaded daemon sends (corosync's `cs_ipcs_msg_process`)."""
 
 Handler = Callable[[Any, ServerConnection, Any], None]
-"""Called with the service, the client and the decoded request. It must respond exactly once, now or later."""
+"""A request handler, which is called with the service, the client and the decoded request.
+
+The handler must respond exactly once, either immediately or later.
+"""
 
 
 @cache
@@ -50,7 +53,7 @@ def routes(*pairs: tuple[Layout, Handler]) -> dict[int, Route]:
 
 
 class Service:
-    """The base class of services. Subclasses must define `name`, and usually define `routes`."""
+    """Base class for services. Subclasses must define `name`, and most also define `routes`."""
 
     name: ClassVar[str]
     """The service's name, which appears in the names of its socket and ring files."""

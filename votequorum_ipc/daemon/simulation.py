@@ -74,7 +74,7 @@ class Simulation:
         self.network = SimulatedNetwork()
         """The quality of the links. Use `link` to change it."""
         self.read_config: Callable[[], ClusterConfig] = lambda: self.config
-        """Reads the current corosync.conf for a reload. It may raise `ValueError` or `OSError`."""
+        """A function that rereads corosync.conf on a reload. It may raise `ValueError` or `OSError`."""
         self._address = address
         self._served: dict[int, _Listeners] = {}
         self._local: dict[int, LocalNode] = {}
@@ -102,7 +102,7 @@ class Simulation:
 
         Raises:
             Busy: If a node's address is in use. No node is started in that case.
-            ConfigurationError: If the configuration was reloaded, and corosync would not start with it.
+            ConfigurationError: If corosync would refuse to start with the reloaded configuration.
         """
         self.model.check_groups(set(nodeids))
         listeners: dict[int, _Listeners] = {}
@@ -156,8 +156,9 @@ class Simulation:
         """Make a node reject connections and calls with `TryAgain`. Pass `busy=False` to undo this.
 
         corosync rejects connections this way while it is starting up. When it is overloaded, it also rejects
-        any call that needs a multicast. The simulator rejects every call that expects a response. Events and
-        cluster membership are not affected. The setting persists if the node is restarted.
+        any call that needs a multicast. The simulator goes further, and rejects every call that expects a
+        response. Events and cluster membership are not affected. The setting persists if the node is
+        restarted.
         """
         self._set_fault(self._busy, node, busy)
 
@@ -200,7 +201,7 @@ class Simulation:
         """Change the links between two nodes. Properties that are not given keep their values.
 
         Clients see the change in cfg's node status and in the statistics. If all links between two nodes
-        are disconnected, their partition splits. See `SimulatedNetwork.groups` for the details.
+        are disconnected, the nodes end up in different partitions. See `SimulatedNetwork.groups` for details.
 
         Args:
             node: One end of the link.
@@ -208,7 +209,7 @@ class Simulation:
             number: The link number, starting at 0. By default, all links are changed.
             connected: Whether the link carries data.
             latency: The round-trip time, in seconds.
-            loss: The fraction of lost packets, from 0.0 to 1.0.
+            loss: The fraction of packets that are lost, from 0.0 to 1.0.
             mtu: The MTU, in bytes.
             one_way: If True, only `node` observes the change.
 
@@ -235,7 +236,9 @@ class Simulation:
     # Statistics, quorum devices and configuration
 
     def set_statistic(self, node: int, name: str, value: int) -> None:
-        """Override a statistic, such as "stats.srp.mcast_retx", until it is cleared or the node stops.
+        """Override a statistic, such as "stats.srp.mcast_retx".
+
+        The override lasts until the node stops, or until a client clears the statistic via `stats.clear.*`.
 
         Raises:
             ValueError: If the node is down, the name is unknown, or the value is out of range.
@@ -324,7 +327,7 @@ class Simulation:
         self._engine.apply(self.model.settle)
 
     async def keep_time(self) -> None:
-        """Keep the cluster's clock in step with trio's clock. Runs until cancelled."""
+        """Keep the cluster's clock in sync with trio's clock until cancelled."""
         await self._engine.keep_time()
 
     async def settled(self) -> None:
@@ -332,7 +335,7 @@ class Simulation:
         await self._engine.settled()
 
     async def happened(self) -> None:
-        """Wait for the next activity in the cluster.
+        """Wait until something happens in the cluster.
 
         The state hasn't necessarily changed when this returns. `keep_time` must be running.
         """
@@ -393,7 +396,11 @@ class Simulation:
         return self._local[nodeid]
 
     def _link_numbers(self, node: int, peer: int, number: int | None) -> list[int]:
-        """Return `[number]` if the two nodes have that link, or all of their links if `number` is None."""
+        """Return the numbers of all links between two nodes, or just `[number]` if `number` is given.
+
+        Raises:
+            ValueError: If the nodes have no such link.
+        """
         self.model.check_groups({node, peer})
         if node == peer:
             raise ValueError(f"a link must connect two nodes, got node {node} twice")
@@ -410,7 +417,7 @@ class Simulation:
             local.icmap.put(name, key)
 
     def _listen(self, local: LocalNode, cleanup: contextlib.ExitStack) -> _Listeners:
-        """Start the services of a node, and add a callback to `cleanup` that stops them."""
+        """Start a node's services, and arrange for `cleanup` to stop them."""
         listeners: _Listeners = {}
         cleanup.callback(self._withdraw, listeners)
         for service_class in NODE_SERVICES:
@@ -442,7 +449,7 @@ async def open_simulation(
 
     Args:
         config: The cluster's configuration.
-        address: Returns the address of each node's services.
+        address: A function that takes a node id and returns the address of that node's services.
         transport: The IPC transport, as in corosync's `system.qb_ipc_type`.
         access: Who may connect. The default is root and the current user.
         latency: How long multicasts take to arrive. By default they arrive immediately.

@@ -2,8 +2,8 @@
 
 As on the client side, transport methods never block. The connection does all the waiting, on a single
 edge-triggered epoll object. An epoll event only means that there might be work to do. A transport registers
-its sockets for incoming data only. When a send fails because the transport is full, the connection retries it
-on a timer, as corosync does.
+its sockets for readability, but not for writability. When a send fails because the transport is full, the
+connection retries it on a timer, as corosync does.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class ServerTransport(Protocol):
 
     @property
     def connection_type(self) -> int:
-        """The transport's number in the setup response (`wire.setup.TRANSPORT_*`)."""
+        """The value that identifies this transport in the setup response (`wire.setup.TRANSPORT_*`)."""
 
     @property
     def max_msg_size(self) -> int:
@@ -50,7 +50,7 @@ class ServerTransport(Protocol):
     def settle(self, answered: int) -> bool:
         """Consume the notification bytes for the requests that we just handled.
 
-        This also retries any outgoing notification bytes that are still waiting to be sent.
+        This also tries to flush any notification bytes that we haven't been able to send yet.
 
         Args:
             answered: The number of requests that were just handled.
@@ -63,7 +63,7 @@ class ServerTransport(Protocol):
         """Return the number of notification bytes that are still waiting to be sent."""
 
     def set_flow_control(self, level: int) -> None:
-        """Publish the flow control level, which tells the client whether its requests are being read."""
+        """Publish the flow control level, which tells the client whether we are accepting requests."""
 
     def stop_receiving(self) -> None:
         """Make a libqb client's next request fail immediately. Responses and events can still be sent."""

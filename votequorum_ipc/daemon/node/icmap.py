@@ -3,7 +3,8 @@
 Derived keys come from the configuration, the membership and votequorum. We compute them lazily, when a client
 reads or tracks a key. We only update a key in the store if its derived value has changed. So if a client
 overwrites a derived key, the client's value stays until the derived value changes. corosync behaves the same
-way, because its modules only write a key when it changes. A reload restores the keys from corosync.conf.
+way, because its modules only write a key when they have a new value for it. A reload restores the keys from
+corosync.conf.
 
 Sources: exec/icmap.c, exec/cfg.c, and `set_icmap_ro_keys_flag` in exec/main.c of corosync 3.1.7.
 """
@@ -68,10 +69,10 @@ _NOT_RELOADED: Final = READ_ONLY | {"quorum.provider"}
 
 
 class Icmap:
-    """The keys of one node.
+    """One node's main key-value store.
 
     Args:
-        derive: Computes all derived keys.
+        derive: A function that computes the keys that depend on the node's configuration and state.
         read_only: Keys that clients cannot change, in addition to `READ_ONLY` and `READ_ONLY_PREFIXES`.
     """
 

@@ -1,7 +1,7 @@
 """The cmap keys derived from a node's configuration and membership, with corosync's names and types.
 
-Like corosync, a node only has configuration keys for the settings in its file. The effective totem settings,
-including the defaults, are under `runtime.config.totem.`.
+As in corosync, a setting only gets a configuration key if it appears in corosync.conf. The effective totem
+settings, including the defaults, are under `runtime.config.totem.`.
 
 Sources: cmap_keys(7). The types come from `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7.
 """

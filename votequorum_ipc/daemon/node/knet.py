@@ -30,7 +30,7 @@ _LOOPBACK: Final = LinkQuality(latency=0.0, mtu=65535)
 
 
 class _Snapshot(NamedTuple):
-    """Everything we need to compute the state of the links, starting at time `since`."""
+    """Everything we need to compute the state of the links from time `since` until the next snapshot."""
 
     since: float
     config: cluster.ClusterConfig
@@ -40,12 +40,15 @@ class _Snapshot(NamedTuple):
 
 @dataclass
 class LinkEnd:
-    """One node's end of a link, as of the last replayed snapshot. Latencies are in microseconds."""
+    """One node's end of a link, as of the last `_Snapshot` that was applied to it.
+
+    Latencies are in microseconds.
+    """
 
     connected: bool = False
     up_count: int = 0
     down_count: int = 1
-    """Starts at 1, because a link begins in the down state and knet counts that too."""
+    """How many times the link has gone down. This starts at 1, because knet counts the initial down state."""
     latency: int = 0
     latency_min: int = MAX_UINT32
     latency_max: int = 0
@@ -102,7 +105,7 @@ class LinkEnd:
         return counters
 
     def _heartbeats(self, now: float) -> tuple[float, float]:
-        """Return how many pings have been sent and how many pongs received, as of time `now`."""
+        """Return the number of pings sent and pongs received as of time `now`."""
         if not self.connected:
             return self.pings, self.pongs
         new_pings = (now - self.since) / _PING_INTERVAL
@@ -120,7 +123,7 @@ class Links:
         self._by_prefix: dict[str, tuple[int, int]] = {}
 
     def update(self, now: float, config: cluster.ClusterConfig, members: Collection[int]) -> None:
-        """Record the current configuration, membership and link qualities, if any of them has changed."""
+        """Take a snapshot if the configuration, the membership or the quality of a link has changed."""
         qualities = self._network.qualities
         if self._history:
             last = self._history[-1]

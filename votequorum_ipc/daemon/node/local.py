@@ -51,7 +51,10 @@ class LocalNode:
         return self.engine.model.config
 
     def changed(self) -> None:
-        """Update the state after a change in the model. This runs before the services are notified."""
+        """Update this node's links, statistics and cmap keys after a change in the cluster model.
+
+        This runs before the services are notified.
+        """
         model = self.engine.model
         node = model.node(self.nodeid)
         self.links.update(model.now, self.config, node.members)

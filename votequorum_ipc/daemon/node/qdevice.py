@@ -20,7 +20,7 @@ _POLLS_PER_TIMEOUT = 3
 
 
 class SimulatedDevice:
-    """The quorum device of one node. It calls the model directly instead of going through IPC.
+    """The quorum device of one node. It calls the cluster model directly instead of going through IPC.
 
     Attributes:
         is_running: False once the node has stopped or the device has been unregistered.

@@ -1,12 +1,12 @@
 """cfg's shutdown protocol: a client requests a shutdown, and the tracking clients vote on it.
 
-Only one shutdown can be pending. As in corosync, the decision uses three counters: expected votes, yes votes
-and no votes. A client that disconnects counts as a yes. The requester gets its response when all votes are in
-or the timeout expires.
+Only one shutdown can be pending. As in corosync, the decision uses three counters: the number of replies
+that we expect, the number of yes votes and the number of no votes. A client that disconnects counts as a yes.
+The requester gets its response when all votes are in or the timeout expires.
 
 We reproduce the corosync quirks that clients can observe. If a client replies more than once, every reply
-counts. And if the vote times out, a tracker is only notified if it has itself requested a shutdown at some
-point.
+counts. And if the vote times out, a tracking client is only notified if it has itself requested a shutdown at
+some point.
 
 Source: exec/cfg.c of corosync 3.1.7.
 """
@@ -90,7 +90,7 @@ class Shutdown:
         return CsErrorCode.OK
 
     def untrack(self, client: ServerConnection) -> None:
-        """Stop asking a client about shutdowns, and assume that it agrees to the pending one.
+        """Stop consulting a client about shutdowns. If a shutdown is pending, count the client as a yes vote.
 
         If the client requested the pending shutdown itself, the shutdown is cancelled.
         """

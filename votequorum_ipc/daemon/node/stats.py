@@ -39,7 +39,7 @@ _CLEAR_PREFIX: Final = "stats.clear."
 class _Group(NamedTuple):
     types: Mapping[str, ValueType]
     read: Callable[[], Mapping[str, Any]] = dict
-    """Returns the current values by field. Omitted fields are 0."""
+    """A function that returns the current values, keyed by field name. Missing fields default to 0."""
 
 
 class NodeStatistics:
@@ -57,7 +57,7 @@ class NodeStatistics:
         self.on_client: Callable[[], None] = lambda: None
         self._now = now
         self._links = links
-        # The clients of all services, by group name.
+        # Every connected client, keyed by the name of the group that holds the client's statistics.
         self._clients: dict[str, ServerConnection] = {}
         self._closed_count = 0
         self._fake_pointers = itertools.count(0x1000, 0x10)
@@ -71,7 +71,7 @@ class NodeStatistics:
         """Record that the node has joined a new ring."""
         self._ring_count += 1
         if self._members - members:
-            # corosync detects the loss of a member through a token timeout.
+            # corosync notices that a member is gone when the token times out.
             self._token_losses += 1
         self._members = members
 

@@ -17,7 +17,7 @@ from ..service import Handler, Service, status
 _KNOWN_TRACK_FLAGS: Final = int(TrackFlags.CURRENT | TrackFlags.CHANGES | TrackFlags.CHANGES_ONLY)
 
 Reply = Mapping[str, Any] | CsErrorCode | bytes
-"""The fields of a response, an error code, or an encoded response."""
+"""The reply to a request: a mapping of response fields, an error code, or an already encoded response."""
 
 
 class NodeService(Service):
@@ -32,7 +32,7 @@ class NodeService(Service):
     serves_new_clients_during_sync: ClassVar[bool] = True
     """If True, a client that connects during a membership change is served immediately.
 
-    This matches corosync, which only throttles the connections that exist when the change starts. This flag
+    This matches corosync, which only throttles the connections that exist when the change starts. The flag
     only applies if `detection_delay` is enabled.
     """
 
@@ -108,7 +108,7 @@ class ModelService(NodeService):
         layout = self._response_layouts[type(response.request)]
         if response.value is None:
             return status(layout, response.error)
-        # On the wire, the error code is followed by the value or, for NodeInfo, by its fields in order.
+        # On the wire, the error code is followed by the value. A `NodeInfo` is flattened into its fields.
         values: list[object] = [response.error]
         if isinstance(response.value, NodeInfo):
             values.extend(response.value)

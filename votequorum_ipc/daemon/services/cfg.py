@@ -1,4 +1,4 @@
-"""The cfg service: node addresses and link status, configuration reloads, and killing or stopping nodes.
+"""The cfg service, which reports node addresses and link status, reloads the configuration, and stops nodes.
 
 We respond to a kill or shutdown request before we stop the node. Real corosync also responds first,
 because the command has to travel around the ring before it takes effect.
@@ -150,8 +150,8 @@ class CfgService(NodeService):
 
     def _replytoshutdown(self, client: ServerConnection, request: Any) -> None:
         error = self._shutdown.reply(client, bool(request.response))
-        # We respond to this client before the client that requested the shutdown. corosync does it the other
-        # way around, but the responses go to different connections, so clients can't tell.
+        # We respond to this client before we respond to the one that requested the shutdown. corosync does it
+        # the other way around, but the responses go to different connections, so clients can't tell.
         client.respond(wire.REPLYTOSHUTDOWN_RESPONSE.encode(error=error))
         self._shutdown.decide_if_complete()
 

@@ -1,7 +1,7 @@
 """The cmap service, which lets clients read, write, list and track the keys in a node's two maps.
 
-Each client selects one of the maps, `Icmap` or `NodeStatistics`. They have the same interface, and each
-defines its own keys and their permissions. As in corosync, votequorum reacts to writes under `quorum.`.
+Each client selects one of the maps, `Icmap` or `NodeStatistics`. Both maps have the same interface, but
+each defines its own keys and their permissions. As in corosync, votequorum reacts to writes under `quorum.`.
 
 Sources: exec/cmap.c and exec/votequorum.c (`votequorum_refresh_config`) in corosync 3.1.7.
 """
@@ -31,7 +31,8 @@ from .base import NodeService, Reply, reply
 CANCEL_WAIT_FOR_ALL: Final = "quorum.cancel_wait_for_all"
 """The key that an operator sets to 1 to stop waiting for all nodes (votequorum(5))."""
 
-_UNKNOWN_TRACK_BITS: Final = ~int(ALL_TRACK_TYPES)  # Inverting the enum itself would omit unknown bits.
+# Convert to int first, because `~` on a flag enum only flips the bits that the enum defines.
+_UNKNOWN_TRACK_BITS: Final = ~int(ALL_TRACK_TYPES)
 
 _ADD_AND_DELETE: Final = TrackType.ADD | TrackType.DELETE
 
@@ -50,7 +51,7 @@ class _Tracker:
     key: str
     track_type: TrackType
     inst_handle: int
-    """The id that the client has chosen for the tracker."""
+    """The id that the client chose for this tracker."""
     reported: CmapKeys = field(default_factory=dict)
     """The tracked statistics as of the last notification."""
 
@@ -59,7 +60,10 @@ class _Tracker:
         return TrackType.PREFIX in self.track_type
 
     def sort_key(self) -> tuple[bool, int]:
-        """Order trackers as libqb's trie.c notifies them: exact matches first, then the longest prefixes."""
+        """Return a key that sorts trackers in the order in which libqb's trie.c notifies them.
+
+        Exact matches come first, followed by prefixes from longest to shortest.
+        """
         return self.is_prefix, -len(self.key)
 
     def matches(self, key: str, change: TrackType) -> bool:
@@ -120,7 +124,10 @@ class CmapService(NodeService):
                     client.notify(_encode_notification(tracker, name, change, value, value))
 
     def _tracked_statistics(self, tracker: _Tracker) -> CmapKeys:
-        """Return the statistics that a tracker covers. For a prefix tracker, the values are placeholders."""
+        """Return the statistics that a tracker covers.
+
+        For a prefix tracker, only the names are meaningful, not the values.
+        """
         if tracker.is_prefix:
             return dict.fromkeys(self._stats.names(tracker.key), _NO_VALUE)
         key = self._stats.get(tracker.key)
@@ -170,7 +177,8 @@ class CmapService(NodeService):
             return CsErrorCode.NO_RESOURCES
         tracker = _Tracker(request.key_name, TrackType(request.track_type), request.track_inst_handle)
         if state.map is self._stats:
-            # For a prefix, corosync only reports added and deleted statistics (`stats_map_track_add`).
+            # In the stats map, corosync requires a prefix tracker to ask for both ADD and DELETE events
+            # (`stats_map_track_add`).
             if tracker.is_prefix and _ADD_AND_DELETE not in tracker.track_type:
                 return CsErrorCode.NOT_SUPPORTED
             tracker.reported = self._tracked_statistics(tracker)
@@ -301,7 +309,10 @@ class CmapService(NodeService):
 
 
 def _statistic_change(tracker: _Tracker, old: Key | None, new: Key | None) -> TrackType | None:
-    """Return the event to report for a statistic, if any. MODIFY is reported even if it was not requested."""
+    """Return the event to report for a statistic, if any.
+
+    MODIFY is reported even if the tracker didn't ask for it.
+    """
     if new is None:
         if TrackType.DELETE in tracker.track_type:
             return TrackType.DELETE

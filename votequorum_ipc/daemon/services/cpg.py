@@ -1,4 +1,4 @@
-"""Serves the model's process groups to IPC clients. Source: exec/cpg.c of corosync 3.1.7."""
+"""The cpg service of a simulated node. Source: exec/cpg.c of corosync 3.1.7."""
 
 from __future__ import annotations
 
