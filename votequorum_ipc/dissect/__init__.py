@@ -1,8 +1,8 @@
 """One-line, human-readable descriptions of messages, for logs and `trace`.
 
 By default, a field is shown as its name and value, such as "nodeid 1". The tables at the end of this module
-hide some fields and format others specially. Strings are shown with `repr`, so that a peer cannot send
-control characters to the terminal.
+hide some fields and define custom formats for others. Strings are shown with `repr`, so that a peer cannot
+send control characters to the terminal.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def describe(message: Layout, data: bytes) -> str:
         data: The bytes of the message. If they are malformed, the description says so. No error is raised.
 
     Returns:
-        For example, "getinfo(nodeid 1)" for a request, "OK, quorate, 3 of 4 votes" or "NOT_EXIST" for a
+        A string such as "getinfo(nodeid 1)" for a request, "OK, quorate, 3 of 4 votes" or "NOT_EXIST" for a
         response, and "expectedvotes_notification: expected votes 4" for an event.
     """
     try:
@@ -219,7 +219,7 @@ _FIELD_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
     "joined_list": partial(_format_list, "joined"),
     "left_list": partial(_format_list, "left"),
 }
-"""Custom formatters, keyed by field name. These fields are shown without their name in front."""
+"""Custom formatters, keyed by field name. We don't prefix their output with the field name."""
 
 _MESSAGE_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
     "getinfo response": _format_getinfo_response,

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from ..errors import MessageError
 
 MAX_BYTES: Final = 16 << 20
-"""The maximum size of the input. This limit also applies when we expand repeat counts."""
+"""The maximum size of the input, in bytes. Data that we expand from repeat counts has the same limit."""
 
 GDB_TRUNCATED: Final = "gdb truncated the output; run 'set print elements 0' and print the value again"
 

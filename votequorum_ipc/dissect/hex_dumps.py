@@ -14,7 +14,10 @@ from .extracted import GDB_TRUNCATED, Pasted, RepeatBudget, iter_lines, line_err
 
 _BYTES_PER_ROW: Final = 16
 _MAX_ROW_LENGTH: Final = 2048
-"""Maximum length of a line with an offset and a text column. xxd prints at most 256 bytes per row."""
+"""Maximum length of a hex dump row, including its offset and text column.
+
+This is enough for the longest rows that xxd prints, which show 256 bytes.
+"""
 
 _QUOTE_MARKS: Final = re.compile(r"(?:[\s>\ufeff]+|\| ){0,100}")
 _ARRAY_START: Final = re.compile(r"[^|:]*\{\s*(?=0x)")
@@ -47,7 +50,7 @@ _DELETE_HEX_SYNTAX: Final = str.maketrans("", "", string.hexdigits + string.whit
 
 class _Row(NamedTuple):
     offset: str
-    """The digits of the offset, or "" if the line has none. A "0x" prefix forces base 16."""
+    """The offset as a string, or "" if the line has none. An offset that starts with "0x" is always hex."""
     data: bytes
 
 
@@ -98,7 +101,10 @@ class _DumpParser:
         self._first_offset = offset
 
     def _seek(self, digits: str, *, is_final: bool) -> None:
-        """Handle the offset of a row: expand a preceding `*`, or start a new dump if the offset jumps."""
+        """Advance to the offset of a row.
+
+        If the previous row was `*`, fill the gap with repeated rows. Any other gap starts a new dump.
+        """
         expected = self._first_offset + len(self._data)
         if not self._repeated_row or self._base is None:
             self._base = _guess_base(digits, expected)
@@ -240,7 +246,7 @@ def _is_text_column(words: list[str], data: bytes) -> bool:
     expected = re.sub(rb"[^ -~]", b".", data).decode().replace(" ", "")
     if text in (expected, f"|{expected}|"):
         return True
-    # Also accept a column of the right width, in case the bytes were edited after the dump was made.
+    # Also accept a text column of the expected width, in case the bytes were edited after the dump was made.
     return len(words) == 1 and len(text) == len(data) and "." in text
 
 
@@ -272,7 +278,10 @@ def _is_mostly_digits(text: str) -> bool:
 
 
 def _guess_base(digits: str, expected: int) -> int:
-    """Guess the base of an offset by comparing it with `expected`. od can also print octal and decimal."""
+    """Guess the radix of an offset by comparing it with `expected`.
+
+    Offsets are usually in hex, but od can also print them in octal or decimal.
+    """
     for base in (16, 8, 10):
         if _parse_offset(digits, base) == expected:
             return base

@@ -42,7 +42,7 @@ def dissector(header_size: int) -> Iterator[str]:
 
 
 def _lua_fields(layout: Layout) -> Iterator[str]:
-    """Yield a Lua table with the name, type, offset and size of each field that has a fixed offset."""
+    """For each field at a fixed offset, yield a Lua table with the field's name, type, offset and size."""
     for part in parts(layout.construct):
         if part.lists:
             break
