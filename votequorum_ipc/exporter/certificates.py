@@ -39,7 +39,10 @@ class Certificates:
         self._context = self._load(self._prompt_for_passphrase)
 
     def context(self) -> ssl.SSLContext:
-        """Return a context for the current files, or the previous context if they cannot be loaded."""
+        """Return an SSL context, reloading the certificate files if they have changed.
+
+        If the files cannot be loaded, return the previous context.
+        """
         try:
             versions = self._file_versions()
             if versions != self._loaded_versions:

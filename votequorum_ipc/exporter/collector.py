@@ -20,7 +20,7 @@ class CorosyncCollector(Collector):
     """Converts an `Overview` to metric families.
 
     Args:
-        latest: Returns the overview to export.
+        latest: A function that returns the overview to export.
         ring_id: Add the `ring_id` label to the `rings` metric. This creates new time series on every
             membership change.
     """
@@ -31,7 +31,7 @@ class CorosyncCollector(Collector):
         self._ring_id = ring_id
 
     def describe(self) -> Iterable[Family]:
-        """Return an empty list.
+        """Tell the registry that there are no metrics to describe in advance.
 
         Without this method, the registry might call `collect` as soon as this collector is registered.
         """
@@ -54,7 +54,10 @@ class CorosyncCollector(Collector):
         return [family for family in families.values() if family.samples]
 
     def _filter_labels(self, metric: str, labels: Labels) -> Labels:
-        """Remove the ring ID from a metric's label names or values, unless `ring_id` is enabled."""
+        """Drop the ring id label, unless `ring_id` is enabled.
+
+        `labels` can hold either the label names or the label values.
+        """
         if metric == "corosync_rings" and not self._ring_id:
             return labels[1:]
         return labels

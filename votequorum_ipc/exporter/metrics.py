@@ -1,10 +1,10 @@
 """Defines the metrics and extracts their samples from an `Overview`.
 
 If a value is unknown, we export no sample for it. For example, if the quorum state is unknown, we omit
-`quorate` and set `ha_cluster_scrape_success` to 0. So when `quorate` is 0, the node is definitely not
-quorate.
+`quorate` and set `ha_cluster_scrape_success` to 0. This means that if `quorate` is 0, the node is
+definitely not quorate.
 
-We only put stable IDs and names in labels. If something can change with the membership or on a reload, we
+We only put stable ids and names in labels. If something can change with the membership or on a reload, we
 export it as a value instead. Five of the metric names come from ha_cluster_exporter's corosync collector.
 """
 
@@ -221,7 +221,8 @@ def _status_samples(status: ClusterStatus) -> Iterator[Sample]:
 def _ring_samples(status: ClusterStatus, links: Iterable[Link]) -> Iterator[Sample]:
     """Yield one sample per ring, indicating whether that ring reaches every member.
 
-    We also yield the number of rings that don't. Links to non-members are ignored.
+    In these metrics, a "ring" is the set of links that share a link number. Links to non-members are ignored.
+    We also yield the number of rings that fail to reach a member.
     """
     members = {member.node_id for member in status.members}
     healthy: dict[tuple[int, str], bool] = {}

@@ -29,7 +29,7 @@ IDLE_POLL_INTERVAL: Final = 120.0
 """The number of seconds between background queries, which we make even if there are no scrapes."""
 
 CLIENT_TIMEOUT: Final = 5.0
-"""How long a client has to send its request, in seconds. It gets the same time to read the response."""
+"""The timeout for receiving a request, in seconds. Sending the response has a timeout of the same length."""
 
 MAX_CLIENTS: Final = 32
 """Maximum number of concurrent connections. If another client connects, we close the oldest connection."""
@@ -43,9 +43,9 @@ class Poller:
     """Queries corosync over persistent connections on behalf of any number of tasks.
 
     Args:
-        observer: The source of the data.
+        observer: The `Observer` that we use to query corosync.
         ring_id: See `CorosyncCollector`.
-        warn: Called with a message when quorum becomes unknown, and again if the reason changes.
+        warn: Called with a message when the quorum state becomes unknown, and again if the reason changes.
     """
 
     def __init__(
@@ -64,8 +64,8 @@ class Poller:
     async def poll(self) -> Overview:
         """Query corosync and return the result.
 
-        Concurrent callers can share a query, but you never get the result of a query that was already in
-        progress when you called this method.
+        The result never comes from a query that started before this call. If several callers are waiting for
+        the next query, they share its result.
         """
         called_at = trio.current_time()
         async with self._lock:
@@ -194,11 +194,12 @@ class _MemorySocket:
 async def write_forever(poller: Poller, path: Path, interval: float, warn: Callable[[str], None]) -> NoReturn:
     """Write the metrics to a file every `interval` seconds.
 
-    The file is removed on exit, and whenever it cannot be updated (on a full disk, for example). Otherwise
-    node_exporter would keep serving stale values, and could report quorum after it has been lost.
+    The file is removed on exit, and whenever it cannot be updated (on a full disk, for example). If we left
+    it in place, node_exporter would keep serving stale values, and could report quorum after it has been
+    lost.
 
     Raises:
-        OSError: If the first write fails. Later failures are passed to `warn` and retried.
+        OSError: If the first write fails. If a later write fails, we call `warn` and keep trying.
     """
     await poller.poll()
     write_to_textfile(str(path), poller.registry)
