@@ -1,4 +1,4 @@
-"""The textual application, which holds the latest responses, the timeline and the user's selections.
+"""The Textual application, which holds the latest responses, the timeline and the user's selections.
 
 We redraw the whole screen on every update, and also once per second. That way, we stop showing a stale view
 even if no updates arrive.
@@ -73,7 +73,7 @@ class Pane(Widget):
 
 
 class LiveApp(App[None]):
-    """The textual app behind `monitor --live`.
+    """The Textual app behind `monitor --live`.
 
     Args:
         observer: The source of the data. If None, nothing is queried.
@@ -85,7 +85,7 @@ class LiveApp(App[None]):
 
     poll_interval = POLL_INTERVAL
     link_poll_interval = 2.0
-    """Seconds between link queries. corosync sends no notifications for links."""
+    """Seconds between link queries. corosync doesn't notify us when a link changes."""
     scene_interval = 6.0
     """Seconds between steps of the demo."""
 
@@ -118,8 +118,8 @@ class LiveApp(App[None]):
         scenes: Iterator[str] | None = None,
         clock: ScreenClock | None = None,
     ) -> None:
-        # If NO_COLOR is set, textual turns its own colors into grays, and some of those are too dark to read.
-        # It drops ANSI colors entirely, so we use those instead.
+        # If NO_COLOR is set, Textual converts its theme colors to grays, some of which are too dark to read.
+        # We avoid this by switching to ANSI colors, which Textual simply strips from the output.
         super().__init__(ansi_color=bool(os.environ.get("NO_COLOR")) or None)
         self.timeline = Timeline()
         self.displayed = INITIAL_VIEW
@@ -132,7 +132,7 @@ class LiveApp(App[None]):
         self._view: QuorumView | None = None
         self._links: Sequence[Link] | None = None
         self._last_status: ClusterStatus | None = None
-        """The last known status. We take the node names from here while quorum is unknown."""
+        """The last known status. We use its node names while the quorum state is unknown."""
         self._selected: int | None = None
         self._offset = 0
         self._span = SPANS[1]

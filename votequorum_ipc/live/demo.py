@@ -1,4 +1,4 @@
-"""The simulated cluster behind `monitor --live --demo`, and the series of failures that it goes through."""
+"""The simulated cluster behind `monitor --live --demo`, and its scripted failures."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def scenes(cluster: SimulatedClusterProxy) -> Iterator[str]:
 
 @contextlib.contextmanager
 def demo_cluster() -> Iterator[SimulatedClusterProxy]:
-    """Run a cluster of four nodes with two links each and a quorum device."""
+    """Run a four-node cluster with a quorum device. Each node has two links."""
     nodes = []
     for node_id, name in enumerate(["alpha", "beta", "gamma", "delta"], start=1):
         addresses = (f"192.0.2.{node_id}", f"198.51.100.{node_id}")

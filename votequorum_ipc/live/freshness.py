@@ -13,7 +13,7 @@ from ..errors import Timeout, TryAgain
 from ..types import QuorumState, QuorumView
 
 POLL_INTERVAL: Final = 1.0
-"""How often to query corosync if nothing changes, in seconds."""
+"""The number of seconds between queries while nothing is changing."""
 
 INITIAL_VIEW: Final = QuorumView(
     QuorumState.UNKNOWN, 0.0, None, (), 0, TryAgain("no response from corosync yet")

@@ -15,7 +15,7 @@ def outlook(status: ClusterStatus | None, node_id: int | None, names: Mapping[in
     Args:
         status: The current status, or None if it is unknown.
         node_id: The node that would fail, or 0 for the quorum device. If None, the result is empty.
-        names: Node names by node ID.
+        names: Node names by node id.
     """
     if node_id is None:
         return ""
@@ -45,7 +45,10 @@ def _verdict(survives: bool) -> str:
 
 
 def _remaining_votes(status: ClusterStatus, node_id: int) -> str:
-    """Describe the votes that would remain, or return "" if quorum depends on more than node votes."""
+    """Describe how many votes would remain if `node_id` failed.
+
+    Return "" if quorum depends on more than the nodes' votes.
+    """
     info = status.info
     if info is None or info.qdevice_votes or info.flags & CONFIGURED_FLAGS:
         return ""

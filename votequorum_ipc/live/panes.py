@@ -48,7 +48,7 @@ _CELLS: Final = {
 """The symbol and style of each state in the history bar."""
 
 LEGEND: Final = Text(" " * 10 + "█ quorate   x not quorate   ? unknown   · not watched", "dim")
-"""The legend of `history_bar`."""
+"""The legend for `history_bar`."""
 
 _MAX_REASON_LINES: Final = 2
 
@@ -67,7 +67,7 @@ Lines = list[Text]
 
 
 def heading(view: QuorumView, age: float, since: float | None, now: float, width: int) -> Text:
-    """Render the top line: the state and when it began, the local node, and the time."""
+    """Render the top line: the quorum state and its start time, the local node, and the current time."""
     line = Text.assemble((f" {view.state.value.upper()} ", f"{STATE_STYLES[view.state]} reverse"))
     if since is not None:
         line.append(f" since {clock_text(since, now)}")
@@ -121,7 +121,7 @@ def _bar_lengths(info: NodeInfo, length: int) -> tuple[int, int, int]:
 
 
 def reason(view: QuorumView, width: int) -> Lines:
-    """Render the margin if the partition is quorate. Otherwise, explain why quorum was lost or is unknown."""
+    """Show how many failures the partition can survive, or explain why quorum was lost or is unknown."""
     if view.status is None:
         text = f"Why     retrying: {why(view)}"
     elif view.state is QuorumState.QUORATE:
@@ -258,7 +258,7 @@ def _links_text(links: Sequence[Link]) -> str:
 
 
 def history_bar(timeline: Timeline, now: float, span: float, width: int) -> Text:
-    """Render the quorum state over the last `span` seconds, with the present on the right."""
+    """Render the quorum state over the last `span` seconds, with the most recent state on the right."""
     duration = f"{span / 3600:.0f} h" if span >= 3600 else f"{span / 60:.0f} m"
     text = Text(f"Last {duration:<5}")
     for state in timeline.cells(now - span, now, width - len(text)):
@@ -315,7 +315,7 @@ def message(text: str, width: int) -> Lines:
 
 
 def clamp(index: int, maximum: int) -> int:
-    """Clamp an index between 0 and `maximum`, or return 0 if `maximum` is negative."""
+    """Clamp `index` to the range from 0 to `maximum`. If `maximum` is negative, return 0."""
     return max(min(index, maximum), 0)
 
 

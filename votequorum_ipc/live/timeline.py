@@ -17,7 +17,7 @@ from ..node.notices import Notice, NoticeTracker, Severity, notice
 from ..types import Link, Lost, QuorumChanged, QuorumState, QuorumView, SchedulingMiss
 
 MAX_LINES: Final = 1_000
-"""A timeline keeps at most this many lines and this many periods."""
+"""The maximum number of lines that a timeline keeps. The same limit applies to its `Period` objects."""
 
 _WORST_FIRST: Final = (QuorumState.NOT_QUORATE, QuorumState.UNKNOWN, QuorumState.QUORATE)
 
@@ -41,7 +41,7 @@ class Timeline:
         self.lines: deque[Notice] = deque(maxlen=limit)
         """The changes, oldest first."""
         self.periods: deque[Period] = deque(maxlen=limit)
-        """The periods, oldest first. The state before the first period is not known."""
+        """The history of the quorum state, oldest first. The state before the first period is not known."""
         self.dropped = 0
         """The number of lines that were discarded because of the limit."""
         self._tracker = NoticeTracker()
@@ -49,7 +49,7 @@ class Timeline:
         self._last_miss_timestamp: int | None = None
 
     def record_view(self, view: QuorumView, at: float) -> None:
-        """Record the changes and the state of a view."""
+        """Record a view's quorum state and any changes that the view reports."""
         for line in self._tracker.of_view(view):
             self._add(line, at)
         # An outage may have begun and ended since the previous view. We still record the outage, so that it
@@ -62,14 +62,14 @@ class Timeline:
         self._enter(view.state, at)
 
     def record_silence(self, since: float) -> None:
-        """Record that quorum is unknown because there has been no response since the given time."""
+        """Record that quorum is unknown because corosync hasn't responded since the given time."""
         if self._tracker.state is QuorumState.UNKNOWN:
             return
         self._tracker.state = QuorumState.UNKNOWN
         text = "quorum unknown: no response from corosync"
         self._add(notice("unknown", text, Severity.UNKNOWN, error=None), since)
-        # Clamp `since` to keep the periods in chronological order. It is the time when we sent the last
-        # query, but the latest period may have begun slightly later, when the response arrived.
+        # `since` is when we sent the last query, but the latest period may have begun slightly later, when
+        # the response arrived. Clamp `since` to keep the periods in chronological order.
         if self.periods:
             since = max(since, self.periods[-1].since)
         self._enter(QuorumState.UNKNOWN, since)
