@@ -15,7 +15,7 @@ from typing import Final
 from ..errors import MessageError, NotSupported
 
 LINK_TYPE: Final = 147
-"""LINKTYPE_USER0, which is reserved for private use. Our dissector registers itself for it."""
+"""LINKTYPE_USER0, which is reserved for private use. Our dissector is registered for this link type."""
 
 MAX_PACKET_SIZE: Final = 262_144
 """Wireshark's packet size limit for our link type.
@@ -56,7 +56,7 @@ def read_packets(path: Path) -> Iterator[tuple[float, bytes]]:
 
     Raises:
         OSError: If the file cannot be read.
-        MessageError: If it has another format or link type, or is corrupt or truncated.
+        MessageError: If the format or link type is unsupported, or the file is corrupt or truncated.
         NotSupported: If dpkt is not installed.
     """
     try:

@@ -3,10 +3,10 @@
 Responses carry no request id, but they arrive in request order. We read the response ring before the request
 ring, so whenever we see a new response, we're sure to see its request too.
 
-To match by order, we have to start at an idle point, which is a moment when no request is in flight. We also
-need an idle point to resynchronize if messages were overwritten before we read them. Working backwards from
-the idle point, we pair the last response with the last request, and so on. If a request's response has been
-overwritten, we report the call as lost.
+Before we can pair them up in order, we need an idle point, which is a moment when no request is in flight. We
+also need an idle point to resynchronize if messages were overwritten before we read them. To recover the
+calls that came before the idle point, we work backwards: we pair the last response with the last request, and
+so on. If a request's response has been overwritten, we report the call as lost.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from .ring import WatchedRing
 _IDLE_POINT_SAMPLES: Final = 200
 """How many samples `_find_idle_point` takes.
 
-A fast client makes about ten calls in the time that we need to take this many samples.
+This is enough samples to span about ten calls from a fast client.
 """
 
 _MAX_PENDING: Final = 10_000
-"""The maximum number of outstanding requests. Only a misbehaving client exceeds this limit."""
+"""The maximum number of outstanding requests. A well-behaved client never reaches this limit."""
 
 _STALL_THRESHOLD: Final = 0.5
 """How many seconds to wait before we report a missing response or an unread event."""
@@ -38,7 +38,10 @@ _STALL_REPORT_FACTOR: Final = 10
 _NEARLY_FULL: Final = 0.9
 
 _DEFERRED_CALLS: Final = {"qdevice_register", "tryshutdown", "reload_config"}
-"""Calls that corosync responds to only after consulting the cluster. Until then, the rings look idle."""
+"""Calls whose response is deferred until corosync has consulted the cluster.
+
+While one of these calls is pending, the rings look idle.
+"""
 
 
 class _PendingRequest(NamedTuple):
@@ -58,8 +61,8 @@ class WatchedConnection:
 
     Args:
         client: The client program, and the service that it is connected to.
-        fds: The header and data file descriptors of the request, response and event rings. This object takes
-            ownership of the file descriptors.
+        fds: Two file descriptors (header file, then data file) for each of the request, response and event
+            rings. This object takes ownership of the file descriptors.
         is_new: Whether the connection was opened after the trace started. If not, the first `poll` also
             yields the earlier messages that are still in the rings.
     """
@@ -75,7 +78,7 @@ class WatchedConnection:
         """Whether the next response belongs to the first pending request."""
         self._event_read_pointer = -1
         self._event_progress_at = 0.0
-        """The last time that we saw the client read an event, or found its event ring empty."""
+        """When we last saw that the client had read an event, or that its event ring was empty."""
         self._reported_stalls: dict[str, float] = {}
         """For each ongoing stall, how long it had lasted when we last reported it."""
 
@@ -178,8 +181,8 @@ class WatchedConnection:
         for _ in range(_IDLE_POINT_SAMPLES):
             written, read = self._requests.pointers()
             current = _IdlePoint(written, self._responses.write_pointer())
-            # `previous` is only set if corosync had already read every request when we took that sample. If a
-            # response has appeared since then but no new request has, nothing is in flight.
+            # `previous` holds the previous sample, but only if corosync had read every request at that point.
+            # If we have since seen a new response and no new request, then nothing is in flight.
             has_responded = (
                 previous is not None
                 and previous.requests == current.requests

@@ -1,4 +1,4 @@
-"""Reports files that are created in or deleted from a directory, with inotify or by polling."""
+"""Uses inotify or polling to watch a directory for new and deleted files."""
 
 from __future__ import annotations
 

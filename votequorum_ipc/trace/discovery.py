@@ -7,8 +7,8 @@ priority below corosync's. It opens the files and passes the file descriptors to
 tracer or corosync does.
 
 The files belong to the client and are untrusted, so we don't follow symlinks, and we only read regular files.
-Any user could keep the helper busy by creating files in /dev/shm. To limit its CPU use, the helper follows
-each burst of work with a sleep of the same length.
+Any user could keep the helper busy by creating files in /dev/shm. To limit its CPU use, the helper sleeps
+after each burst of work for as long as the burst took.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class ConnectionChange(NamedTuple):
     directory: str
     """The name of the connection's directory in /dev/shm."""
     client: Client | None = None
-    """None if the connection was closed."""
+    """The client that connected, or None if the connection was closed."""
     is_new: bool = True
     """Whether the connection was opened after the trace started."""
     problem: str = ""
@@ -86,7 +86,7 @@ class _Credentials(NamedTuple):
 
 
 class Discovery:
-    """Starts a helper process that reports connections to the corosync process `server_pid`."""
+    """Starts a helper process that watches for clients of the corosync process `server_pid`."""
 
     def __init__(self, server_pid: int) -> None:
         self.server_exited = False
@@ -156,7 +156,7 @@ class _Helper:
         self._tracer = tracer
         self._connection_name = re.compile(rf"qb-{server_pid}-(?P<client_pid>\d+)-\d+-\w+")
         self._trusted_uids = {0, self._server_directory.stat().st_uid}
-        """The users who may own a connection's directory, besides the client."""
+        """A connection's directory must be owned either by the client or by one of these users."""
 
     def run(self) -> None:
         """Report connections until corosync or the tracer exits."""
@@ -188,7 +188,10 @@ class _Helper:
         socket.send_fds(self._tracer, [json.dumps(message).encode()], fds)
 
     def _report_opened(self, name: str, *, is_new: bool) -> None:
-        """If `name` is the directory of a connection, send its details and ring files to the tracer."""
+        """Send a connection's details and ring files to the tracer.
+
+        Do nothing if `name` is not the directory of a connection.
+        """
         match = self._connection_name.fullmatch(name)
         if not match:
             return
@@ -256,7 +259,7 @@ def _wait_for_ring_files(directory: int) -> str:
 
 
 def _open_ring_files(directory: int, service: str, stack: contextlib.ExitStack) -> list[int]:
-    """Open the ring files of a connection. `stack` closes them."""
+    """Open the ring files of a connection, and register them with `stack` for cleanup."""
     fds = []
     for template in _RING_FILES:
         name = template.format(service=service)

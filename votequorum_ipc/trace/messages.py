@@ -44,7 +44,7 @@ class Client:
 
     program: Program
     service: str
-    """Empty if corosync refused the connection."""
+    """The name of the service, or "" if corosync refused the connection."""
 
     def layout(self, kind: Kind, message: bytes) -> Layout | None:
         """Return the layout of a message, or None if the message is empty or unknown."""
@@ -58,10 +58,10 @@ class SeenCall:
     """A request and its response."""
 
     at: float
-    """The Unix time at which the response was seen, or 0 if the call predates the trace."""
+    """The Unix time at which the response was seen, or 0 if the call finished before the trace began."""
     client: Client
     request: bytes
-    """Empty if the request was filtered out of a recording."""
+    """The request, or empty if it was filtered out of a recording."""
     answer: bytes = b""
     """The response, or empty if there is none."""
     seconds: float = 0.0
@@ -81,7 +81,7 @@ class SeenCall:
 
     @property
     def error(self) -> str:
-        """Why the call failed, such as "ACCESS", or "" if it succeeded."""
+        """The error name (such as "ACCESS") or another description of the failure, or "" on success."""
         if not self.answer:
             layout = self.layout
             is_one_way = layout is not None and not layout.is_answered

@@ -1,4 +1,4 @@
-"""Identifies a running process through /proc."""
+"""Uses /proc to find out which program a process is running."""
 
 from __future__ import annotations
 

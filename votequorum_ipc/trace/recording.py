@@ -59,7 +59,7 @@ class PacketFlags(enum.IntFlag):
 class Recorder:
     """Writes a recording.
 
-    Recordings may contain passwords, so the file is made readable by its owner only.
+    Recordings may contain passwords, so we set the file's permissions to let only its owner read it.
 
     Raises:
         OSError: If the file cannot be written.

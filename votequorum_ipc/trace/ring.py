@@ -44,8 +44,10 @@ _MAX_RING_SIZE: Final = 1 << 24
 """Larger rings are rejected. corosync's rings are slightly larger than 1 MiB."""
 
 _MAX_RESYNC_ATTEMPTS: Final = 1000
-"""How many starting points `history` tries before giving up. The first one can be wrong, because payload data
-can look like a chunk header."""
+"""How many starting points `history` tries before giving up.
+
+A starting point may be a false match, because payload data can look like a chunk header.
+"""
 
 
 class WatchedRing:
@@ -67,7 +69,10 @@ class WatchedRing:
         self.position = position
         """The position of the next message to read, or None if it is unknown."""
         self._largest_message = 1024
-        """We use this to estimate how much uncommitted data there may be beyond the write pointer."""
+        """The size of the largest message so far, in bytes.
+
+        We use this to estimate how much uncommitted data there may be beyond the write pointer.
+        """
 
     def close(self) -> None:
         os.close(self._header)
@@ -142,13 +147,16 @@ class WatchedRing:
         return []
 
     def _copy(self, start: int, end: int) -> bytes:
-        """Copy the data from `start` to `end`, wrapping around. If they are equal, copy the whole ring."""
+        """Copy the data from `start` to `end`, wrapping around if necessary.
+
+        If `start == end`, copy the whole ring.
+        """
         if start < end:
             return os.pread(self._data, (end - start) * WORD, start * WORD)
         return os.pread(self._data, self._size, start * WORD) + os.pread(self._data, end * WORD, 0)
 
     def _possibly_overwritten(self, end: int) -> int:
-        """Return how many bytes after position `end` the writer may have modified by now."""
+        """Estimate how far past position `end` the writer may have written, in bytes."""
         committed = (self.write_pointer() - end) % self.words * WORD
         return committed + self._largest_message + 2 * _MIN_MESSAGE_SIZE
 

@@ -67,7 +67,10 @@ class Tracer:
 
     @property
     def uses_inotify(self) -> bool:
-        """Whether inotify is in use. If not, we may miss short connections. Valid after the first `poll`."""
+        """Whether inotify is in use. If not, we may miss short connections.
+
+        The value is only meaningful after the first call to `poll`.
+        """
         return self._discovery.uses_inotify
 
     def poll(self) -> list[Seen]:
