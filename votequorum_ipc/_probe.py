@@ -1,8 +1,8 @@
 """Lets our client classes look up cmap keys, mainly to avoid sending requests that would crash the daemon.
 
 corosync 2.x does not check request ids, so it crashes if it receives a request that was added in corosync 3.
-The protocol has no version negotiation, so we recognize 2.x by a key under `runtime.totem.pg.`, which
-corosync 3 lacks.
+The protocol has no version negotiation, so we detect 2.x by looking for a key under `runtime.totem.pg.`.
+That key doesn't exist in corosync 3.
 """
 
 from __future__ import annotations
@@ -18,7 +18,9 @@ from .types import Value
 
 
 class DaemonProbe:
-    """Queries the cmap service of the daemon behind `connection`, which was opened at `address`.
+    """Queries the cmap service of the daemon that `connection` is connected to.
+
+    `address` must be the address that was used to open `connection`.
 
     Each query opens a new connection. While corosync is synchronizing, it holds back requests on existing
     connections, but still serves new ones.
@@ -63,6 +65,9 @@ class DaemonProbe:
         return self._is_version_2
 
     async def reject_version_2(self, requirement: str) -> None:
-        """Raise `NotSupported` on corosync 2.x. `requirement` says which version the caller needs."""
+        """Raise `NotSupported` on corosync 2.x.
+
+        `requirement` is the first part of the error message. It should say which version is needed.
+        """
         if await self.is_version_2():
             raise NotSupported(f"{requirement}, but this daemon is corosync 2.x")
