@@ -4,7 +4,7 @@
 - `messages`: valid messages, messages with one mutation, and arbitrary bytes.
 - `attacks` and `handshakes`: the behavior of a hostile client and of a hostile server.
 - `calls`: sequences of library calls.
-- `rings` and `bursts`: ring buffer operations, and bulk corruption of rings and messages.
+- `rings` and `bursts`: ring buffer operations, and large batches of corrupted rings and messages.
 - `clusters`: cluster configurations and faults.
 
 Generated values are frozen dataclasses. A counterexample prints as a Python expression that recreates it, so
@@ -48,7 +48,7 @@ except ModuleNotFoundError as error:
     if error.name != "hypothesis":
         raise
 
-    # Defer the error, because `steps` and `fuzzing.attack` work without hypothesis.
+    # Defer the ImportError, because `steps` and `fuzzing.attack` work without hypothesis.
     if not TYPE_CHECKING:
 
         def __getattr__(name: str) -> object:

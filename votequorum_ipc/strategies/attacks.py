@@ -3,8 +3,8 @@
 A sequence starts by connecting, because most steps need a connection. It continues with requests, most of
 them valid or almost valid, mixed with steps that corrupt the transport.
 
-Two things are never generated: requests that legitimately stop the daemon, and message sizes above 1 MiB,
-which could fill /dev/shm for the whole machine.
+We never generate requests that are meant to stop the daemon. We also never ask for a message size above
+1 MiB, because that could fill /dev/shm for the whole machine.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _CMAP_KEYS: Final = (
     "totem.config_version",
     "logging.debug",
 )
-"""A random name would almost never match an existing key, so many cmap requests use one of these names."""
+"""Key names to use in generated cmap requests, since a random name would almost never match a real key."""
 
 _connection_numbers = st.sampled_from([0, 0, 0, 1])
 _ways = st.sampled_from(WAYS)
@@ -74,7 +74,7 @@ def attacks(
     damage: bool = True,
     exclude: Collection[Layout] = (),
 ) -> st.SearchStrategy[tuple[Step, ...]]:
-    """Generate the steps of a hostile client, for `fuzzing.check_server` or `fuzzing.attack`.
+    """Generate attacks on a server, to pass to `fuzzing.check_server` or `fuzzing.attack`.
 
     Args:
         most_steps: The maximum number of steps after the initial `Connect` or conversation.
@@ -87,8 +87,8 @@ def attacks(
             cfg's `killnode` and `tryshutdown` are always excluded.
 
     Raises:
-        ValueError: If a service is unknown, `conversations` is empty, or an excluded message is not a
-            request of one of the services.
+        ValueError: If a service is unknown, `conversations` is empty, or `exclude` contains anything other
+            than requests for the given services.
     """
     declarations = resolve_services(services, KNOWN_SERVICES)
     if conversations is not None and not conversations:
@@ -215,7 +215,7 @@ def _joined(
 def _on_open_connections(steps: list[Step]) -> list[Step]:
     """If a step refers to a connection that was never opened, make it use the first connection instead.
 
-    Otherwise, the step would have no effect.
+    Without this change, such steps would have no effect.
     """
     opened: list[int] = []
     result: list[Step] = []

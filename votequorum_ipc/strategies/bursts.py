@@ -1,9 +1,9 @@
 """Strategies for bursts: many corrupted variants of one message or ring, derived from one seed.
 
 hypothesis generates only the original and the seed. The variants come from `random.Random`, because
-generating ten million of them with hypothesis would take days. Each variant differs from the original in a
-few bytes or words. These are usually set to boundary values, such as zero, integer limits, message sizes and
-maximum counts.
+generating millions of variants with hypothesis would take days. Each variant differs from the original in a
+few bytes or words. We usually overwrite them with boundary values, such as zero, integer limits, message
+sizes and maximum counts.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _WORD: Final = struct.Struct("=I")
 
 @dataclass(frozen=True)
 class FrameBurst:
-    """Corrupted variants of a response or event."""
+    """A response or event, and a seed for generating corrupted variants of it."""
 
     frame: Frame
     seed: int
@@ -55,7 +55,7 @@ class FrameBurst:
 
 @dataclass(frozen=True)
 class RingBurst:
-    """Corrupted variants of a ring that contains some messages."""
+    """A ring that holds a few messages, and a seed for generating corrupted variants of that ring."""
 
     max_msg_size: int
     sizes: tuple[int, ...]

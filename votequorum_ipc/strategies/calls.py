@@ -55,7 +55,7 @@ def calls(
     services: Collection[str] = ("votequorum", "quorum"),
     methods: Collection[str] | None = None,
 ) -> st.SearchStrategy[Call]:
-    """Generate single calls.
+    """Generate one method call at a time. For sequences of calls, use `call_sequences`.
 
     Args:
         connections: The number of connections to each service.
@@ -94,6 +94,9 @@ def call_sequences(
     services: Collection[str] = ("votequorum", "quorum"),
     methods: Collection[str] | None = None,
 ) -> st.SearchStrategy[tuple[Call, ...]]:
-    """Generate up to `most` calls for `fuzzing.answers`. The other arguments are the same as in `calls`."""
+    """Generate sequences of at most `most` calls, to pass to `fuzzing.answers`.
+
+    The other arguments are the same as for `calls`.
+    """
     single = calls(connections=connections, services=services, methods=methods)
     return as_tuples(st.lists(single, max_size=most))

@@ -26,7 +26,7 @@ from ..errors import Library
 from ..types import ValueType
 
 _DURATIONS: Final = [0.5, 5.0, 10.0, 30.0]
-"""The number of seconds by which an "advance" event can move the clock.
+"""The amounts, in seconds, by which an "advance" event can move the clock.
 
 Some of these durations are shorter than corosync's default timeouts, and some are longer.
 """

@@ -26,7 +26,7 @@ def is_prefixed_array(field: c.Construct) -> bool:
 
 
 def count_field(field: c.Construct, struct: c.Struct) -> str | None:
-    """Return the name of the member of `struct` that holds a field's length, as in `Array(this.n, ...)`."""
+    """Return the name of the `struct` member that holds this field's length, as in `Array(this.n, ...)`."""
     field = unnamed(field)
     if isinstance(field, CountedField):
         return field.count_field

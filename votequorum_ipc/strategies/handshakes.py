@@ -1,9 +1,10 @@
-"""Strategies for hostile servers: their response to the handshake, and their behavior after it.
+"""Strategies that generate scripts for hostile servers.
 
-A script lists only the ways in which a server differs from a correct one. It can replace or truncate the
-connection response, or change the file paths in that response. After the handshake, the server applies one of
-the script's actions to each request, and behaves correctly once the actions are used up. A counterexample
-therefore shrinks to the one action that matters.
+A script tells a server how to misbehave during and after the handshake. It lists only the ways in which the
+server differs from a correct one. A script can replace or truncate the connection response, or change the
+file paths in that response. After the handshake, the server applies one of the script's actions to each
+request, and behaves correctly when there are no actions left. A counterexample therefore shrinks to the one
+action that matters.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Path(enum.Enum):
     GOOD = "good"
     """The file that the server created."""
     MISSING = "missing"
-    """A missing file in an existing directory."""
+    """A file that does not exist, although its directory does."""
     OUTSIDE = "outside"
     """A location outside /dev/shm."""
     DIRECTORY = "directory"
@@ -87,10 +88,11 @@ class Say(Printed):
 
 @dataclass(frozen=True)
 class Reply(Printed):
-    """Send this message in response to the first request that expects a response of this type.
+    """Send this message as the response to the next request of the matching type.
 
-    Until such a request arrives, the server holds this action back and uses the later actions instead. This
-    ensures that the client never receives a response that is too large for its buffer.
+    For example, a "getinfo response" is only sent for a `getinfo` request. For any other request, the server
+    leaves this action in the queue and uses a later one. We match the types because a response of the wrong
+    type could overflow the client's buffer.
     """
 
     message: Frame | AlmostValid
@@ -122,13 +124,13 @@ class ServerScript(Printed):
     response: Frame | AlmostValid | bytes | None = None
     """The response to the connection request, or None to send a valid response."""
     paths: tuple[Path, Path, Path] = (Path.GOOD, Path.GOOD, Path.GOOD)
-    """The kind of file that the connection response names for the request, response and event channels."""
+    """What the paths in the connection response point to, for the request, response and event channels."""
     cut: int | None = None
     """Disconnect after sending this many bytes of the connection response. None sends all of it."""
     actions: tuple[Action, ...] = ()
     """One action for each request, in order."""
     services: tuple[ServiceMessages, ...] = ()
-    """The services to provide. If this is empty, the server provides corosync's services."""
+    """The services to provide. An empty tuple means all of corosync's services."""
 
 
 def server_scripts(
@@ -138,14 +140,14 @@ def server_scripts(
     messages: Collection[str] = (),
     damage: bool = True,
 ) -> st.SearchStrategy[ServerScript]:
-    """Generate hostile servers, for `fuzzing.check_client` or `fuzzing.hostile_server`.
+    """Generate scripts for a hostile server, to pass to `fuzzing.check_client` or `fuzzing.hostile_server`.
 
     Args:
         transport: "shm" or "socket". By default, scripts are generated for both transports.
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
-        messages: The responses and events that the client handles, such as "getinfo response". If you list
-            them, the fuzzer finds bugs faster. If you don't list any responses, all responses are used. The
-            same goes for events.
+        messages: The responses and events that the client handles, such as "getinfo response". Listing
+            them helps the fuzzer find bugs faster. If the list has no responses, all responses are used, and
+            likewise for events.
         damage: Whether to attack the transport too. If False, messages can still be invalid, but shared
             memory stays intact and each response has the expected type and length. Use False for a client
             that is built on libqb, because it would otherwise crash inside libqb.
@@ -223,7 +225,8 @@ def _intact_actions(
     responses: st.SearchStrategy[Frame] | None, events: st.SearchStrategy[Frame] | None
 ) -> st.SearchStrategy[Action]:
     # With these actions, every response still matches its request. We use ANSWER_LAST instead of CLOSE,
-    # because a libqb client gets the same error from both but takes two seconds to notice CLOSE.
+    # because it is faster. A libqb client sees the same error either way, but it takes two seconds to notice
+    # CLOSE.
     acts = weighted(
         (4, st.just(Act.ANSWER)),
         (12, st.just(Act.ANSWER_LAST)),

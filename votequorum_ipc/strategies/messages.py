@@ -1,4 +1,4 @@
-"""Strategies for whole messages: valid, almost valid, and arbitrary bytes.
+"""Strategies that generate valid messages, almost valid messages, and arbitrary bytes.
 
 An almost valid message is a valid message with a single mutation. It keeps a record of that mutation, so a
 shrunk counterexample shows what caused the failure:
@@ -32,7 +32,10 @@ MESSAGES: Final = {
 _HEADER: Final = c.Struct(*REQUEST_HEADER)
 
 _MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5}
-"""We favor counts and terminators because C programs often fail to check them. The default weight is 1."""
+"""The relative weight of each kind of mutation. The default is 1.
+
+We mutate counts and terminators more often, because C programs often fail to check them.
+"""
 
 
 @dataclass(frozen=True)
@@ -122,9 +125,10 @@ def layouts(
     kinds: Collection[Kind] | None = None,
     messages: Collection[str] | None = None,
 ) -> list[tuple[ServiceMessages, Layout]]:
-    """Return the matching messages with their services; see `valid`.
+    """Return a `(service, layout)` pair for each matching message.
 
-    Messages with fewer fields come first, because hypothesis shrinks towards the first choice.
+    The arguments are the same as for `valid`. Messages with fewer fields come first, because hypothesis
+    shrinks towards the first choice.
     """
     selected = resolve_services(list(SERVICES) if services is None else services)
     candidates = [(service, layout) for service in selected for layout in service.layouts]
@@ -181,7 +185,7 @@ def one_layout(
 
 
 def frames_of(service: Service, layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[Frame]:
-    """Generate valid messages for one layout. See `fields_of` for the meaning of `chosen`."""
+    """Generate valid messages for one layout. Keyword arguments are passed to `fields_of`."""
     message = str(layout)
     return fields_of(layout, **chosen).map(lambda fields: Frame(service, message, fields))  # type: ignore[arg-type]
 
@@ -190,8 +194,8 @@ def almost_valid(frame: st.SearchStrategy[Frame] | Services | None = None) -> st
     """Generate messages with exactly one mutation.
 
     Args:
-        frame: A strategy for the messages to mutate, or the services to pass to `valid`. By default, all of
-            corosync's messages.
+        frame: A strategy that generates the messages to mutate. You can also pass one or more services, as
+            you would to `valid`. By default, all of corosync's messages are used.
     """
     if not isinstance(frame, st.SearchStrategy):
         frame = valid(services=frame)

@@ -91,7 +91,7 @@ def _sites_of(piece: Piece, *, is_count: bool) -> Iterator[Site]:
 
 
 def _underlying_number(field: c.Construct) -> c.FormatField | None:
-    """Unwrap a field such as an enum, flag or count, and return its numeric type, or None if it has none."""
+    """Return the numeric type behind a field such as an enum, flag or count, or None if it isn't numeric."""
     while isinstance(field, c.Adapter | c.Const | c.Default | c.Rebuild | CountOf):
         field = unnamed(field.subcon)
     if field is c.Flag:

@@ -1,4 +1,4 @@
-"""Strategies that generate ring buffer operations, and ways to corrupt a ring or a control block.
+"""Strategies for ring buffer operations, and for corrupting a ring or a control block.
 
 A ring doesn't interpret its messages, so we describe a message by just its size and a one-byte tag, `fill`.
 The content is derived from the tag so that no two words of a message are equal. This lets us detect data that
@@ -69,7 +69,7 @@ RingStep = Write | Fill | Publish | Read
 
 @dataclass(frozen=True)
 class RingLie:
-    """A corruption of a ring: an overwritten word, or a resized file.
+    """Corrupt a ring by overwriting a word or resizing a file.
 
     If `part` is "header", `where` is the name of a header field. If `part` is "data", `where` is the index of
     a word. If `part` is "length", `where` selects the "header" or "data" file, and `value` is its new size.
@@ -97,7 +97,7 @@ class RingScript:
 
 @dataclass(frozen=True)
 class ControlLie:
-    """An overwritten word in the socket transport's control block."""
+    """Overwrite one word of the socket transport's control block."""
 
     way: str
     field: str
@@ -158,7 +158,7 @@ def ring_lies(words: int = 3072) -> st.SearchStrategy[RingLie]:
 
 
 def ring_cuts() -> st.SearchStrategy[RingLie]:
-    """Generate changes to the size of a ring's files, or of the file that holds the control block."""
+    """Generate `RingLie` values that resize one of a ring's files, or the socket transport's control file."""
     return st.builds(
         RingLie,
         st.just("length"),
@@ -168,7 +168,7 @@ def ring_cuts() -> st.SearchStrategy[RingLie]:
 
 
 def control_lies() -> st.SearchStrategy[ControlLie]:
-    """Generate ways to corrupt the socket transport's control block."""
+    """Generate `ControlLie` values, which corrupt the socket transport's control block."""
     return st.builds(
         ControlLie, st.sampled_from(_CONTROL_WAYS), st.sampled_from(_CONTROL_WORDS), integers("l")
     )

@@ -1,4 +1,7 @@
-"""Resolve the `services` argument of strategies, which takes names and `wire.ServiceMessages` objects."""
+"""Resolve the `services` argument that many strategies take.
+
+Each service can be given either as a name or as a `wire.ServiceMessages` object.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,13 @@ Service = str | ServiceMessages
 """Either the name of one of corosync's services, or a `ServiceMessages` object that describes a service."""
 
 Services = Collection[Service] | Service
-"""One service or several."""
+"""A single service, or a collection of services."""
 
 
 def select_names(what: str, given: Collection[Any] | None, known: Collection[Any]) -> Collection[Any]:
-    """Validate a selection of names. None selects all known names, and a string selects one.
+    """Check that each name in `given` is in `known`, and return the selected names.
+
+    `given` can also be a single string, or `None` to select all known names.
 
     Raises:
         ValueError: If a name is unknown. The message suggests similar names.
@@ -36,7 +41,7 @@ def resolve_services(services: Services, known: Collection[str] = SERVICES) -> l
     """Return the declaration of each service.
 
     Raises:
-        ValueError: If a service is given by a name that is not in `known`.
+        ValueError: If a service name is not in `known`.
     """
     services = _as_list(services)
     select_names("service", [service for service in services if isinstance(service, str)], known)
@@ -49,7 +54,7 @@ def service_names(services: Services) -> list[str]:
 
 
 def service_name(service: Service) -> str:
-    """Return the name of a service, whether it is given by name or by declaration."""
+    """Given a service's name or declaration, return its name."""
     if isinstance(service, str):
         return service
     return service.name

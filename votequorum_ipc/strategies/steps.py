@@ -26,7 +26,11 @@ pair of counters in the control block.
 
 @dataclass(frozen=True)
 class Connect(Printed):
-    """Open a connection with a correct handshake, closing any connection with the same number first."""
+    """Open a connection with a valid handshake.
+
+    Later steps refer to this connection by the number in `connection`. If that number is already in use, the
+    old connection is closed first.
+    """
 
     connection: int
     service: str
@@ -53,11 +57,12 @@ class Handshake(Printed):
 class Send(Printed):
     """Send arbitrary bytes as a request.
 
-    With the shared memory transport, this writes `data` to the ring. If `chunk_size` is not None, it replaces
-    the size in the chunk's header. `posts` is the number of times to post the semaphore, and `bells` is the
-    number of notification bytes to send on the setup socket. A well-behaved client uses 1 for both.
+    With the shared memory transport, this step writes `data` to the ring. If `chunk_size` is given, it is
+    written to the chunk header in place of the real size. `posts` is the number of times to post the
+    semaphore, and `bells` is the number of notification bytes to send on the setup socket. A well-behaved
+    client uses 1 for both.
 
-    With the socket transport, this adds `posts` to the message count and sends one datagram.
+    With the socket transport, this step adds `posts` to the message count and sends one datagram.
     """
 
     connection: int
@@ -71,7 +76,7 @@ class Send(Printed):
 
 @dataclass(frozen=True)
 class Bell:
-    """Send notification bytes on the setup socket without a message."""
+    """Send notification bytes on the setup socket, without writing a corresponding message."""
 
     connection: int
     times: int
@@ -98,7 +103,7 @@ class Poke:
 
 @dataclass(frozen=True)
 class PokeData:
-    """Overwrite a word of a ring's data."""
+    """Overwrite one word in a ring's data area."""
 
     connection: int
     way: str
@@ -124,4 +129,4 @@ class Close:
 
 
 Step = Connect | Handshake | Send | Bell | Post | Poke | PokeData | Truncate | Close
-"""One step of a hostile client."""
+"""One step in a hostile client's attack."""

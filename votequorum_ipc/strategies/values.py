@@ -39,11 +39,12 @@ _MAX_STRING_BYTES: Final = 300
 _MAX_PREFIXED_STRING_BYTES: Final = 126
 """The maximum length to generate for a length-prefixed string.
 
-This must fit in any kind of prefix. The worst case is a signed byte whose value includes the prefix itself.
+The length must fit in even the smallest prefix, a signed byte, which holds at most 127. We subtract 1 because
+some prefixes count their own size as part of the length.
 """
 
 _TRANSPARENT: Final = (c.Aligned, c.Default, c.Hex, c.Padded, c.Prefixed, c.Restreamed, c.Transformed)
-"""Wrappers that take the same values as the construct that they wrap."""
+"""Wrappers that accept the same values as the field they wrap."""
 
 _registered: dict[object, st.SearchStrategy[Any]] = {}
 
@@ -74,8 +75,8 @@ def fields_of(layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStra
     Most generated responses report success, because programs ignore the other fields of an error response.
 
     Args:
-        layout: The message.
-        chosen: Strategies for some fields, to use instead of the derived ones.
+        layout: The message's layout.
+        chosen: Strategies for individual fields, by field name. These override the derived strategies.
 
     Raises:
         TypeError: If no strategy can be derived for a field; see `register_strategy`.
@@ -116,7 +117,7 @@ def texts(most_bytes: int) -> st.SearchStrategy[str]:
 
 
 def integers(code: str) -> st.SearchStrategy[int]:
-    """Generate integers for a format code of the `struct` module."""
+    """Generate integers that fit the given `struct` format code."""
     return _integers(*RANGES[code])
 
 
@@ -292,7 +293,7 @@ def _overridden(
 
 @st.composite
 def _adapted(draw: st.DrawFn, adapter: c.Adapter, raw_values: st.SearchStrategy[Any]) -> Any:
-    """Generate values for the construct that an adapter wraps, and decode them with the adapter."""
+    """Generate raw values for an adapter's underlying field, and decode them with the adapter."""
     data = adapter.subcon.build(draw(raw_values))
     try:
         value = adapter.parse(data)
