@@ -1,4 +1,4 @@
-"""`check_server` and `check_client`, against C programs on the real libqb and libvotequorum."""
+"""Test `check_server` and `check_client` against C programs built on the real libqb and libvotequorum."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-"""Strategies and hostile servers for a service that the user declares."""
+"""Test the strategies and hostile servers with a user-defined service."""
 
 import random
 

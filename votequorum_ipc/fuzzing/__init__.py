@@ -5,7 +5,7 @@ start to finish. If you want to write your own check, use these building blocks:
 
 - `serving` starts and stops a server process, and `attack` sends it a sequence of steps.
 - `hostile_server` runs a server that follows a script.
-- `answers` makes library calls, so that two servers can be compared.
+- `answers` makes a series of library calls and returns the results, so that you can compare two servers.
 - `conversations` turns a recording into steps.
 
 Everything except `attack` and `serving` requires hypothesis: `pip install 'votequorum-ipc[fuzz]'`.

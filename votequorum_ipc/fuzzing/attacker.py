@@ -40,9 +40,9 @@ _EXIT_TIMEOUT: Final = 1.0
 
 
 class Attacker:
-    """Performs steps against one server.
+    """Runs attack steps against one server.
 
-    If the steps leave any connections open, those stay open until you call `close`.
+    If the steps leave any connections open, they stay open until you call `close`.
 
     Args:
         address: The server's address, as in `ipc.connect`. If None, attack the corosync daemon in the
@@ -88,8 +88,9 @@ class Attacker:
     def synchronize(self, service: str, connection: RawConnection | None = None) -> None:
         """Wait until the server has processed the previous step. Does nothing if `step_timeout` is None.
 
-        We can't wait for a response, because an invalid request or a disconnect doesn't get one. Instead, we
-        wait until the server has read the request, and then until its event loop has run again.
+        We can't wait for a response, because the server may not respond to an invalid request, and never
+        responds to a disconnect. Instead, we wait until the server has read the request, and then until its
+        event loop has run again.
         """
         if self._step_timeout is None:
             return
@@ -111,7 +112,7 @@ class Attacker:
         """Wait until the server's event loop has run.
 
         We connect, shut down our end without sending a handshake, and wait for the server to close the
-        socket. libqb does that internally, so the application never sees this connection.
+        socket. libqb closes it internally, so the application never sees this connection.
         """
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
             sock.settimeout(self._step_timeout)
@@ -171,8 +172,8 @@ def is_served(
     See `attack` for the meaning of `probe`.
 
     Raises:
-        CsError: If the server refuses the connection, fails the default probe, or doesn't respond within
-            `timeout` seconds.
+        CsError: If the server refuses the connection, responds to the default probe with an error, or doesn't
+            respond within `timeout` seconds.
     """
     run_blocking(_send_probe(address, service, probe), timeout)
 
@@ -197,24 +198,25 @@ def attack(
     probe: bytes | None = None,
     synchronize: bool = True,
 ) -> str:
-    """Perform the steps against a server, and report whether it still serves another client.
+    """Run the steps against a server, and report whether it can still serve a well-behaved client.
 
-    The other client connects to the service of the first `Connect` step. It does so twice: while the
-    attacker's connections are open, and after they are closed. The steps may crash the server.
+    The well-behaved client uses the service named in the first `Connect` step. It connects twice: once while
+    the attacker's connections are open, and again after they are closed. The steps may crash the server.
 
     Args:
-        address: The server's address. "{service}" stands for the name of a service.
+        address: The server's address. Any "{service}" in it is replaced with the service name.
         steps: A case from `strategies.attacks`.
-        patience: How many seconds to wait for the server to process each step, and to serve the other client.
-        probe: A request for the other client to send. Any response counts as success. By default, the client
-            sends a read-only query if the service is one of corosync's. For any other service, it only
+        patience: How many seconds to wait for the server to process each step, and to serve the
+            well-behaved client.
+        probe: A request for the well-behaved client to send. Any response counts as success. By default, the
+            client sends a read-only query if the service is one of corosync's. For any other service, it only
             completes the handshake.
         synchronize: If True, wait for the server to process each step before performing the next step, so
             that the same steps always give the same result. To find out when the server is done, we briefly
             open an extra connection after each step. Pass False to look for race conditions.
 
     Returns:
-        A string that describes what happened to the other client:
+        A string that describes what happened to the well-behaved client:
 
         - "served" if the server responded.
         - "not answered" if the client timed out.

@@ -17,7 +17,7 @@ from ..strategies import Call
 from ..types import NodelistNotification, RingId, TrackFlags
 
 CALL_TIMEOUT: Final = 5.0
-"""The timeout of each call, in seconds."""
+"""The timeout for each call, in seconds."""
 
 _CLIENTS: Final[dict[str, Any]] = {"votequorum": Votequorum, "quorum": Quorum}
 
@@ -37,7 +37,7 @@ def answers(address: str, calls: Iterable[Call]) -> list[Any]:
     """Make a sequence of calls to a server.
 
     Args:
-        address: The server's address. "{service}" stands for the name of a service.
+        address: The server's address. Any "{service}" in it is replaced with the service name.
         calls: A case from `strategies.call_sequences`.
 
     Returns:
@@ -48,13 +48,15 @@ def answers(address: str, calls: Iterable[Call]) -> list[Any]:
 
 
 def client_of(service: str, address: str | None) -> AnyClient:
-    """Open a blocking handle for "votequorum" or "quorum"."""
+    """Open a blocking handle for `service`, which must be "votequorum" or "quorum"."""
     client: AnyClient = _CLIENTS[service].initialize(address=address, timeout=CALL_TIMEOUT)
     return client
 
 
 class Caller:
-    """Makes calls, and keeps their connections open until `close` is called.
+    """Runs `Call` objects against a server.
+
+    Each connection is opened on first use, and stays open until you call `hang_up` or `close`.
 
     Args:
         connect: Opens a connection to the named service.
@@ -68,7 +70,7 @@ class Caller:
         self.clients: dict[tuple[str, int], AnyClient] = {}
 
     def make(self, call: Call) -> Any:
-        """Make a call, and return its result or a `Refusal`."""
+        """Make a call and return its result. If the call raises a `CsError`, return a `Refusal` instead."""
         key = call.service, call.connection
         try:
             if key not in self.clients:

@@ -52,19 +52,20 @@ def check_server(
 ) -> None:
     """Start a server, attack it with the given steps, and check that it can still serve other clients.
 
-    Sanitizers are configured to abort on the first error. `ASAN_OPTIONS` and `UBSAN_OPTIONS` override this.
+    Sanitizers are configured to abort on the first error. You can override this by setting `ASAN_OPTIONS` or
+    `UBSAN_OPTIONS`.
 
     Args:
         command: The server program and its arguments.
-        address: Where the server listens. "{service}" stands for the name of a service.
+        address: The server's address. Any "{service}" in it is replaced with the service name.
         steps: A case from `strategies.attacks`.
-        probe: The request that the other client sends; see `attack`.
-        timeout: Seconds after which an unresponsive server counts as hung.
+        probe: The request that a well-behaved client sends to check that the server works; see `attack`.
+        timeout: How many seconds to wait for the server before treating it as hung.
 
     Raises:
-        ProgramFailed: If the server crashed, hung or refused the other client.
+        ProgramFailed: If the server crashed, hung or refused the well-behaved client.
         RuntimeError: If the address is already in use, or the server exits before it starts listening.
-        TimeoutError: If the steps connect to a service that the server never starts listening for.
+        TimeoutError: If the steps use a service whose socket never appears.
     """
     __tracebackhide__ = True
     services = sorted({step.service for step in steps if isinstance(step, Connect)})
@@ -93,16 +94,17 @@ def check_client(
 ) -> None:
     """Run a client against a hostile server, and check that it exits normally.
 
-    Sanitizers are configured to abort on the first error. `ASAN_OPTIONS` and `UBSAN_OPTIONS` override this.
+    Sanitizers are configured to abort on the first error. You can override this by setting `ASAN_OPTIONS` or
+    `UBSAN_OPTIONS`.
 
     Args:
-        command: The client program and its arguments. The client must exit by itself.
+        command: The client program and its arguments. The client must exit on its own.
         script: A case from `strategies.server_scripts`.
         address: Where the server listens. The default is libqb's standard address, which only works if
             corosync isn't running in the same network namespace.
         exit_codes: The exit statuses that count as normal.
-        timeout: Seconds after which the client counts as hung. libqb takes two seconds to notice each
-            disconnect that happens during a call.
+        timeout: How many seconds to wait for the client to exit before treating it as hung. libqb takes two
+            seconds to notice each disconnect that happens during a call.
 
     Raises:
         ProgramFailed: If the client crashed, hung, or exited with a status that is not in `exit_codes`.
@@ -153,8 +155,8 @@ def _is_shrinking(command: Command, case: object) -> bool:
     """Return whether this run is an intermediate attempt at shrinking a failure.
 
     hypothesis doesn't print the failures of these attempts. When it has finished shrinking, it runs the final
-    case again and reports that run. So if the command has failed before, but never on this case, we know that
-    this run won't be reported.
+    case again and reports that run. This means that a reported case has always failed once before. If we have
+    already seen a failure and this case isn't one that failed, we must still be shrinking.
     """
     failed = _failed_cases.get(repr(command))
     if not failed or not currently_in_test_context():

@@ -28,7 +28,7 @@ STOP_TIMEOUT: Final = 1.0
 _POLL_INTERVAL: Final = 0.002
 
 _CONNECTION_DIRECTORY: Final = re.compile(r"qb-(?P<server>\d+)-(?P<client>\d+)-")
-"""libqb names a connection's directory in /dev/shm after the server's and the client's pids."""
+"""Matches the name of a connection's directory in /dev/shm, which includes the server and client pids."""
 
 Command = Sequence[str | os.PathLike[str]]
 
@@ -51,7 +51,7 @@ def serving(
 
     Args:
         command: The program and its arguments. A wrapper script must `exec` the server.
-        address: Where the server listens. "{service}" stands for the name of a service.
+        address: The server's address. Any "{service}" in it is replaced with the service name.
         services: The services to wait for, as names or `wire.ServiceMessages`. By default, wait until the
             server listens for at least one service.
         env: The server's environment. By default, it is inherited.
@@ -116,8 +116,8 @@ def _is_ready(
         return _services_among(sockets, address, names) == names
     if _services_among(sockets, address, KNOWN_SERVICES):
         return True
-    # The server may provide services whose names we don't know. Accept any new socket that matches the
-    # address. The server may have more sockets to open, so also wait for it to go idle.
+    # We don't know the names of custom services, so accept any new socket that matches the address. More
+    # sockets may follow, so also wait until the server is idle.
     pattern = re.compile(".+".join(re.escape(part) for part in address.split("{service}")))
     has_new_socket = any(pattern.fullmatch(name) for name in sockets - sockets_before)
     return has_new_socket and not is_busy(process.pid)
@@ -140,8 +140,8 @@ def _remove_connection_files(server_pid: int, files_before: set[Path]) -> None:
         if match is None:
             continue
         owner = int(match["server"])
-        # If the command forked, we don't know the server's pid. A directory therefore also counts as ours if
-        # this process was the client.
+        # If the command forked, we don't know the server's pid. So we also treat a directory as ours if this
+        # process was the client.
         is_ours = owner == server_pid or int(match["client"]) == os.getpid()
         if is_ours and process_state(owner) in (None, "Z"):
             shutil.rmtree(path, ignore_errors=True)

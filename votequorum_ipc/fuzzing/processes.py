@@ -13,7 +13,7 @@ _HEAD_LINES: Final = 6
 _TAIL_LINES: Final = 8
 _MAX_LINE_LENGTH: Final = 160
 _MAX_READ_BYTES: Final = 1 << 16
-"""We read at most this many bytes from the beginning of a program's output, and as many from the end."""
+"""The maximum number of bytes to read from each end of a program's output."""
 
 _SHADOW_DUMP: Final = "Shadow bytes around the buggy address:"
 """The heading of the shadow memory dump at the end of an AddressSanitizer report.

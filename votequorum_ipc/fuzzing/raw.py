@@ -27,7 +27,10 @@ from ..wire.parts import offset_of
 from ..wire.setup import CONTROL_BLOCK, RING_HEADER, TRANSPORT_SHM
 
 HANDSHAKE_TIMEOUT: Final = 0.5
-"""The default handshake timeout, in seconds. It can be short, because a separate client detects hangs."""
+"""The default handshake timeout, in seconds.
+
+It can be short because we don't rely on it to detect hangs. A separate client does that.
+"""
 
 _WRITE_PT: Final = offset_of(RING_HEADER, "write_pt") // WORD
 
@@ -80,7 +83,9 @@ class SharedFiles:
 
 
 class RawConnection:
-    """An open connection. The constructor performs the handshake, and raises the errors of `ipc.connect`.
+    """An open connection.
+
+    The constructor performs the handshake, and raises the same errors as `ipc.connect`.
 
     Attributes:
         is_damaged: Set by the caller once it has violated the transport protocol.

@@ -1,4 +1,4 @@
-"""Convert recordings to steps, so that a generated attack can begin with the requests of a real program."""
+"""Convert recorded traffic to attack steps, so that an attack can begin with a real program's requests."""
 
 from __future__ import annotations
 

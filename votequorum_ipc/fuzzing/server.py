@@ -44,10 +44,10 @@ IDLE_TIMEOUT: Final = 0.1
 """`hostile_server` disconnects a client that has been idle for this many seconds."""
 
 _MAX_IDLE_CHECKS: Final = 30
-"""The maximum number of times that we wait for `IDLE_TIMEOUT` before disconnecting a client.
+"""How many times `IDLE_TIMEOUT` may expire before we disconnect a client, even if the client is busy.
 
-If the timeout expires while the client process is running or waiting for a CPU, we wait again. Otherwise, a
-heavily loaded machine could make a test fail.
+If the timeout expires while the client process is running or waiting for a CPU, we wait again. Without these
+extra waits, tests could fail on a heavily loaded machine.
 """
 
 _FLOOD_SIZE: Final = 400
@@ -66,7 +66,7 @@ _server_numbers = itertools.count(1)
 
 @dataclass
 class RunningServer:
-    """A server that `running_server` has started."""
+    """A server started by `running_server`."""
 
     address: str
     connections: int = 0
@@ -79,14 +79,14 @@ def hostile_server(
 ) -> Iterator[str]:
     """Run a scripted server in a background thread for the duration of a `with` block.
 
-    If a client process sits idle for 0.1 seconds without sending anything, the server disconnects it, just as
-    corosync would when shutting down. A client that is waiting for a response or an event must notice the
-    disconnect.
+    If a client process is idle for 0.1 seconds, the server disconnects it. To the client, this looks as if
+    corosync had shut down. A client that is waiting for a response or an event must notice the disconnect.
 
     Args:
         script: A case from `strategies.server_scripts`.
-        address: Where to listen. "{service}" stands for the name of a service. The default is a unique
-            abstract socket. For clients that cannot be given an address, use "@{service}".
+        address: The address to listen on. Any "{service}" in it is replaced with the service name. The
+            default is a unique abstract socket. For clients that cannot be given an address, use
+            "@{service}".
         services: Names of corosync's services, or `wire.ServiceMessages` objects. Defaults to
             `script.services`.
 
@@ -243,8 +243,8 @@ class ScriptedServer:
         for _ in range(_MAX_IDLE_CHECKS):
             with trio.move_on_after(self._idle_timeout) as scope:
                 await trio.lowlevel.wait_readable(epoll)
-            # Check the client's state before we poll. Otherwise, it could send a request and block between
-            # the two checks, and we would mistake it for idle.
+            # Check the client's state before polling. If we polled first, the client could send a request and
+            # block between the two checks, and we would wrongly conclude that it's idle.
             is_idle = scope.cancelled_caught and not is_busy(client_pid)
             events = dict(epoll.poll(0))
             if events.get(self._socket.fileno(), 0) & HANG_UP:
@@ -258,7 +258,7 @@ class ScriptedServer:
     def _handle_requests(self) -> int:
         """Handle all queued requests, and return how many there were."""
         count = 0
-        # Reading fails if the script has corrupted this server's own ring.
+        # Reading fails if the script has corrupted the request ring.
         with contextlib.suppress(CsError):
             while (request := self._transport.receive()) is not None:
                 count += 1
@@ -343,7 +343,7 @@ def _responses(action: Action, correct: list[bytes]) -> list[bytes]:
 
 
 def _substitute_path(kind: handshakes.Path, original: str, substitute: str) -> str:
-    """Create the file that `kind` describes, and return the path to announce instead of `original`."""
+    """Create the file that `kind` describes, and return the path to send in place of `original`."""
     header = Path(f"{substitute}-header")
     original_header = Path(f"{original}-header")
     match kind:
