@@ -2,8 +2,8 @@
 
 - `target` defines what a target is, and `targets/` contains the built-in targets.
 - `runner` runs a target for a given time, and `failures` stores and replays the failing cases.
-- `findings/` has a script that reproduces each bug found in corosync.
-- `reproduce` implements the command line that those scripts share.
+- `findings/` contains one reproducer script for each bug found in corosync.
+- `reproduce` implements the command-line interface that those scripts share.
 - `campaigns` and `planted/` check that the fuzzer can still find known bugs.
 
 The hostile clients and servers are in `votequorum_ipc.fuzzing`. The reproducers depend only on

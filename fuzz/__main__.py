@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 FAILED: Final = 1
 USAGE: Final = 64
-"""EX_USAGE from sysexits.h, as in `votequorum-ipc`."""
+"""The exit status for a usage error. Like `votequorum-ipc`, we use EX_USAGE from sysexits.h."""
 
 INTERRUPTED: Final = 130
 """128 + SIGINT, as in a shell."""
@@ -51,8 +51,8 @@ _REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
 @click.option(
     "--guided",
     is_flag=True,
-    help="Use coverage guidance. The corosync targets need an instrumented daemon in COROSYNC (see "
-    "fuzz/README.md); codec and ring need atheris.",
+    help="Use coverage guidance. For the corosync targets, $COROSYNC must point to an instrumented daemon "
+    "(see fuzz/README.md); codec and ring need atheris.",
 )
 @click.option(
     "--address",
@@ -66,7 +66,7 @@ _REQUIRED_PACKAGES: Final = ("hypothesis", "pytest", "rich")
     type=click.Path(path_type=Path, file_okay=False),
     default=Path(".fuzz"),
     show_default=True,
-    help="The directory for examples and failures.",
+    help="Where to store the hypothesis example database and the failing cases.",
 )
 def command(
     name: str | None,
@@ -79,16 +79,18 @@ def command(
     times: int,
     corpus: Path,
 ) -> None:
-    """Run TARGET, which is the name of a fuzz target or a Python file. Without TARGET, list the targets.
+    """Run TARGET, or list the built-in targets if TARGET is omitted.
+
+    TARGET is either the name of a built-in target or the path of a Python file.
 
     The exit status is 0 if every case passed, 1 if a case failed, 64 for a usage error or a missing
-    requirement, and 130 if the run was interrupted.
+    dependency, and 130 if the run was interrupted.
     """
     if missing := [package for package in _REQUIRED_PACKAGES if find_spec(package) is None]:
         raise click.UsageError(
             f"fuzzing needs {', '.join(missing)}; run pip install -e '.[test]' in the checkout"
         )
-    # These modules import the required packages, so wait until we know that those are installed.
+    # Import these modules late, after we've checked that their dependencies are installed.
     from .guided import ATHERIS_TARGETS, atheris_command
     from .target import NoTarget, find_target, find_targets
 
@@ -218,7 +220,7 @@ def _when_saved(outcome: Replay) -> str:
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command. A usage error exits with status 64 instead of click's default of 2."""
+    """Run the command. On a usage error, exit with status 64 instead of click's default of 2."""
     try:
         command.main(arguments, prog_name="python -m fuzz", standalone_mode=False)
     except click.UsageError as error:

@@ -28,13 +28,19 @@ CAMPAIGNS: Final = {"corosync-shm": "shm", "corosync-socket": "socket"}
 """The transport of each target."""
 
 RUNS: Final = 4
-"""The number of concurrent runs. One run isn't enough: once it starts avoiding a bug that it has found, it
-may also skip the inputs that trigger a different bug. Extra runs are cheap, since they spend most of their
-time waiting for corosync."""
+"""The number of concurrent runs.
+
+Once a run has found a bug, it avoids the inputs that trigger that bug. This can hide other bugs, so a single
+run isn't enough. Extra runs are cheap, since they spend most of their time waiting for corosync.
+"""
 
 
 def find_again(name: str, minutes: float, seed: int) -> set[str]:
-    """Run a campaign, and print how long each bug took to find. Return the names of the bugs it missed."""
+    """Run a campaign, and print how long it took to rediscover each known bug.
+
+    Returns:
+        The names of the known bugs that were not found.
+    """
     known = findings(CAMPAIGNS[name])
     missing = {finding for finding, module in known.items() if "sanitizers" not in module.OUTCOME}
     click.echo(f"{name}, seeds {seed} to {seed + RUNS - 1}")
@@ -96,7 +102,7 @@ def _report_failures(name: str, minutes: float, seed: int, directory: str, pipe:
 @click.command()
 @click.argument("names", metavar="[TARGET]...", nargs=-1, type=click.Choice([*CAMPAIGNS]))
 @click.option("--minutes", type=float, default=20.0, show_default=True, help="Time limit per campaign.")
-@click.option("--seed", type=int, help="The seed of the first run. The others use consecutive seeds.")
+@click.option("--seed", type=int, help="The seed of the first run. Each additional run adds 1 to it.")
 def main(names: tuple[str, ...], minutes: float, seed: int | None) -> None:
     """Run the campaigns against corosync. Exit with status 1 if a known bug is not found."""
     if seed is None:

@@ -16,7 +16,7 @@ from types import FrameType
 from typing import Final
 
 GRACE: Final = 1.0
-"""Seconds between the deadline and the alarm."""
+"""How many seconds a run may overrun its deadline before we interrupt it with SIGALRM."""
 
 CASE_TIMEOUT: Final = 60.0
 """If a case runs for longer than this many seconds, we assume that it has hung and count it as a failure."""

@@ -1,8 +1,9 @@
 """Coverage-guided fuzzing of an instrumented daemon.
 
-The daemon marks each control-flow edge that it takes in the file named by `COROSYNC_EDGES`; README.md
-describes the format. A guided run saves the input of every case that reaches a new edge, and mutates saved
-inputs to create new ones. An input is a byte string, which hypothesis's `fuzz_one_input` turns into a case.
+The daemon records which control-flow edges it has taken. It writes them to the file named by
+`COROSYNC_EDGES`; README.md describes the format. A guided run saves the input of every case that reaches a
+new edge, and mutates saved inputs to create new ones. An input is a byte string, which hypothesis's
+`fuzz_one_input` turns into a case.
 """
 
 from __future__ import annotations

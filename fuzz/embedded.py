@@ -1,7 +1,7 @@
 """Run the embedded daemon in a separate process, so that a crash can be observed.
 
-`python -m fuzz.embedded shm|socket` prints the address of its single node, and runs until its standard input
-is closed.
+`python -m fuzz.embedded shm|socket` starts a one-node cluster, prints the node's address, and runs until its
+standard input is closed.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from votequorum_ipc.types import TransportName
 ROOT = Path(__file__).resolve().parents[1]
 
 IDLE_TIMEOUT: Final = 5.0
-"""Seconds that the daemon may take to process all pending input."""
+"""How long to wait for the daemon to process all pending input, in seconds."""
 
 
 class Embedded:
@@ -55,14 +55,14 @@ class Embedded:
             time.sleep(0)
 
     def log_tail(self) -> str:
-        """Return the daemon's state and the end of its log, as a suffix for an error message."""
+        """Return the daemon's state and the end of its log, formatted for appending to an error message."""
         state = "alive" if self.alive else f"dead ({self.process.returncode})"
         return f"; the embedded daemon is {state}; its log ends with:\n{self.log.read_text()[-3000:]}"
 
 
 @contextlib.contextmanager
 def embedded(transport: str, directory: Path) -> Iterator[Embedded]:
-    """Run an embedded daemon during the block. Its standard error goes to a file in `directory`."""
+    """Run an embedded daemon for the duration of a `with` block, logging to a file in `directory`."""
     log = directory / "embedded.log"
     with log.open("w") as errors:
         process = subprocess.Popen(

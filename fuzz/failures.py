@@ -1,8 +1,8 @@
 """Store failures as small Python files, and replay them.
 
-Each file contains the error, the case, and a record of how reliably the failure could be reproduced. A replay
-runs the unmodified case several times, each time in a new session, because a failure that depends on timing
-does not always recur.
+Each file contains the error, the case, and how often the case failed when we reran it. A failure that depends
+on timing doesn't happen every time, so `replay` runs the stored case several times, each time in a new
+session.
 
 If a case kills the whole process, there is no exception to catch. We therefore write each case to a file
 before running it. If the process dies, the next run of the target finds that file.
@@ -32,7 +32,10 @@ REPETITIONS: Final = 5
 """How many times to rerun a failing case, both before saving it and when replaying it."""
 
 REPEAT_TIMEOUT: Final = 10.0
-"""The time limit in seconds for rerunning a failing case before saving it. Reruns are slow if it hangs."""
+"""How many seconds to spend rerunning a failing case before we save it.
+
+Without this limit, a case that hangs would take a long time to save.
+"""
 
 _IMPORT: Final = "from votequorum_ipc.strategies.cases import *"
 _LEGACY_IMPORT: Final = re.compile(r"^from (votequorum_ipc\.fuzzing|fuzz)\.cases import \*$", re.MULTILINE)
@@ -56,7 +59,7 @@ class Replay:
 
     now: Repetition
     saved: Repetition
-    """The result at the time the case was saved."""
+    """The result that was recorded when the case was saved."""
     error: Exception | None
     """The first failure."""
     label: str
@@ -108,7 +111,7 @@ def path_of(target: str, name: str, directory: Path) -> Path:
 
 
 def store(target: str, case: Any, description: str, repetition: Repetition, directory: Path) -> str:
-    """Write a failure to a file. Return the file name without ".py", which identifies it for `replay`."""
+    """Write a failure to a file. Return the name to pass to `replay`: the file name without ".py"."""
     text = pretty(case)
     name = hashlib.sha256(text.encode()).hexdigest()[:8]
     path = path_of(target, name, directory)

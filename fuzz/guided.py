@@ -1,9 +1,9 @@
 """Coverage-guided fuzzing of this library with atheris, for the `codec` and `ring` targets.
 
-libFuzzer's bytes drive the target's usual strategy through hypothesis's `fuzz_one_input`. This runs in a new
-process, because atheris instruments modules as they are imported. atheris must be installed separately, and
-supports only CPython on x86_64. The arguments after the target's name are libFuzzer's options and corpus
-directories. Missing directories are created.
+We pass each libFuzzer input to hypothesis's `fuzz_one_input`, which uses the bytes to draw a case from the
+target's strategy. The fuzzer runs in a new process, because atheris instruments modules as they are imported.
+atheris must be installed separately, and supports only CPython on x86_64. The arguments after the target's
+name are libFuzzer's options and corpus directories. Missing directories are created.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def atheris_command(name: str, minutes: float, corpus: Path) -> list[str]:
 
 
 def main(arguments: list[str]) -> None:
-    """Run libFuzzer, which exits the process when it reaches the limits in its options."""
+    """Run libFuzzer. It exits the process when it reaches a limit such as `-max_total_time`."""
     try:
         import atheris
     except ImportError:

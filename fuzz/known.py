@@ -2,8 +2,8 @@
 
 We describe each step with a few short strings, called features, such as "request header truncated". After a
 failing sequence has been shrunk, we record the features of its steps. We assume that any sequence with that
-combination of features would trigger the same bug, so later runs drop the step that would supply the last
-missing feature. Replays never drop steps.
+combination of features would trigger the same bug, so later runs drop any step that would complete the
+combination. Replays never drop steps.
 
 Don't reword the feature strings. They are stored in known.json, and the reproducers in `findings` have
 regular expressions (`SIGNS`) that search for them.
@@ -80,7 +80,7 @@ class Known:
 
 
 def signature(steps: tuple[Step, ...]) -> frozenset[str]:
-    """Return the features that identify the bug that a failing sequence triggers.
+    """Given a failing sequence, return the features that identify the bug.
 
     If any steps violate the transport protocol, we assume that those violations are the cause. Otherwise, we
     use the features of the requests.
@@ -105,7 +105,10 @@ def without_damage(step: Step) -> Step:
 
 
 def features(steps: Sequence[Step]) -> list[set[str]]:
-    """Return each step's features, which describe its protocol violations, service and request type."""
+    """Return a set of features for each step.
+
+    The features describe the step's service, its request type, and any protocol violations.
+    """
     services: dict[int, str] = {}
     found = []
     for step in steps:
@@ -122,7 +125,8 @@ def features(steps: Sequence[Step]) -> list[set[str]]:
 def _request(step: Send, service: str) -> str:
     """Describe a request from the point of view of the service that receives it.
 
-    If the request was generated for a different service, its name would be misleading, so we use its id.
+    A request that was generated for a different service has a misleading name, so we use the message id
+    instead.
     """
     if step.about.startswith(f"{service} "):
         return step.about

@@ -51,7 +51,7 @@ class Reached:
 
 
 def part_of(file: str, function: str) -> str:
-    """Return the component that a line belongs to, or "" if clients cannot reach it."""
+    """Return the component that a line belongs to, or "" if the line is in code that clients can't reach."""
     name = Path(file).name
     if name in _SERVICES:
         kind = "handlers" if function.startswith(_HANDLERS) else "other code"

@@ -1,4 +1,4 @@
-"""The command line that all reproducers share. It runs a reproducer's steps and prints the result.
+"""The reproducers' shared command-line interface. It runs a reproducer's steps and prints the result.
 
 This module depends only on `votequorum_ipc`. There is deliberately no default address, because the steps
 crash the daemon.

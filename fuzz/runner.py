@@ -1,12 +1,12 @@
 """Run a target for a given time or number of cases, maintain its corpus, and store its failures.
 
 A run is a series of rounds. Each round is one hypothesis test with its own seed. hypothesis's example
-database is kept in the corpus directory, so the next run starts from it. In a guided run, edge coverage
-determines which cases we try; see `edges`.
+database is kept in the corpus directory, so the next run can reuse the saved examples. In a guided run, edge
+coverage determines which cases we try; see `edges`.
 
 When a case fails, we shrink it, rerun it a few times to see how reproducible the failure is, and store it.
-The run normally stops there. If the session has a `learn` method, it can avoid that failure in later cases,
-so the run continues.
+The run normally stops there. However, a session with a `learn` method can avoid the same failure in later
+cases, so its run continues.
 """
 
 from __future__ import annotations
@@ -38,13 +38,20 @@ from .failures import (
 from .target import Gone, Session, Target
 
 CASES_PER_ROUND: Final = 100
-"""Small enough to check the deadline often, and large enough to amortize hypothesis's start-up."""
+"""The number of cases per round.
+
+This is small enough that we check the deadline often, but large enough to amortize hypothesis's start-up
+cost.
+"""
 
 MACHINE_CASES_PER_ROUND: Final = 20
-"""Targets that use a state machine run fewer cases per round, because each case has many steps."""
+"""The number of cases per round for state machine targets. It is lower because each case has many steps."""
 
 SHRINK_TIMEOUT: Final = 120.0
-"""The time limit for shrinking, in seconds. It allows about 40 attempts if each needs a new daemon."""
+"""The time limit for shrinking, in seconds.
+
+This is enough for about 40 attempts, even if each attempt has to restart the daemon.
+"""
 
 MAX_MACHINE_STEPS: Final = 20
 
@@ -56,7 +63,7 @@ _CUT_SHORT: Final = "The run reached its time limit before this case was shrunk 
 
 
 class NoCoverage(Exception):
-    """A guided run was requested, but the program under test reports no edge coverage."""
+    """A coverage-guided run was requested, but the program under test reports no edge coverage."""
 
 
 @dataclass
@@ -99,7 +106,10 @@ class _Run:
         self.progress = progress
         self.report = Report(target.name)
         self.failing: tuple[Any, Exception] | None = None
-        """The latest failing case and its error, until we store them. After a round, the case is shrunk."""
+        """The most recent failing case and its error, or None if there is no failure waiting to be stored.
+
+        If hypothesis shrinks the failure, this holds the shrunk case by the time the round ends.
+        """
         self._failed: dict[str, Exception] = {}
         self._shrink_until = 0.0
         self._start = time.monotonic()
@@ -259,7 +269,7 @@ def fuzz(
     progress: Callable[[Report], None] = lambda report: None,
     guided: bool = False,
 ) -> Report:
-    """Run a target, and return a report. KeyboardInterrupt also stops the run and returns a report.
+    """Run a target, and return a report. On KeyboardInterrupt, stop early and return the results so far.
 
     Args:
         target: The target to run.
@@ -311,7 +321,8 @@ def run_examples(target: Target, session: Session, examples: int, seed_: int) ->
     @settings(options)
     @given(target.cases)
     def property_holds(case: Any) -> None:
-        # hypothesis runs a failing case again. Reraise the original error, because a race might not recur.
+        # hypothesis replays failing cases. Re-raise the original error, because a failure that was caused by
+        # a race might not happen again.
         key = repr(case)
         if key in failed:
             raise failed[key]
@@ -325,6 +336,6 @@ def run_examples(target: Target, session: Session, examples: int, seed_: int) ->
 
 
 def run_machine(machine: type[RuleBasedStateMachine], options: settings, seed_: int) -> None:
-    """Run a state machine, and let its shrunk failure propagate."""
+    """Run a state machine. If it fails, raise the error from the shrunk example."""
     seed(seed_)(machine)
     run_state_machine_as_test(machine, settings=settings(options, stateful_step_count=MAX_MACHINE_STEPS))

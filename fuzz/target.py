@@ -61,13 +61,14 @@ class SteeringSession(Session, Protocol):
     """A session that collects edge coverage, and can therefore be used with `--guided`."""
 
     edges: Edges | None
-    """None if coverage is not available."""
+    """The edge coverage of the program under test, or None if it is not available."""
 
 
 class LearningSession(Session, Protocol):
     """A session that can continue after a failure.
 
-    The runner uses the known failures to decide which cases to try. They must not change what `check` does.
+    The session remembers the failures found so far, which we call the known failures. The runner uses them to
+    avoid hitting the same bug again. `check` must behave the same way no matter which failures are known.
     """
 
     def keep_in(self, directory: Path) -> None:
@@ -87,7 +88,7 @@ class LearningSession(Session, Protocol):
             until: The `time.monotonic()` deadline for shrinking it.
 
         Returns:
-            The shrunk case, and a comment for the stored failure.
+            The shrunk case, and a comment to write in the failure file.
         """
 
     def label(self, case: Any) -> str:
@@ -112,7 +113,7 @@ class Target:
     """A factory for a state machine that generates cases step by step. It takes a session, and a callback to
     call with each completed case."""
     names: Mapping[str, Any] = field(default_factory=dict)
-    """Extra names needed to evaluate a stored case. The names in `strategies.cases` are always defined."""
+    """Extra globals for evaluating a stored case. Everything in `strategies.cases` is always available."""
 
 
 class NoTarget(Exception):

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 PROGRAMS: Final = {"client": "-lvotequorum", "server": "-lqb"}
-"""Each program, with the library that it links to."""
+"""Maps each program to the linker option for the library it uses."""
 
 BUGS: Final = ("unchecked-count", "missing-nul", "ignored-error", "integer-overflow", "stale-state")
 NO_BUG: Final = "none"
@@ -22,7 +22,7 @@ _PAGE: Final = _DIRECTORY.parents[1] / "docs" / "howto" / "fuzz-your-own.md"
 
 
 def build(program: str, directory: Path) -> Path:
-    """Compile "client" or "server" with sanitizers, and return the executable."""
+    """Compile `program` ("client" or "server") with sanitizers, and return the path of the executable."""
     executable = directory / program
     source = _DIRECTORY / f"{program}.c"
     options = ["-g", "-fsanitize=address,undefined", "-o", str(executable)]

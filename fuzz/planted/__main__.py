@@ -34,7 +34,7 @@ MAX_MEDIAN_SECONDS: Final = 30.0
 
 @dataclass
 class Run:
-    """The result of running one test with one seed."""
+    """The result of a single test run."""
 
     outcome: str = "passed"
     """Either "passed", "failed" or "flaky"."""
@@ -47,7 +47,7 @@ class Run:
 
 
 def run_once(executable: Path, transport: str, bug: str, seed_value: int, verbose: bool) -> Run:
-    """Run the example test against a program with one seed. If the test fails, this includes shrinking."""
+    """Run the example test on `executable` using the given seed, and shrink any failure."""
     recipe = load_recipe(executable, transport, bug)
     check = recipe[f"check_{executable.name}"]
     run = Run()
@@ -79,7 +79,7 @@ def _cpu_seconds() -> float:
 
 
 def meets_target(bug: str, runs: list[Run]) -> bool:
-    """Return whether enough of the runs found the bug, and whether they found it quickly enough.
+    """Return whether the runs found the bug both often enough and quickly enough.
 
     For `NO_BUG`, return whether every run passed.
     """
@@ -110,7 +110,7 @@ def table_row(program: str, transport: str, bug: str, runs: list[Run]) -> str:
 
 
 def leftover_files() -> list[Path]:
-    """Return the connection directories in /dev/shm that have this process as their server or client."""
+    """Return the connection directories in /dev/shm for which this process is the server or the client."""
     directories = Path(SHM_DIRECTORY).glob("qb-*")
     return [path for path in directories if str(os.getpid()) in path.name.split("-")[1:3]]
 

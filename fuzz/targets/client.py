@@ -3,8 +3,10 @@
 The client's memory use must be proportional to the input, and the memory must be freed afterwards.
 
 Each case is a burst: 1,000 corrupted variants of one message or ring. For example,
-`python -m fuzz client --cases 10000` checks ten million variants. The summary counts them as "states". We
-decode messages the way a handle does, and access rings the way a connection does.
+`python -m fuzz client --cases 10000` checks ten million variants. The summary calls each variant a "state".
+
+To exercise the same code as a real client, we decode messages the way a handle does, and access rings the way
+a connection does.
 
 This target does not truncate files. The `hostile-server` target does, but it uses real connections and is
 about 100 times slower.
@@ -38,19 +40,19 @@ from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import RING_HEADER
 
 MAX_BASE_MEMORY: Final = 64 * 1024
-"""How many bytes the client may allocate for any input, however small.
+"""How many bytes the client may allocate regardless of the size of the input.
 
-This leaves space for fixed costs, such as a result tuple, a copy of a chunk, or an exception's traceback.
+This allows for fixed costs, such as a result tuple, a copy of a chunk, or an exception's traceback.
 """
 
 MAX_MEMORY_PER_BYTE: Final = 130
-"""How many more bytes the client may allocate for each byte of input.
+"""How many bytes the client may allocate for each byte of input, on top of `MAX_BASE_MEMORY`.
 
 For comparison, each 8-byte entry in a member list takes up about 120 bytes once it is decoded.
 """
 
 MAX_RETAINED_MEMORY: Final = 64 * 1024
-"""How many bytes may remain allocated after a burst, to allow for the interpreter's free lists."""
+"""How many bytes may remain allocated after a case. This allows for the interpreter's free lists."""
 
 MAX_READS: Final = 4
 """The maximum number of chunks to read from each variant of a ring."""
@@ -79,7 +81,7 @@ class ClientEnd:
         self.longest = 0.0
 
     def check(self, case: FrameBurst | RingBurst) -> None:
-        """Feed each variant in the burst to the client. Raise `ClientFailed` at the first failure."""
+        """Feed each corrupted message or ring to the client. Raise `ClientFailed` at the first failure."""
         tracemalloc.start()
         try:
             before, _ = tracemalloc.get_traced_memory()
@@ -98,7 +100,8 @@ class ClientEnd:
     def _check_variant(self, kind: str, act: Callable[[], object], size: int, variant: object) -> None:
         """Call `act`, and check that it raises nothing but `CsError` and doesn't use too much memory.
 
-        `act` processes one variant, which is `size` bytes long. `variant` is only used in error messages.
+        `act` processes one corrupted message or ring, which is `size` bytes long. `variant` describes that
+        input, and is only used in error messages.
         """
         tracemalloc.reset_peak()
         before, _ = tracemalloc.get_traced_memory()
@@ -163,7 +166,7 @@ class ClientEnd:
 
 
 def receiver(service: str, layout: Layout) -> Callable[[bytes], Any]:
-    """Return a function that decodes bytes the way a handle would if it expected this message."""
+    """Return a function that decodes this type of message the same way a handle does."""
     if service == "setup":
         return layout.decode
     if layout.kind is not Kind.EVENT:
@@ -179,7 +182,7 @@ def receiver(service: str, layout: Layout) -> Callable[[bytes], Any]:
 
 
 def use(ring: Ring) -> bytes | None:
-    """Read from and write to a ring as a connection does. Return the last message read."""
+    """Read from and write to a ring the way a connection would. Return the last message read."""
     ring.check_length()
     ring.queued()
     last = None

@@ -1,9 +1,9 @@
 """Check that valid messages survive a round trip, and that invalid messages are rejected cleanly.
 
 Decoding arbitrary bytes must either return a value or raise a `MessageError` that names the invalid field.
-`Layout.decode` and `Layout.encode` must agree with the layout's `construct`. A mutated message must be
-rejected if the layout can detect the mutation. Padding must not affect the result. Memory use must depend on
-the actual length of a message, even if one of its count fields is huge.
+`Layout.decode` and `Layout.encode` must give the same results as `Layout.construct`. A message with a wrong
+size, count or id, or with an unterminated string, must be rejected. Padding must not affect the result.
+Memory use must be bounded by the actual length of a message, even if one of its count fields is huge.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ For comparison, each 4-byte integer in a list takes up about 40 bytes once it is
 """
 
 MAX_BASE_MEMORY: Final = 32 * 1024
-"""How many more bytes the decoder may allocate for fixed costs, such as the result tuple or an exception."""
+"""How many bytes the decoder may allocate regardless of the size of the input.
+
+This allows for fixed costs, such as the result tuple or an exception.
+"""
 
 
 class Codec:
@@ -81,7 +84,7 @@ def outcome(read: Any, data: bytes) -> Any:
 
 
 def decode_in_bounded_memory(layout: Layout, data: bytes) -> Any:
-    """Decode a message, and check that memory use is proportional to its length."""
+    """Decode a message, and check that memory use is proportional to the message's length."""
     tracemalloc.start()
     try:
         decoded = outcome(layout.decode, data)

@@ -1,8 +1,15 @@
-"""Check that an authorized client can't crash corosync, or make it ignore other clients for more than 5 s.
+"""Check that an authorized client can't crash corosync, or make it unresponsive for more than 5 s.
 
-A case is a sequence of steps: connections to corosync's services; valid and malformed requests; mismatched
-chunks, notification bytes and counters; corruption of shared memory; aborted handshakes; and early
-disconnects. After each sequence another client sends a query, first while the attacker's connections are
+A case is a sequence of steps. A step can:
+
+- connect to one of corosync's services
+- send a valid or malformed request
+- send notification bytes or set counters that don't match the chunks in the ring
+- corrupt shared memory
+- abort a handshake
+- disconnect early
+
+After each sequence, a well-behaved client sends a query, first while the attacker's connections are
 open and again after they are closed. The case fails if the daemon dies, hangs, or refuses that client.
 
 The daemon runs in its own namespaces (`tests/real`) with a memory limit, and is restarted when it dies. If a
@@ -39,10 +46,13 @@ from votequorum_ipc.strategies.attacks import attacks
 from votequorum_ipc.strategies.steps import Close, Connect, Step
 
 PROBE_TIMEOUT: Final = 5.0
-"""How long corosync may take to respond to another client, in seconds."""
+"""How long to wait for corosync to respond to the well-behaved client, in seconds."""
 
 EXIT_TIMEOUT: Final = 3.0
-"""How long to wait for a crashing daemon to exit, in seconds. corosync writes its blackbox first."""
+"""How long to wait for a crashing daemon to exit, in seconds.
+
+This can take a moment, because corosync dumps its blackbox before it exits.
+"""
 
 MAX_EXTRA_MEMORY: Final = 1 << 30
 """How many bytes of address space the daemon may allocate after start-up."""
@@ -91,14 +101,17 @@ class Corosync:
         self.edges = edges
         self.known = Known()
         self.journal: list[tuple[Step, ...]] = []
-        """The sequences performed since the daemon was started."""
+        """The sequences of steps that we have run since the daemon was started."""
         self._directory: Path | None = None
         self._histories: dict[tuple[Step, ...], tuple[Step, ...]] = {}
         """Some cases only fail because of the cases that ran before them. This maps each such case to the
         full list of steps that reproduces the failure."""
 
     def keep_in(self, directory: Path) -> None:
-        """Load the known failures from `directory`, and save new and unreproducible failures there."""
+        """Load the known failures from `directory`, and save new ones there.
+
+        Failures that we can't reproduce are saved in the same directory, in a separate file.
+        """
         self._directory = directory
         self.known.keep_in(directory)
 
@@ -132,7 +145,10 @@ class Corosync:
         raise failure
 
     def try_out(self, steps: tuple[Step, ...]) -> CorosyncFailed | None:
-        """Perform the steps, and probe the daemon before and after disconnecting. Return any failure."""
+        """Perform the steps, and return the failure, or None if the daemon still works.
+
+        We probe the daemon twice: before and after we close the attacker's connections.
+        """
         self.journal.append(steps)
         attacker = Attacker()
         with self.daemon.namespace():
@@ -218,7 +234,7 @@ class Corosync:
         return steps, f"looks like: {', '.join(known) or 'a new bug'}\n{report}"
 
     def shrink(self, steps: tuple[Step, ...], until: float) -> tuple[Step, ...]:
-        """Remove as many steps as possible, as long as the rest still make a fresh daemon fail.
+        """Find a minimal subset of the steps that still makes a fresh daemon fail.
 
         We try removing long runs of steps first, and then shorter runs. We keep trying to remove single steps
         until nothing changes, because a race can make a step look necessary. Finally, we try resetting the
@@ -257,7 +273,7 @@ class Corosync:
         return None
 
     def trace_failure(self, steps: tuple[Step, ...]) -> str:
-        """Perform the steps under strace, and return the daemon's signals and the end of its log."""
+        """Perform the steps under strace. Return the signals the daemon received and the end of its log."""
         trace = self.daemon.directory / "strace"
         argv = ["strace", "-f", "-p", str(self.daemon.pid), "-e", "trace=none", "-o", str(trace)]
         with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as strace:
@@ -306,7 +322,10 @@ def _verdict(daemon: Daemon, otherwise: type[CorosyncFailed], error: Exception) 
 
 
 def end_of_log(daemon: Daemon, lines: int = 15) -> str:
-    """Return the end of the daemon's log. If the log has a sanitizer report, return its start instead."""
+    """Return the last lines of the daemon's log.
+
+    If the log contains a sanitizer report, return the first lines of that report instead.
+    """
     text = daemon.log_text()
     found = _SANITIZER.search(text)
     if found is None:
@@ -315,7 +334,7 @@ def end_of_log(daemon: Daemon, lines: int = 15) -> str:
 
 
 def limit_memory(pid: int) -> None:
-    """Limit how much more memory a daemon can allocate, and disable core dumps, to protect the machine."""
+    """Protect the machine by capping the daemon's memory growth and disabling core dumps."""
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[0])
     limit = pages * resource.getpagesize() + MAX_EXTRA_MEMORY
     resource.prlimit(pid, resource.RLIMIT_AS, (limit, limit))

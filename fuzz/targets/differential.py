@@ -32,16 +32,22 @@ from votequorum_ipc.strategies.calls import Call, calls
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
 SETTLE_TIMEOUT: Final = 3.0
-"""How many seconds to wait for the daemons to agree. corosync responds before it applies a change."""
+"""How many seconds to wait for the daemons to agree.
+
+We have to wait because corosync responds to a request before it applies the change.
+"""
 
 MAX_VOTES: Final = 100
 """We skip calls that set more votes than this, so that the quorum always fits in 8 bits.
 
-corosync and our model calculate larger quorums differently.
+When the quorum doesn't fit in 8 bits, corosync and our model give different results.
 """
 
 CURRENT_RING: Final = RingId(0, 0)
-"""Replaces the current ring id when we compare events, because the two daemons have different ring ids."""
+"""A placeholder for the current ring id.
+
+The two daemons have different ring ids, so we substitute this value before we compare their events.
+"""
 
 
 class Disagreement(AssertionError):
@@ -58,7 +64,7 @@ class Side(Caller):
         self.ring = self.ring_id()
 
     def state(self) -> tuple[Any, dict[tuple[str, int], int]]:
-        """Return the state to compare: `getinfo`, and the number of queued events on each connection."""
+        """Return the result of `getinfo`, and the number of queued events on each connection."""
         return self.observer.getinfo(), {key: _queued_events(client) for key, client in self.clients.items()}
 
     def events(self) -> dict[tuple[str, int], list[Any]]:
@@ -87,7 +93,10 @@ def _queued_events(client: AnyClient) -> int:
 
 
 class Differential:
-    """A fuzzing session that compares a real corosync daemon with a new embedded daemon in each case."""
+    """A fuzzing session that compares the embedded daemon with a real corosync daemon.
+
+    Each test case gets a fresh embedded daemon.
+    """
 
     def __init__(self, daemon: Daemon) -> None:
         self.daemon = daemon

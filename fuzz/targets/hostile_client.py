@@ -1,8 +1,9 @@
 """Check that a client can't crash the embedded daemon, block it for more than 5 s, or make it leak resources.
 
 The cases are the same as for the real corosync (`fuzz/targets/corosync.py`). After each sequence of steps,
-another client sends a query, once while the attacker's connections are open and once after they are closed.
-We record how long each query takes. Afterwards, the daemon must have no more file descriptors than before.
+a well-behaved client sends two queries: one while the attacker's connections are open, and one when they have
+been closed. We record how long each query takes. Finally, we check that the daemon hasn't leaked any file
+descriptors.
 
 We truncate files only while the daemon is idle. If a file is truncated after the daemon has checked its
 length but before the daemon accesses it, the daemon gets a SIGBUS, which Python cannot handle. That is a
@@ -34,11 +35,11 @@ CLEANUP_TIMEOUT: Final = 5.0
 
 
 class NotServed(AssertionError):
-    """The daemon did not serve another client after a sequence of steps."""
+    """After an attack, the daemon refused a well-behaved client or did not respond to it."""
 
 
 class OwnDaemon:
-    """A fuzzing session that attacks a daemon started by the user. If it dies, we can't restart it."""
+    """A fuzzing session that attacks a daemon started by the user. We can't restart the daemon if it dies."""
 
     def __init__(self, address: str, service: str) -> None:
         self._address = address
@@ -63,7 +64,7 @@ class OwnDaemon:
         raise Gone(self._stop_reason)
 
     def summary(self) -> str:
-        """Return the reason why the run stopped, or "" if the daemon still responds."""
+        """Return why the run stopped, or "" if the daemon is still responding."""
         return self._stop_reason
 
 
@@ -116,7 +117,7 @@ class HostileClient:
             self._probe()  # A round trip gives the daemon time to process the disconnects.
 
     def summary(self) -> str:
-        """Summarize the other client's latency, from connecting to receiving its response."""
+        """Summarize the well-behaved client's latency, from connecting to receiving its response."""
         ordered = [latency * 1000 for latency in sorted(self.latencies)]
         median = ordered[len(ordered) // 2]
         percentile_99 = ordered[len(ordered) * 99 // 100]
@@ -158,7 +159,7 @@ def target_at(address: str) -> Target:
         raise NoTarget(f"nothing is listening at {address}")
     return Target(
         name="address",
-        property=f"Check that a client can't stop the daemon at {address} from serving other clients.",
+        property=f"Check that a client can't prevent the daemon at {address} from serving other clients.",
         cases=attacks(services=services),
         session=lambda: contextlib.nullcontext(OwnDaemon(address, services[0])),
     )

@@ -32,11 +32,11 @@ from votequorum_ipc.ipc import exchange
 from votequorum_ipc.strategies.handshakes import ServerScript, server_scripts
 
 DEADLINE: Final = 1.0
-"""The timeout of each call, in virtual seconds."""
+"""The timeout for each call, in virtual seconds."""
 
 
 class Client:
-    """A program that uses a handle, and continues after errors."""
+    """A client that keeps using its handle even after a call has failed."""
 
     def __init__(self, sock: socket.socket) -> None:
         self.socket = sock
@@ -124,8 +124,9 @@ def _open_resources() -> tuple[int, int]:
 @contextlib.contextmanager
 def _session() -> Iterator[HostileServer]:
     # Normally, once the client has checked a file's length, it trusts the result for a few microseconds. If
-    # the file were truncated in that window, we would get SIGBUS, so make the client check before every
-    # access. The server runs in the same thread, so it can't truncate the file between a check and an access.
+    # the file were truncated in that window, we would get SIGBUS, so we make the client check before
+    # every access. The server runs in the same thread, so it can't truncate the file between a check and an
+    # access.
     before = exchange.LENGTH_CHECK_INTERVAL
     exchange.LENGTH_CHECK_INTERVAL = 0.0  # type: ignore[misc]
     try:

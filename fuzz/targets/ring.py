@@ -1,9 +1,9 @@
-"""Check that a ring preserves the order, content and count of messages, however reads and writes interleave.
+"""Check that a ring delivers every message once, intact and in order.
 
-Messages can have any size and start at any position, which exercises every wraparound. The ring must refuse a
-write if and only if libqb would refuse it. After any corruption of the header, chunks, pointers or semaphore,
-each operation must return a message, report that the ring is empty or full, or raise a `CsError`. No
-operation may crash the process.
+This must hold no matter how reads and writes are interleaved. Messages can have any size and start at any
+position, which exercises every wraparound. The ring must refuse a write if and only if libqb would refuse it.
+After any corruption of the header, chunks, pointers or semaphore, each operation must return a message,
+report that the ring is empty or full, or raise a `CsError`. No operation may crash the process.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Model:
         self.put: collections.deque[bytes] = collections.deque()
 
     def capacity(self) -> int:
-        """Return the size of the largest message that fits, or a negative number if none does.
+        """Return the size of the largest message that still fits, or a negative number if the ring is full.
 
         libqb leaves two words unused. It keeps one word free between the write and read pointers, and it only
         accepts a chunk if there is space for another word after it.
@@ -60,7 +60,7 @@ class Model:
         return (free - 3) * WORD
 
     def write(self, message: bytes) -> bool:
-        """Add an unpublished message if it fits, and return whether it did."""
+        """Write a message without publishing it. Return False if it doesn't fit."""
         if len(message) > self.capacity():
             return False
         self.put.append(message)

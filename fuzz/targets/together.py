@@ -2,9 +2,9 @@
 
 In each case, two clients send requests to one of three nodes while a fault occurs: another node dies or
 rejoins, the network is partitioned or healed, or the node itself is killed or shut down and then restarted.
-The clients repeat their steps until the fault is over, and may disconnect at any step. The clients only send
-valid requests and follow the transport protocol, so only ordering and timing can cause a failure. We exclude
-the inputs that trigger known bugs.
+The clients repeat their steps until the fault is over, and may disconnect at any step. They send only valid
+requests and follow the transport protocol, so any failure must be due to ordering or timing. We exclude the
+inputs that trigger known bugs.
 """
 
 from __future__ import annotations
@@ -192,7 +192,7 @@ class TwoClients:
     # --- Continuing after a failure ---
 
     def unknown_part(self, case: Together) -> Together:
-        """Remove any steps that would trigger a known bug, taking both clients into account."""
+        """Remove any steps that would trigger a known bug, even if the bug needs steps from both clients."""
         return case.with_steps(self._known.unknown_part(case.joined()))
 
     def label(self, case: Together) -> str:
@@ -202,7 +202,8 @@ class TwoClients:
     def learn(self, case: Together, until: float) -> tuple[Together, str]:
         """Rerun a failing case, and add it to the known bugs if it fails again.
 
-        If the case passes every time, we assume that earlier cases caused the original failure.
+        We make up to `TRIALS` attempts. If they all pass, we assume that earlier cases caused the original
+        failure.
         """
         combination = signature(case.joined())
         if any(self._fails(case) for _ in range(TRIALS)):

@@ -1,7 +1,7 @@
-"""A client overstates its request count and disconnects, and its response goes to the next client.
+"""If a client overstates its request count and then disconnects, the next client receives its response.
 
-Effect: the response arrives before the next client's connection response, so that client is refused. The
-daemon appears to write to a closed file descriptor whose number has been reused. Before that, it stalls
+Effect: the stray response arrives in the middle of the next client's handshake, so that client is refused.
+The daemon appears to write to a closed file descriptor whose number has been reused. Before that, it stalls
 for up to three seconds while it tries to connect to the first client's socket.
 Requires: an authorized user, `system { qb_ipc_type: socket }`, and one request. The bug depends on timing, so
 it may take several attempts.

@@ -2,7 +2,7 @@
 
 Effect: SIGABRT. The request is part of cpg's zero-copy API (`cpg_zcb_alloc` in C). The daemon could
 have responded with an error instead.
-Requires: an authorized user and one request, with any configuration and either transport.
+Requires: an authorized user and one request. All configurations and both transports are affected.
 Log: cpg.c: message_handler_req_lib_cpg_zc_alloc: Assertion `res == 0' failed.
 """
 

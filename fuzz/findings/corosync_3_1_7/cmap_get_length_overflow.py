@@ -1,10 +1,10 @@
-"""A client asks cmap for a value with a buffer size of 2^64 - 40, causing a heap buffer overflow.
+"""A client specifies a buffer size of 2^64 - 40 in a cmap `get` request, causing a heap buffer overflow.
 
 Effect: the buffer size plus the size of the response header wraps around to 0. The daemon allocates a
 zero-length buffer, and writes the header and the value to it. This has one of three outcomes: glibc aborts
 the daemon, the daemon crashes somewhere else, or its crash handler deadlocks.
-Requires: an authorized user and one request, with any configuration and either transport. Any existing key
-works, and `set` can create one with any content.
+Requires: an authorized user and one request. All configurations and both transports are affected. Any
+existing key works, and `set` can create one with any content.
 Log: "malloc(): unaligned tcache chunk detected" or "malloc(): invalid size (unsorted)". strace shows SIGABRT
 or SIGSEGV.
 """

@@ -1,7 +1,7 @@
 """A client tracks a cmap key whose name starts with a NUL, and the daemon reads past the end of the key.
 
 Effect: an out-of-bounds heap read in libqb's `trie_insert`, which is visible only with sanitizers.
-Requires: an authorized user and two requests, with any configuration and either transport.
+Requires: an authorized user and two requests. All configurations and both transports are affected.
 Log: "AddressSanitizer: heap-buffer-overflow", in trie_insert.
 """
 

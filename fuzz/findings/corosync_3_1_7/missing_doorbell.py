@@ -3,8 +3,8 @@
 Effect: the daemon processes both requests, then waits for the second byte without a timeout. It stops
 responding to other clients and nodes until this client disconnects.
 Requires: an authorized user, the shared memory transport (the default on Linux), and one open connection.
-Log: "[QB] error receiving from setup sock (...): Transport endpoint is not connected (107)", once the client
-has disconnected.
+Log: after the client disconnects, the daemon logs
+"[QB] error receiving from setup sock (...): Transport endpoint is not connected (107)".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A client moves the response ring's write pointer, and the daemon writes its response out of bounds.
 
-Effect: the daemon, which runs as root, writes at an offset of the client's choice, up to 16 GiB past the
+Effect: the daemon, which runs as root, writes at a client-controlled offset, up to 16 GiB past the
 ring. This causes SIGSEGV, or silent corruption if the address is mapped. The event ring has the same bug.
 Requires: an authorized user, the shared memory transport (the default on Linux), one write to the ring's
 header, and one request.
