@@ -1,8 +1,9 @@
 """Signal dispositions and environment variables inherited from the parent process.
 
-A process inherits the signals that its parent ignores or blocks. For example, a shell ignores SIGTERM after
-`trap '' TERM`, and programs that use signalfd block signals. Our programs therefore re-enable the signals
-that they need, and reset all dispositions to the default before they run a command.
+If a signal is ignored or blocked in the parent, it stays that way in the child. For example, a shell ignores
+SIGTERM after `trap '' TERM`, and a program has to block any signals that it reads through signalfd. Our
+programs therefore re-enable the signals that they need, and reset all dispositions to the default before they
+run a command.
 """
 
 from __future__ import annotations

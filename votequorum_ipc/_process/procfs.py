@@ -27,7 +27,10 @@ def has_own_proc() -> bool:
 
 
 def own_descendants() -> list[int]:
-    """Return the pids of all descendants of this process, parents first. The list is empty without /proc."""
+    """Return the pids of all descendants of this process, parents first.
+
+    If /proc isn't mounted, the list is empty.
+    """
     proc_pid = own_proc_pid()
     if proc_pid is None:
         return []
@@ -44,7 +47,10 @@ def own_descendants() -> list[int]:
 
 
 def descendants_of(ancestor: int) -> list[int]:
-    """Return all descendants of a process, parents first. All pids are in the namespace of /proc."""
+    """Return all descendants of a process, parents first.
+
+    This function takes and returns pids as they appear in /proc, which may belong to an outer pid namespace.
+    """
     children = collections.defaultdict(list)
     for directory in Path("/proc").iterdir():
         if not directory.name.isdecimal():
@@ -65,7 +71,7 @@ def descendants_of(ancestor: int) -> list[int]:
 
 
 def _pids_by_namespace(proc_pid: int) -> list[int]:
-    """Return the pids of a process, from the namespace of /proc down to its own namespace."""
+    """Return a process's pid in each nested pid namespace, starting with the one that /proc belongs to."""
     for line in Path(f"/proc/{proc_pid}/status").read_bytes().splitlines():
         if line.startswith(b"NSpid:"):
             return [int(pid) for pid in line.split()[1:]]

@@ -31,7 +31,7 @@ class Outcome:
 
 
 class SessionCommand:
-    """A command that runs in its own session, with at most one run in progress at a time.
+    """A command that runs in its own session. Only one invocation can be in progress at a time.
 
     Args:
         text: The command line. It is split with `shlex.split`, unless `shell` is true.
@@ -78,14 +78,14 @@ class SessionCommand:
     ) -> Outcome:
         """Run the command once.
 
-        If the command exits on its own, the rest of its session is terminated, but daemons that have called
-        setsid(2) keep running. On timeout or cancellation, the command and all its descendants are
-        terminated. A process may survive even SIGKILL, for example because it is stuck waiting for a hung
+        If the command exits on its own, any other processes in its session are terminated, but daemons that
+        have called setsid(2) keep running. On timeout or cancellation, the command and all its descendants
+        are terminated. A process may survive even SIGKILL, for example because it is stuck waiting for a hung
         file system. In that case, later calls fail until the process has exited.
 
         Args:
             seconds: The timeout.
-            environment: Variables to add to the environment of this process.
+            environment: Extra environment variables for the command, in addition to those that it inherits.
             stdin: Same as in `subprocess.Popen`.
             stdout: Same as in `subprocess.Popen`.
         """

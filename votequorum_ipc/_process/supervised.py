@@ -31,8 +31,8 @@ _STOP_MARGIN: Final = 0.5
 """We consider the supervisor hung if it overruns `Job.stop_within` by this many seconds."""
 
 _HANDOVER_TIMEOUT: Final = 5.0
-"""Extra seconds to wait for a supervisor that has missed its deadline but has no children left. Such a
-supervisor may be busy running `Job.on_parent_lost`."""
+"""How much longer to wait, in seconds, if the supervisor has missed its deadline but has no children left. It
+may still be running `Job.on_parent_lost`."""
 
 _POLL_INTERVAL: Final = 0.1
 """How often to poll the channel if the event loop cannot watch it, in seconds."""
@@ -66,7 +66,7 @@ class SupervisedProcess:
             self._result = Result(exited=False, returncode=None, start_error=error.strerror or "")
 
     def set_deadline(self, deadline: float) -> None:
-        """Move the deadline. A deadline in the past terminates the command."""
+        """Move the deadline. If the new deadline has already passed, the command is terminated."""
         if deadline > boottime():
             self._send("deadline", deadline)
         else:
@@ -193,18 +193,19 @@ class SupervisedProcess:
     def _reap_supervisor(self) -> None:
         self._idle = False
         self._channel.close()
-        with contextlib.suppress(ChildProcessError):  # This process ignores SIGCHLD.
+        with contextlib.suppress(ChildProcessError):  # Raised if this process ignores SIGCHLD.
             os.waitpid(self._supervisor_pid, 0)
 
 
 def _fork_supervisor(job: Job, deadline: float) -> tuple[int, socket.socket]:
-    """Return the pid of a new supervisor, and the channel to it."""
+    """Fork a supervisor, and return its pid and a socket that is connected to it."""
     parent_end, child_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     parent_end.setblocking(False)
     child_end.setblocking(False)
     try:
         with child_end, signals_blocked(), warnings.catch_warnings():
-            # Python 3.12 warns that other threads may hold locks. The supervisor does not acquire any.
+            # Python 3.12 warns about forking a multithreaded process, because another thread may hold a lock.
+            # The supervisor never acquires a lock, so we can ignore the warning.
             warnings.simplefilter("ignore", DeprecationWarning)
             pid = os.fork()
             if pid == 0:
@@ -217,7 +218,7 @@ def _fork_supervisor(job: Job, deadline: float) -> tuple[int, socket.socket]:
 
 def _reap_lingering_supervisors() -> None:
     for pid in list(_lingering_pids):
-        with contextlib.suppress(ChildProcessError):  # This process ignores SIGCHLD.
+        with contextlib.suppress(ChildProcessError):  # Raised if this process ignores SIGCHLD.
             reaped_pid, _ = os.waitpid(pid, os.WNOHANG)
             if reaped_pid == 0:
                 continue

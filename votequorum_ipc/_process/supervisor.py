@@ -6,7 +6,7 @@ dies, the supervisor terminates the command on its own.
 
 Each message is a JSON array on a `SOCK_SEQPACKET` socket. The parent sends:
 
-    ["deadline", TIME]              Move the deadline, a `boottime` value.
+    ["deadline", TIME]              Set the deadline to TIME, on the `boottime` clock.
     ["signal", NUMBER]              Forward a signal to the command.
     ["stop"]                        Terminate the command.
     ["start", TIME, VARIABLES]      Run the command again, with these environment variables updated.
@@ -50,11 +50,11 @@ _DETACH_TIMEOUT: Final = 0.25
 """After the command exits, we give any daemons that it forked this many seconds to call setsid(2)."""
 
 _TERMINAL_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
-"""Signals that are forwarded to the whole process group, as a terminal would send them."""
+"""Signals that we forward to the command's whole process group, just like a terminal does."""
 
 FORWARDED_SIGNALS: Final = {signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM, *_TERMINAL_SIGNALS}
 """Signals meant for the command. The supervisor must survive them, because a service manager may send them to
-every process of a service."""
+every process in the service."""
 
 
 def _do_nothing(*_: object) -> None:
@@ -74,13 +74,13 @@ class Job:
     log: Callable[[str], None] = _do_nothing
     """Logs a message, prefixed with the command's name. Must not block."""
     on_parent_lost: Callable[[], None] = _do_nothing
-    """Called in the supervisor after the command has stopped, if the parent is dead or hung."""
+    """If the parent dies or hangs, the supervisor calls this function once the command has stopped."""
     stdin: int | None = None
-    """Same as in `subprocess.Popen`."""
+    """The command's stdin, as in `subprocess.Popen`."""
     stdout: int | None = None
-    """Same as in `subprocess.Popen`."""
+    """The command's stdout, as in `subprocess.Popen`."""
     keep_daemons: bool = False
-    """If the command exits on its own, leave processes in other sessions running."""
+    """If the command exits on its own, don't terminate descendants that have moved to another session."""
     reusable: bool = False
     """Keep the supervisor for another run, unless this run leaves processes behind."""
 
@@ -95,8 +95,8 @@ class Result(NamedTuple):
     leftovers: int = 0
     """The number of processes that outlived the command and were terminated."""
     start_error: str = ""
-    """Why the command could not be started, or an empty string. If there is an error, `exited` tells you
-    which step failed: it is True for exec, and False for fork."""
+    """Why the command could not be started, or an empty string. If there is an error, `exited` is True if
+    exec failed, and False if fork failed."""
     stop_error: str = ""
     """Why some of the command's processes may still be running. Empty if they have all exited."""
 
@@ -108,8 +108,8 @@ class NextState(enum.StrEnum):
     IDLE = "idle"
     """Wait for a "start" message."""
     REAPING = "reaping"
-    """Stay alive to reap any daemons that the command started. We only do this if our parent is pid 1. If we
-    exited, the parent would inherit the daemons, and it would never reap them."""
+    """Stay alive to reap any daemons that the command started. We only do this if our parent is pid 1. In
+    that case, exiting would hand the daemons over to our parent, which would never reap them."""
 
 
 def send_message(channel: socket.socket, *message: object) -> None:
@@ -145,7 +145,7 @@ def receive_message(channel: socket.socket) -> list[Any] | None:
 
 
 def run_supervisor(job: Job, deadline: float, channel: socket.socket) -> NoReturn:
-    """The entry point of the forked supervisor process. All signals must be blocked."""
+    """The entry point of the forked supervisor process. The caller must block all signals first."""
     exit_status = 1
     try:
         gc.disable()  # Finalizers would release resources that belong to the parent.
@@ -210,7 +210,7 @@ class _Supervisor:
         self._parent_died = False
 
     def serve(self) -> None:
-        """Run the command and report the result. If the job is reusable, repeat on request."""
+        """Run the command and report the result. If the job is reusable, do so again when the parent asks."""
         while True:
             result = self._run_command()
             state = self._next_state()
@@ -223,7 +223,7 @@ class _Supervisor:
 
     def _next_state(self) -> NextState:
         # If any children remain, we exit so that init adopts them. If we stayed around and a later run timed
-        # out, we would kill these children along with it.
+        # out, we would end up killing these children too.
         if self._tree.has_children():
             if self._job.keep_daemons and os.getppid() == 1 and not self._parent_died:
                 return NextState.REAPING
@@ -332,7 +332,7 @@ def _start_failure(error: OSError) -> Result:
 
 
 def stop_and_clean_up(tree: ProcessTree, job: Job, deadline: float) -> str:
-    """Terminate all descendants and run the job's cleanup command, both by `deadline`.
+    """Terminate all descendants, then run the job's cleanup command. Both steps must finish by `deadline`.
 
     Returns:
         An error message if the cleanup command failed, otherwise an empty string.

@@ -32,7 +32,7 @@ before we signal it."""
 class ProcessTree:
     """Manages all the descendants of this process.
 
-    The tree reaps and signals every child, so this process must not start children in any other way. Creating
+    The tree reaps and signals every child, so all children must be created with the `start` method. Creating
     an instance makes this process a subreaper and installs a SIGCHLD handler. All deadlines are `boottime`
     values.
     """
@@ -68,12 +68,14 @@ class ProcessTree:
                 inherits our ignored signals, and isn't killed if this process dies.
 
         Raises:
-            OSError: The command could not be started. `filename` is set if exec failed, and None if fork did.
+            OSError: The command could not be started. The exception's `filename` is set if exec failed, and
+                is None if fork failed.
         """
         parent = os.getpid()
 
         def prepare_child() -> None:
-            # Ignore errors, because the parent death signal only matters if the supervisor is killed.
+            # The parent death signal is only a fallback in case the supervisor is killed, so it's okay if we
+            # can't set it.
             with contextlib.suppress(OSError):
                 die_with_parent()
             reset_signal_handlers()
@@ -139,8 +141,8 @@ class ProcessTree:
     def terminate_all(self, kill_deadline: float) -> None:
         """Send SIGTERM to all descendants now, and SIGKILL at `kill_deadline`. Wait until all have exited.
 
-        If /proc is missing or we are not a subreaper, we may miss descendants that have left the process
-        group of a running command.
+        If /proc is missing or we are not a subreaper, we may miss some descendants. We can then only be sure
+        to find those that are still in a running command's process group.
         """
         if not self._finds_all_descendants:
             for process in list(self._running.values()):
@@ -203,7 +205,7 @@ def _request_exit(pids: list[int]) -> None:
 
 
 def send_signal(pid: int, signum: signal.Signals) -> None:
-    """Call kill(2), ignoring processes that have exited or that this user may not signal."""
+    """Call kill(2). Do nothing if the process has exited, or if we don't have permission to signal it."""
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.kill(pid, signum)
 
