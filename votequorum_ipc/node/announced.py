@@ -5,7 +5,7 @@
 - The quorum service also reports which nodes joined and left, and tags each quorum decision with its ring.
 - cmap reports changes to the timeouts and to the node list, which is where node names come from.
 
-corosync sends no notification when a node's votes or its device's state change. Those changes are detected by
+corosync doesn't send notifications for changes to a node's votes or device state. We detect those changes by
 comparing successive `getinfo` results.
 """
 
@@ -56,7 +56,7 @@ STATUS_KEYS: Final = (_PROVIDER, _TIE_BREAKER, _TIE_BREAKER_NODE, _RELOADED)
 """The cmap keys that we need to build a status, in addition to the node list."""
 
 _RING_STEP: Final = 4
-"""The increment between the sequence numbers of consecutive rings (exec/totemsrp.c)."""
+"""How much the sequence number increases with each new ring (exec/totemsrp.c)."""
 
 
 class _PolledState(NamedTuple):
@@ -65,8 +65,8 @@ class _PolledState(NamedTuple):
     votes: int
     device_flags: InfoFlags
     expected_votes: int | None
-    """The node's `expected_votes` value, or None if it matches the last notification. A mismatch is possible
-    after corosync starts or reloads its configuration."""
+    """The node's expected votes. This is None unless the value differs from the one in the last notification,
+    which can happen after corosync starts or reloads its configuration."""
 
 
 class Announced:
@@ -75,7 +75,7 @@ class Announced:
     Args:
         record: Called with each change. Changes are not reported until the caller sets the `started`
             attribute.
-        keys: The node list, `STATUS_KEYS` and the timeouts; empty if cmap is unavailable.
+        keys: The cmap values for the node list, `STATUS_KEYS` and the timeouts. Empty if cmap is unavailable.
         quorum_type: `QuorumType.SET` if the daemon uses votequorum, or `QuorumType.FREE` if it has no quorum
             provider.
         by_quorum: Whether the caller is subscribed to the quorum service.
@@ -99,8 +99,8 @@ class Announced:
         self.decided_seq = 0
         """The sequence number of the ring that the last quorum decision belongs to."""
         self.decision = False
-        """The result of the last quorum decision. This isn't always the same as `quorate`, because votequorum
-        recounts the votes before it makes the next decision."""
+        """The result of the last quorum decision. This isn't always the same as `quorate`, which votequorum
+        can update before it announces the next decision."""
         self.keys = keys
         self._nodelist = Nodelist(keys)
         self._quorum_type = quorum_type
@@ -204,7 +204,7 @@ class Announced:
         node_id = listed_id if own is None else own.node_id
         next_node_id = 0
         if listed_id != node_id and listed_id in nodes:
-            # A reload changed this node's ID, but corosync keeps using the old ID until it restarts.
+            # A reload changed this node's id, but corosync keeps using the old id until it restarts.
             nodes[node_id] = nodes.pop(listed_id)
             next_node_id = listed_id
 
@@ -228,7 +228,7 @@ class Announced:
         )
 
     def _margin(self, own: NodeInfo | None, infos: Sequence[NodeInfo | None]) -> Margin | None:
-        """Return the partition's margin, or None if one of its inputs is unknown."""
+        """Return the partition's margin, or None if we don't have enough information to compute it."""
         known = {info.node_id: info for info in infos if info is not None}
         if own is None or own.node_id not in known or len(known) < len(infos):
             return None

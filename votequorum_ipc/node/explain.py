@@ -124,7 +124,7 @@ def names_label(node_ids: Iterable[int], names: Mapping[int, str]) -> str:
 
 
 def missing_label(node_ids: Iterable[int], status: ClusterStatus) -> str:
-    """Like `names_label`, but add a warning if the missing node may also be quorate because of two_node."""
+    """Like `names_label`, but add a warning if two_node could make the missing node quorate on its own."""
     label = names_label(node_ids, status.names)
     if status.quorate and status.info is not None and InfoFlags.TWONODE in status.info.flags:
         label += " (with two_node, that node may also be quorate)"
@@ -158,7 +158,7 @@ _DEVICE_FLAG_ABBREVIATIONS: Final = {
     InfoFlags.QDEVICE_CAST_VOTE: "V",
     InfoFlags.QDEVICE_MASTER_WINS: "MW",
 }
-"""If a flag is not set, corosync-quorumtool prefixes its abbreviation with "N"."""
+"""The abbreviations that corosync-quorumtool uses. An "N" in front means that the flag is not set."""
 
 
 def flag_words(flags: InfoFlags) -> str:
@@ -182,8 +182,8 @@ def device_words(flags: InfoFlags) -> str:
 def connectivity_remarks(status: ClusterStatus, links: Collection[Link]) -> list[str]:
     """Describe the inconsistencies between this node's links and its membership.
 
-    A node knows only its own links. If two other nodes cannot reach each other, the only local symptom is
-    that one of them is connected but not a member.
+    A node only knows about its own links. If two other nodes cannot reach each other, the only local symptom
+    is that one of them is connected but not a member.
     """
     names = status.names
     remarks = []

@@ -25,7 +25,7 @@ KEYS: Final = TIMEOUT_KEYS
 PREFIXES: Final = TIMEOUT_PREFIXES
 
 _MARGIN: Final = 2.0
-"""Extra seconds that a busy machine may need to form a ring."""
+"""Extra time to allow for a busy machine to form a ring, in seconds."""
 
 
 class FailoverTimes(NamedTuple):
@@ -36,9 +36,10 @@ class FailoverTimes(NamedTuple):
     consensus: float
     """The totem consensus timeout."""
     device: float
-    """The quorum device's poll timeout; 0 without a device."""
+    """The quorum device's poll timeout, or 0 if there is no device."""
     decision: float
-    """How long votequorum waits for the device's vote after a membership change; 0 without a device."""
+    """How long votequorum waits for the device's vote after a membership change, or 0 if there is no
+    device."""
 
     @classmethod
     def of(cls, found: Mapping[str, Value]) -> Self:
@@ -59,7 +60,7 @@ class FailoverTimes(NamedTuple):
 
     @property
     def lost(self) -> float:
-        """How long this node can be unresponsive before the others may form a ring without it."""
+        """How long this node can stay unresponsive before the others form a ring without it."""
         return self.token + self.consensus
 
     @property

@@ -8,8 +8,10 @@ inconsistent, we retry the whole query.
 
 After the totem token is lost, votequorum keeps reporting its old decision until it has made a new one for the
 next ring. We therefore only trust a decision if it belongs to the current ring, and if cmap's statistics show
-that the token is still circulating. While nodes synchronize, only votequorum responds on existing
-connections.
+that the token is still circulating.
+
+While the nodes are synchronizing, votequorum is the only service that responds on existing connections. If a
+decision is still pending, we therefore build the status without querying the other services.
 
 Sources: corosync's exec/votequorum.c, exec/vsf_quorum.c, exec/main.c and exec/ipc_glue.c.
 """
@@ -52,18 +54,21 @@ HandleT = TypeVar("HandleT", Quorum, Votequorum)
 _TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
 """The time since the token last arrived, in milliseconds. corosync updates it every 1.5 seconds."""
 _TOKEN_AGE_LAG: Final = 1.8
-"""How long corosync may take to update the token age once the token is circulating again, in seconds. We
-measure this from our last poll of the old ring."""
+"""How long corosync may take to update the token age once the token is circulating again, in seconds. The
+time is counted from the last poll that still showed the old ring."""
 _TOKEN_AGE_MODULUS: Final = 1 << 32
-"""After 49.7 days of uptime, corosync 3.1.8 and earlier add a multiple of this to the token age."""
+"""After 49.7 days of uptime, corosync 3.1.8 and earlier report a token age that is too large by a multiple of
+this value."""
 _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
-"""The number of rings formed so far. Unlike the token age, this counter is updated immediately."""
+"""The statistic that counts how many rings have formed. Unlike the token age, it doesn't lag: corosync
+updates it as soon as a ring forms."""
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
 """The polling interval while the token is lost, in seconds."""
 
 _UNSTABLE_DECISION_TIMEOUT: Final = 0.2
-"""How long to wait for a quorum decision, in seconds, if several rings have formed since the last one."""
+"""How long to wait for a quorum decision, in seconds, if several rings have formed since the last
+decision."""
 
 _MAX_BACKLOG: Final = 4000
 """Maximum number of notifications that one query reads. This is enough for 1000 membership changes,
@@ -80,7 +85,7 @@ class Follower:
     def __init__(self, services: Services, record: Callable[[Change], None]) -> None:
         self.services = services
         self.inconsistent = False
-        """Whether the last query received inconsistent responses."""
+        """Whether the responses to the last query contradicted each other."""
         self._record = record
         self._announced: Announced
         self._count_before_read = 0
@@ -95,14 +100,14 @@ class Follower:
         """The value of `_RING_COUNT_KEY` at the last poll. Only set while the token appears to be lost."""
         self._ring_count_polled_at = -math.inf
         self._token_seen_after = -math.inf
-        """We know that corosync received the token at some point after this time."""
+        """A lower bound on the time when corosync last received the token."""
         self._undecided_since = math.inf
         """The time at which we first noticed the pending quorum decision."""
         self._draining = False
         self._context = 0
         """The context value of the latest `trackstart` request. Regular notifications have context 0."""
         self._resent: dict[type, Any] = {}
-        """The notifications that votequorum sent in response to that request, by type."""
+        """The notifications that votequorum sent in response to the latest `trackstart`, by type."""
 
     @classmethod
     async def connect(cls, services: Services, record: Callable[[Change], None]) -> Follower:
@@ -117,7 +122,7 @@ class Follower:
             Library: If no daemon is listening at the address.
             Access: If this user is not allowed to connect.
             TryAgain: If the daemon is still starting.
-            CsError: Any other error from `votequorum_ipc.ipc.connect`.
+            CsError: If `votequorum_ipc.ipc.connect` fails for any other reason.
         """
         for timeout in ATTEMPT_TIMEOUTS:
             follower = cls(services, record)
@@ -161,13 +166,15 @@ class Follower:
         try:
             return await Quorum.initialize(address=address, server_uids=server_uids)
         except (NotSupported, InvalidParam):
-            # Model 1 requires corosync 3.1.0. Model 0 does not report which nodes joined and left.
+            # Model 1 requires corosync 3.1.0 or later. Fall back to model 0, which doesn't report which nodes
+            # joined and left.
             return await Quorum.initialize(model=0, address=address, server_uids=server_uids)
 
     async def _connect_cmap(self, connections: contextlib.AsyncExitStack) -> dict[str, Value]:
         """Connect to cmap, and start tracking the node list and the timeouts.
 
-        Return the current values of the node list, `STATUS_KEYS` and `TIMEOUT_KEYS`.
+        Return the current values of the `nodelist.` keys, and of the keys in `STATUS_KEYS` and
+        `TIMEOUT_KEYS`.
         """
         address = sibling(self.services.address, "cmap")
         async with contextlib.AsyncExitStack() as stack:
@@ -208,7 +215,7 @@ class Follower:
         await wait_for_any([handle.connection for handle in self._handles()], seconds, interrupt)
 
     def drain(self) -> bool:
-        """Process all queued notifications, and return whether any came from votequorum or quorum.
+        """Process all queued notifications. Return whether any came from the votequorum or quorum service.
 
         Raises:
             CsError: If a connection was closed. Earlier notifications are processed first.
@@ -254,7 +261,7 @@ class Follower:
             TryAgain: If the daemon is busy, or its responses are still inconsistent after about one second of
                 retries.
             BadHandle: If called from the wrong thread or after a fork.
-            CsError: Any other error means that the connection to the daemon is lost.
+            CsError: If the connection to the daemon is lost. Treat any error not listed above this way.
         """
         started_at = current_time()
         self._count_before_read = self._announced.count
@@ -266,8 +273,8 @@ class Follower:
         if self.inconsistent:
             return await self._read_decided()
         self._undecided_since = min(self._undecided_since, started_at)
-        # The timeout doesn't prove that a decision is pending, because corosync might simply be hung. But if
-        # it is hung, the following call blocks as well, so we never return a misleading status.
+        # We also end up here if corosync is hung. In that case the next call blocks too, so we won't wrongly
+        # report that a decision is pending.
         return await self._read_undecided()
 
     async def _read_decided(self) -> ClusterStatus:
@@ -304,13 +311,13 @@ class Follower:
             await self._votequorum.getinfo()
 
     async def _has_token(self) -> bool:
-        """Return False if corosync's statistics show that the token is lost."""
+        """Return True, unless corosync's statistics show that the token has been lost."""
         age = await self._read_statistic(_TOKEN_AGE_KEY)
         if age is None or age % _TOKEN_AGE_MODULUS <= self.failover.token * 1000:
             self._ring_count = None
             return True
-        # The token age may be stale. If a new ring has formed since our last poll, we know that the token is
-        # circulating again.
+        # corosync may not have updated the token age yet. If a new ring has formed since our last poll, we
+        # know that the token is circulating again.
         ring_count = await self._read_statistic(_RING_COUNT_KEY)
         now = current_time()
         if self._ring_count is not None and self._ring_count != ring_count:
@@ -348,7 +355,7 @@ class Follower:
             own, *infos = await _getinfo_all(self._votequorum, [0, *members])
             self.drain()
         if own is not None and not self._announced.started:
-            # This is the first status, and therefore the baseline for later changes.
+            # Use the first status that we read as the baseline for detecting changes.
             self._announced.compare(own, infos)
             self._announced.started = True
         rings = self._announced.rings_since
@@ -380,8 +387,9 @@ class Follower:
         if own is None or own != own_again:
             return None
 
-        # We queried the local node three times: first, last, and in between as one of the members. Check the
-        # middle response too, in case the node's state changed during the query and then changed back.
+        # We queried the local node three times: at the start, at the end, and once in between along with the
+        # other members. Check the middle response too, in case the node's state changed during the query and
+        # then changed back.
         known_infos = [info for info in infos if info is not None]
         if any(info.node_id == own.node_id and info != own for info in known_infos):
             return None
@@ -414,8 +422,8 @@ class Follower:
             return True
         # The node claims to be quorate with too few votes. Usually, this means that a device has just
         # withdrawn its vote: corosync recounts the votes immediately, but doesn't update the quorum state
-        # until the change has been broadcast around the ring. Only these two options can really make a node
-        # quorate with too few votes.
+        # until the change has been broadcast around the ring. The exceptions are auto_tie_breaker and
+        # master_wins, which can legitimately make a node quorate with too few votes.
         exceptions = InfoFlags.AUTO_TIE_BREAKER | InfoFlags.QDEVICE_MASTER_WINS
         return any(info is not None and info.flags & exceptions for info in infos)
 
@@ -458,9 +466,10 @@ async def cluster_status(
     node list; there are no DNS lookups.
 
     Args:
-        address: None for the local corosync. An address that contains "{service}" or ends with a service name
-            is used to locate all of the daemon's services. Any other address is used for votequorum only.
-        server_uids: The user IDs that the server may run as; see `votequorum_ipc.ipc.connect`.
+        address: None for the local corosync. If the address contains "{service}" or ends with a service name,
+            we derive the addresses of all the services from it. Any other address is used for votequorum
+            only.
+        server_uids: The user ids that the server may run as; see `votequorum_ipc.ipc.connect`.
 
     Raises:
         Library: If the daemon is not running, or exits during the call.

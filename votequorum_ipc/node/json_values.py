@@ -1,4 +1,4 @@
-"""The JSON representations that the command line prints. docs/reference/json.md documents the keys.
+"""The JSON representations used in the CLI's output. docs/reference/json.md documents the keys.
 
 Numeric values are JSON numbers, constants are represented by their names from the C headers, and unknown
 values are null. The set of keys does not depend on the state of the cluster.
@@ -69,7 +69,7 @@ def _device_json(device: Device | None) -> dict[str, Any] | None:
 
 
 def margin_json(margin: Margin, names: Mapping[int, str]) -> dict[str, Any]:
-    """Return the `margin` object of a status. `names` supplies the node names for its text."""
+    """Return the `margin` object of a status. The node names in its `text` field come from `names`."""
     return {
         "text": margin.text(names),
         "nodes": margin.nodes,
@@ -112,7 +112,7 @@ def _totem_json(totem: TotemStatistics) -> dict[str, Any]:
 
 
 def ring_json(ring_id: RingId) -> dict[str, Any]:
-    """Return a ring ID both in corosync's hexadecimal notation and as numbers."""
+    """Return a ring id both in corosync's hexadecimal notation and as numbers."""
     return {"text": str(ring_id), "nodeid": ring_id.nodeid, "seq": ring_id.seq}
 
 
@@ -128,7 +128,7 @@ def votes_json(info: NodeInfo) -> dict[str, Any]:
 
 
 def error_json(error: CsError) -> dict[str, Any]:
-    """Return an error's message, and its name and number from corotypes.h."""
+    """Return an error's message, along with its name and number as defined in corotypes.h."""
     return {"code": error.code.name, "number": int(error.code), "message": str(error)}
 
 
@@ -143,7 +143,7 @@ def flag_names(flags: enum.IntFlag) -> list[str]:
 
 
 def member_json(member: Member) -> dict[str, Any]:
-    """Return one entry of the `members` list of a status."""
+    """Convert a member to an entry for the `members` list."""
     result: dict[str, Any] = {
         "node_id": member.node_id,
         "name": member.name or member.address or None,

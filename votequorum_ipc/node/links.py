@@ -1,9 +1,9 @@
 """Reads this node's links and their statistics, and detects link changes.
 
-Links come from cfg and their statistics from cmap. corosync sends no notifications for links, so we compare
-successive results. If a link went down and recovered between two polls, we notice because its down count has
-increased. We treat a link as connected only if it can carry data. This is stricter than knet's own flag,
-which only shows that heartbeats get through.
+We get the links from cfg, and their statistics from cmap. corosync sends no notifications for links, so we
+compare successive results. If a link went down and recovered between two polls, we notice because its down
+count has increased. We treat a link as connected only if it can carry data. This is stricter than knet's own
+flag, which only shows that heartbeats get through.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ _MAX_SCHEDULING_MISSES: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class Statistics:
-    """The daemon's statistics, other than those of individual links."""
+    """The daemon's statistics, excluding the per-link statistics."""
 
     totem: TotemStatistics | None
-    """None if the daemon does not provide totem statistics."""
+    """The totem statistics, or None if the daemon doesn't provide them."""
     scheduling_misses: tuple[SchedulingMiss, ...]
     """The most recent scheduling misses, newest first."""
 
@@ -45,7 +45,7 @@ _HASH_SIZES: Final = {"md5": 16, "sha1": 20, "sha256": 32, "sha384": 48, "sha512
 """The per-packet overhead of each `totem.crypto_hash` algorithm, in bytes."""
 
 _SAFE_MTU: Final = 482
-"""A link with at least this MTU can carry data, whatever the crypto settings are."""
+"""An MTU that is large enough to carry data, regardless of the crypto settings."""
 
 
 async def minimum_mtu(configuration: Cmap) -> int:
@@ -113,7 +113,7 @@ def _check_mtu(link: Link, minimum: int) -> Link:
 
 def _normalize(link: LinkStatus, reachable: bool) -> LinkStatus:
     """Normalize a link's addresses, and mark it as disconnected if the node is unreachable."""
-    # Strip IPv6 scope IDs, because interface indexes can change at every boot.
+    # Strip IPv6 scope ids, because interface indexes can change at every boot.
     local = link.src_ipaddr.partition("%")[0]
     remote = link.dst_ipaddr.partition("%")[0]
     if not remote:

@@ -28,9 +28,9 @@ def margin(
     """Return the margin of the partition that contains node `local`.
 
     Args:
-        infos: The `getinfo` result for each member by node ID, including `local`.
-        local: The ID of the local node.
-        tie_breaker: The tie-breaker mode, or node IDs in order of preference. Ignored unless the
+        infos: Maps the node id of each member, including `local`, to its `getinfo` result.
+        local: The local node's id.
+        tie_breaker: The tie-breaker mode, or node ids in order of preference. Ignored unless the
             AUTO_TIE_BREAKER flag is set.
     """
     if not infos[local].quorate:
@@ -61,7 +61,7 @@ class _Partition:
         self._masters = _with_flags(infos, _MASTER)
         alive = _with_flags(infos, InfoFlags.QDEVICE_ALIVE)
         self.standby = bool(self._voted_for) and not alive <= self._voted_for
-        """True if the device is voting on some members, and is alive but not voting on others."""
+        """True if the device votes for some members, while on others it is alive but withholds its vote."""
         self._breaker = None
         if InfoFlags.AUTO_TIE_BREAKER in local.flags:
             self._breaker = _tie_breaker_node(infos, tie_breaker)
@@ -71,7 +71,7 @@ class _Partition:
         )
 
     def smallest_fatal_set(self) -> list[int]:
-        """Find the fewest nodes that must fail for the partition to lose quorum, and return their IDs."""
+        """Find the fewest nodes that must fail for the partition to lose quorum, and return their ids."""
         failure_orders = {}
         for first in (frozenset[int](), self._masters, self._voted_for):
             rest = [nodeid for nodeid in self._worst_first if nodeid not in first]
@@ -85,12 +85,12 @@ class _Partition:
     def every_set_is_fatal(self, size: int) -> bool:
         """Return whether quorum is lost no matter which `size` nodes fail.
 
-        If there is a tie-breaker node, the result is always False.
+        If there is a tie-breaker node, we don't try to work this out, and always return False.
         """
         if self._breaker is not None:
             return False
-        # The partition usually has the best chance of surviving if the nodes with the fewest votes fail. But
-        # keeping the device's vote can matter more, so we also try sparing a node that the device votes for.
+        # Usually, the best case is that the failed nodes are the ones with the fewest votes. But keeping the
+        # device's vote can matter more, so we also try sparing one of the nodes that the device votes for.
         fewest_votes_first = sorted(self._votes, key=self._votes.__getitem__)
         spare_candidates: list[int | None] = [None]
         for group in (self._voted_for, self._masters):
@@ -103,7 +103,7 @@ class _Partition:
         return True
 
     def survives(self, lost: Collection[int]) -> bool:
-        """Return whether some member stays quorate if these nodes fail simultaneously."""
+        """Return whether at least one member stays quorate if these nodes fail simultaneously."""
         if len(lost) == len(self._votes):
             return False
         if self._masters.difference(lost):

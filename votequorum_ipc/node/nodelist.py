@@ -22,7 +22,7 @@ _NODEID_KEY: Final = re.compile(r"(nodelist\.node\.\d+\.)nodeid")
 
 
 def listed_nodes(keys: Mapping[str, Value]) -> dict[int, tuple[str, str]]:
-    """Map each node ID to the node's name and first address. Missing values are empty strings."""
+    """Map each node id to the node's name and first address. Missing values are empty strings."""
     nodes = {}
     for key, node_id in keys.items():
         match = _NODEID_KEY.fullmatch(key)
@@ -46,7 +46,7 @@ def _get_string(keys: Mapping[str, Value], key: str) -> str:
 
 
 def local_node_id(keys: Mapping[str, Value]) -> int:
-    """Return the ID of the local node, or 0 if the node list does not identify it."""
+    """Return the local node's id, or 0 if the node list does not identify it."""
     position = keys.get("nodelist.local_node_pos")
     if not isinstance(position, int):
         return 0
@@ -65,7 +65,7 @@ class Nodelist:
         self._keys = keys
         self._changed = False
         self.nodes = listed_nodes(keys)
-        """Maps each node ID to the node's name and first address. Updated by `renamed`."""
+        """Maps each node id to the node's name and first address. Updated by `renamed`."""
 
     def change(self, key: str, value: Value | None) -> None:
         """Record the new value of a key, or its deletion if `value` is None."""
@@ -76,7 +76,7 @@ class Nodelist:
             self._keys[key] = value
 
     def renamed(self) -> Iterator[tuple[int, str]]:
-        """Update `nodes`, and yield the ID and new name of each node whose name changed."""
+        """Update `nodes`, and yield the id and new name of each node whose name changed."""
         if not self._changed:
             return
         self._changed = False
@@ -88,5 +88,5 @@ class Nodelist:
                 yield node_id, name
 
     def local_node_id(self) -> int:
-        """Return the ID of the local node, or 0 if the node list does not identify it."""
+        """Return the local node's id, or 0 if the node list does not identify it."""
         return local_node_id(self._keys)

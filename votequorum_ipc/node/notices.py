@@ -1,8 +1,9 @@
-"""Describes changes for `votequorum-ipc monitor`, its `--exec` hook and its live screen.
+"""Describes cluster changes for `votequorum-ipc monitor`, its `--exec` hook and its live screen.
 
 Each change becomes one `Notice`, which holds both the human-readable text and the JSON values. corosync
-reports what changed but not why. When quorum is gained or lost, we assume that the cause is the nearest
-membership, vote or device change in the same view. If there is no such change, we don't report a cause.
+reports what changed but not why. When quorum is gained or lost, we assume that the cause is the closest
+membership, vote or device change in `QuorumView.changes`. If there is no such change, we don't report a
+cause.
 """
 
 from __future__ import annotations
@@ -58,17 +59,17 @@ STYLES: Final = {Severity.GOOD: "green", Severity.BAD: "red", Severity.UNKNOWN: 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """Describes one change, or reports the full state if that was unknown until now."""
+    """A description of a single change, or of the node's full state if it was previously unknown."""
 
     event: str
-    """The value of the JSON key `event`."""
+    """The kind of event, such as "membership". It appears under the `event` key in JSON output."""
     text: str
     """The human-readable description."""
     severity: Severity = Severity.NOTE
     values: Mapping[str, Any] = field(default_factory=dict)
     """The fields of the JSON output, apart from `time` and `event`."""
     cause: str = ""
-    """Why quorum was gained or lost; empty if unknown."""
+    """Why quorum was gained or lost, or an empty string if we don't know."""
     overview: Overview | None = None
     """The node's overview if this notice reports the full state, otherwise None."""
     at: float = field(default_factory=time.time)
@@ -87,7 +88,7 @@ class Notice:
 
 
 def notice(event: str, text: str, severity: Severity = Severity.NOTE, /, **values: Any) -> Notice:
-    """Create a notice. Control characters in `text` are escaped, so it may contain untrusted names."""
+    """Create a notice. Control characters in `text` are escaped, so it's safe to include untrusted names."""
     return Notice(event, printable(text), severity, values)
 
 
@@ -96,7 +97,7 @@ class NoticeTracker:
 
     def __init__(self) -> None:
         self.names: dict[int, str] = {}
-        """Node names by node ID, including nodes that have left."""
+        """Node names by node id, including nodes that have left."""
         self.state: QuorumState | None = None
         """The most recently reported state; None before the first view."""
         self._links: Sequence[Link] = ()
@@ -315,7 +316,7 @@ def cause_of(position: int, view: QuorumView, names: Names) -> str:
 
 
 def _find_trigger(position: int, changes: Sequence[Change]) -> Change | None:
-    """Find the change that most likely caused the quorum change at `position`.
+    """Find the most likely cause of the quorum change at `position`.
 
     We search backward from `position`, then forward, and return the first change that can affect quorum.
     """

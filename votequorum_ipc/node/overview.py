@@ -27,13 +27,14 @@ SOURCES: Final = ("quorum", "cfg", "stats")
 """The data sources that can fail independently. "quorum" includes votequorum and the node list."""
 
 ANSWER_SECONDS: Final = 5.0
-"""The default timeout for reading an overview, in seconds."""
+"""The default timeout for reading an `Overview`, in seconds."""
 
 DECISION_SECONDS: Final = 2.0
-"""How long a one-shot command waits for a pending quorum decision. A decision normally takes milliseconds,
-but corosync's statistics can take another 1.5 seconds to show that the token is circulating again."""
+"""How long a one-shot command waits for a pending quorum decision, in seconds. A decision normally takes
+milliseconds, but we only trust it once corosync's statistics show that the token is circulating again. That
+can take another 1.5 seconds."""
 
-# How an observer divides its timeout between the quorum query and the queries for links and statistics.
+# The fractions of an observer's timeout that go to the quorum query, and to reading links and statistics.
 _QUORUM_SHARE: Final = 0.5
 _LINK_SHARE: Final = 0.45
 
@@ -84,12 +85,12 @@ class Observer(AbstractAsyncContextManager["Observer"]):
     Args:
         address: The address of the node's services; see `cluster_status`.
         seconds: The timeout for one `read`, covering all services.
-        server_uids: The user IDs that the server may run as.
+        server_uids: The user ids that the server may run as.
         watcher: An existing watcher to use instead of creating one. It keeps its own address and timeout, and
             is closed when the observer is closed.
 
     Raises:
-        InvalidParam: If `address` identifies only one service.
+        InvalidParam: If we can't derive the addresses of the other services from `address`.
     """
 
     def __init__(
@@ -108,7 +109,7 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         self.watcher = watcher
         self._timeout = seconds
         self._configured: tuple[ConfiguredNode, ...] = ()
-        """The last known node list, kept so that links can be read while quorum is unknown."""
+        """The last known node list, kept so that we can still query the links while quorum is unknown."""
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
@@ -121,7 +122,7 @@ class Observer(AbstractAsyncContextManager["Observer"]):
         """Query every service. Failures are recorded in `Overview.errors` instead of being raised.
 
         Args:
-            view: A view to use instead of querying quorum again.
+            view: If you already have a `QuorumView`, pass it here to skip the quorum query.
         """
         started_at = current_time()
         if view is None:
@@ -145,9 +146,10 @@ async def _read_links_and_statistics(
     errors: dict[str, CsError],
     durations: dict[str, float],
 ) -> tuple[tuple[Link, ...] | None, Statistics | None]:
-    """Return the links to `nodes` and the daemon's statistics, or None for whichever cannot be read.
+    """Return the links to `nodes` and the daemon's statistics.
 
-    Each of the two queries gets half of `timeout`. Errors and durations are added to the given dictionaries.
+    Each of the two queries gets half of `timeout`. If a query fails, its result is None. Errors and durations
+    are added to the given dictionaries.
     """
 
     async def attempt(source: str, query: Awaitable[T]) -> T | None:
@@ -182,8 +184,8 @@ async def read_once(
     """Connect, read the status, links and statistics, and disconnect.
 
     Args:
-        address: The address of the node's services; see `cluster_status`. If you pass the address of the
-            votequorum service alone, `links` is None in the result.
+        address: The address of the node's services; see `cluster_status`. If the address only refers to the
+            votequorum socket, `links` is None in the result.
         link_seconds: The timeout for reading links and statistics. If either can't be read in time, it is
             None in the result.
         decided_within: How long to wait for a pending quorum decision before returning a status with

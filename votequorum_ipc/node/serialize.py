@@ -1,7 +1,7 @@
 """`as_dict`, which converts the library's values to JSON-compatible data.
 
-Types that the command line also prints use the same representation (see `json_values`). All other types are
-converted field by field.
+Types that appear in the CLI's JSON output are represented the same way here (see `json_values`). All other
+types are converted field by field.
 """
 
 from __future__ import annotations
@@ -64,9 +64,10 @@ _VALUE_TYPE_NAMES: Final = {
 def as_dict(value: object) -> Any:
     """Convert a result, event, status, view or error to data that `json.dumps` accepts.
 
-    A `ClusterStatus`, `Change`, `KeyChange` or `CsError` has the same keys as in the CLI's `--json` output. A
-    `QuorumView` has `state`, `quorate` (None if unknown), `reason`, `status`, `changes`, `dropped` and
-    `error`. Most other values have one key per attribute. Containers are converted recursively.
+    For a `ClusterStatus`, `Change`, `KeyChange` or `CsError`, the result has the same keys as the CLI's
+    `--json` output. For a `QuorumView`, the keys are `state`, `quorate` (None if unknown), `reason`,
+    `status`, `changes`, `dropped` and `error`. Most other values get one key per attribute. Containers are
+    converted recursively.
 
     Enumerations become names, flags become lists of names, and `bytes` become hexadecimal strings. IP
     addresses, infinity and NaN become strings.
@@ -75,8 +76,8 @@ def as_dict(value: object) -> Any:
         value: Any value that a client or a watcher returned.
 
     Returns:
-        A new dictionary if the value has fields, or a list if it is a sequence. Anything else becomes a
-        string, number, bool or None, except that flags become lists.
+        A new dictionary if the value has fields, a list if it is a sequence or a set of flags, and otherwise
+        a string, number, bool or None.
 
     Raises:
         TypeError: If the value has an unsupported type.
@@ -113,7 +114,7 @@ def _convert_scalar(value: object) -> Any:
 
 
 def _fields_of(value: object) -> Mapping[Any, Any] | None:
-    """Return the keys and unconverted values of a structured value, or None for any other value."""
+    """Return an object's fields as a mapping, without converting them. Return None if it has no fields."""
     for kind, get_fields in _CUSTOM_FIELDS:
         if isinstance(value, kind):
             return get_fields(value)
@@ -176,7 +177,7 @@ def _confchg_fields(event: CpgConfchg) -> dict[str, Any]:
 
 
 def _with_reasons(processes: Mapping[CpgAddress, CpgReason]) -> list[dict[str, Any]]:
-    """Convert a mapping to a list, because JSON keys must be strings."""
+    """Return a list with one dict per process. We can't keep the mapping, because its keys aren't strings."""
     return [{**_process_fields(address), "reason": reason} for address, reason in processes.items()]
 
 
@@ -193,4 +194,4 @@ _CUSTOM_FIELDS: Final[list[tuple[Any, Callable[[Any], Mapping[str, Any]]]]] = [
     (CpgAddress, _process_fields),
     (CpgConfchg, _confchg_fields),
 ]
-"""The types that need a custom conversion, each with the function that returns its fields."""
+"""The types that need a custom conversion. Each type is paired with a function that returns its fields."""

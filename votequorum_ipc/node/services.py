@@ -3,9 +3,9 @@
 All our long-lived connections are built on `Reconnecting`. It is used for the cfg and cmap connections in
 this module, and also by `node.watch` and `running.lock`.
 
-While nodes synchronize, corosync defers requests on existing connections but serves new ones, so we replace a
-connection that does not respond. All connections to a node share one backoff: if corosync refuses one
-connection, it would refuse the others as well, and it logs every refusal.
+During synchronization, corosync defers requests on existing connections, but still serves new connections. So
+if a request times out, we replace the connection. All connections to a node share one backoff: if corosync
+refuses one connection, it would refuse the others as well, and it logs every refusal.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ ATTEMPT_TIMEOUTS: Final = (1.0, 2.0, 4.0, math.inf)
 """The timeout for each attempt, in seconds. If an attempt times out, we replace the connection."""
 
 REFUSALS: Final = (Access, NoMemory, NoResources, NoSpace)
-"""Errors that mean that corosync refused the connection. corosync logs every refusal."""
+"""Errors that indicate a refused connection. corosync logs every refusal."""
 
 _INITIAL_DELAY: Final = 0.02
 _MAX_DELAY: Final = 1.0
@@ -52,7 +52,7 @@ _MAX_DELAY_AFTER_REFUSAL: Final = 12.0
 
 
 class ReconnectBackoff:
-    """The exponential backoff that all connections to one node share."""
+    """An exponential backoff that is shared by all connections to a node."""
 
     def __init__(self) -> None:
         self._retry_at = -math.inf
@@ -94,9 +94,9 @@ class Services:
     """Persistent connections to a node's cfg service and to both maps of its cmap service.
 
     Args:
-        address: The address of the node's services. If this is the address of the votequorum service alone,
+        address: The address of the node's services. If the address only refers to the votequorum socket,
             we can't locate cfg or cmap, so all calls raise `InvalidParam`.
-        server_uids: The user IDs that the server may run as.
+        server_uids: The user ids that the server may run as.
     """
 
     def __init__(self, address: Address, server_uids: Collection[int] | None = None) -> None:
@@ -132,8 +132,9 @@ class Reconnecting(Generic[T]):
         backoff: The backoff for connections to this node.
         connect: Opens a connection.
         close: Closes a connection.
-        limits: The timeouts for successive attempts, in seconds. If a call times out, we retry it on a new
-            connection. If there are more attempts than entries, the extra attempts have no timeout.
+        limits: The timeout for each successive attempt at a call, in seconds. If a call times out, we retry
+            it on a new connection. If there are more attempts than entries, the extra attempts have no
+            timeout.
         lost: Called with the error when an established connection fails.
     """
 
@@ -159,8 +160,8 @@ class Reconnecting(Generic[T]):
         """Return `await function(connection)`, reconnecting once if the connection has failed.
 
         Raises:
-            CsError: If the call also fails on a new connection. The first error is raised, because it
-                explains why the original connection failed.
+            CsError: If the call also fails on a new connection. We raise the first error, since it explains
+                why the original connection failed.
         """
         first_error: CsError | None = None
         for timeout in itertools.chain(self._timeouts, itertools.repeat(math.inf)):
@@ -180,7 +181,7 @@ class Reconnecting(Generic[T]):
                 if isinstance(error, TryAgain | FailedOperation | NotSupported):
                     raise
                 if isinstance(error, BadHandle) and (self._closed or connection is self.current):
-                    raise  # closed, used from the wrong thread, or used after a fork
+                    raise  # The handle was closed, or was used from the wrong thread or after a fork.
                 first_error = first_error or error
                 await self.drop(connection)
                 if is_new:
@@ -212,7 +213,7 @@ class Reconnecting(Generic[T]):
         return connection
 
     async def drop(self, connection: T | None) -> None:
-        """Close a connection, so that the next call opens a new one. Does nothing for None."""
+        """Close a connection, so that the next call opens a new one. Do nothing if `connection` is None."""
         if connection is None:
             return
         if connection is self.current:

@@ -5,8 +5,8 @@ already waiting when the query started. Callers that arrived later wait for the 
 a result that predates its call. If the caller that is running the query is cancelled or fails, the next one
 in the queue takes over.
 
-No locks are needed, because tasks only switch at an `await`. The same holds for threads that share a
-`RunLock`.
+No locks are needed, because tasks only switch at an `await`. Threads that share a `RunLock` also take turns,
+and only switch at an `await`.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ T = TypeVar("T")
 class _Caller:
     def __init__(self, after: int) -> None:
         self.after = after
-        """The caller needs the result of a query with a higher sequence number than this."""
+        """The caller only accepts a result if the query's sequence number is higher than this."""
         self.wakeup: Event = current().event()
-        """Set when an acceptable result is available, or the caller has reached the front of the queue."""
+        """Wakes the caller when a recent enough result is available, or when it is first in the queue."""
 
 
 class SharedQuery(Generic[T]):
@@ -40,12 +40,12 @@ class SharedQuery(Generic[T]):
         self._result: T
 
     async def run(self, query: Callable[[], Awaitable[T]], after: int) -> T:
-        """Return the latest result. If it is too old, first run a new query or join a shared one.
+        """Return a recent enough result, running a new query or sharing one if necessary.
 
         Args:
             query: Performs the query. If it raises, only the caller that ran it gets the exception.
-            after: Only accept the result of a query with a higher sequence number than this. To get a result
-                that is newer than your call, pass the current value of `started`.
+            after: Only accept the result of a query with a higher sequence number than this. To get the
+                result of a query that starts after this call, pass the current value of `started`.
         """
         if self.completed > after:
             return self._result

@@ -1,9 +1,9 @@
-"""`watch_quorum`, which tracks quorum for the lifetime of a program and across daemon restarts.
+"""Implements `watch_quorum`, which keeps tracking quorum across daemon restarts.
 
 The watcher has no background task. Each call processes the notifications that have arrived and queries the
 current state (see `follow`). When the connection is lost, the state becomes UNKNOWN immediately and the next
-call reconnects. While a task is iterating, we also poll every second, because a hung daemon sends no
-notifications.
+call reconnects. While a task is iterating over the watcher, we also poll every second, because a hung daemon
+sends no notifications.
 
 Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
 previous query. The changes are also accumulated in an `_Iteration`, so that the iterating task sees every
@@ -60,7 +60,7 @@ _DECISION_SHARE: Final = 2 / 3
 """The fraction of its timeout that a query may spend waiting for a pending quorum decision."""
 
 _POLL_INTERVAL: Final = 1.0
-"""While a task is iterating, we query the daemon at least this often, in seconds."""
+"""The maximum interval between queries while a task is iterating over the watcher, in seconds."""
 
 _BUSY_RETRY_DELAY: Final = 0.1
 """Seconds before a query is retried after `TryAgain`."""
@@ -94,7 +94,7 @@ class _Iteration:
         return bool(self._changes) or latest.state is not self.state
 
     def take(self, latest: QuorumView) -> QuorumView:
-        """Return the latest view with all unseen changes, and mark them as seen."""
+        """Return `latest`, extended to include all unseen changes. Those changes then count as seen."""
         view = latest
         if len(self._changes) != len(latest.changes) or self._dropped != latest.dropped:
             view = replace(latest, changes=tuple(self._changes), dropped=self._dropped)
@@ -109,11 +109,11 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     Any number of tasks may call `current` concurrently, even while another task iterates. Only one task may
     wait for the next view at a time. The iterating task sees each change exactly once. If that task also
-    calls `current`, the changes returned there are not repeated by the iterator. Calls from other tasks never
-    cause it to miss a change.
+    calls `current`, the iterator skips the changes that `current` has already returned. Calls from other
+    tasks never cause the iterator to skip a change.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
-    loses no changes and does not affect other callers.
+    doesn't lose any changes or affect other callers.
     """
 
     def __init__(
@@ -147,8 +147,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._suspended_before = suspended()
         """The total time that the machine had spent suspended, as of the last response."""
         self._stale_ring: tuple[RingId, float] | None = None
-        """Set after corosync hangs or the machine is suspended. Holds the ID of the ring that may now be
-        stale, and the time at which we can trust that ring again."""
+        """The id of a ring that may be stale, and the time at which we can trust that ring again. This is
+        None unless corosync has recently hung or the machine was suspended."""
 
         self._changes: collections.deque[Change] = collections.deque()
         """The changes to report in the next view."""
@@ -167,7 +167,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._iterating = False
         """Whether a task is waiting for the next view."""
         self._wakeup: Event | None = None
-        """Set this to wake the iterating task while it is waiting for a notification."""
+        """An event that wakes the iterating task while it is waiting for a notification."""
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
@@ -216,7 +216,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     @property
     def failover(self) -> FailoverTimes:
-        """corosync's timeouts, or their defaults while disconnected. For internal use."""
+        """corosync's timeouts, or the defaults if we aren't connected. For internal use."""
         follower = self._follower.current
         if follower is None:
             return FailoverTimes.of({})
@@ -297,7 +297,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     # --- Queries ---
 
     async def _refresh(self) -> QuorumView:
-        """Run one query, and turn its result and the recorded changes into a view."""
+        """Query corosync once, and build a view from the result and any recorded changes."""
         self._check_open()
         view = self._view(await self._query())
         if self._iteration is not None:
@@ -313,8 +313,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     def _timeouts(self) -> tuple[float, float]:
         """Return the timeout for a whole query, and how much of it to spend waiting for a quorum decision.
 
-        The default timeout is capped at half the time that the other nodes take to give up on this one. A
-        timeout that the user has chosen is never reduced.
+        The default timeout is capped at half the time that it takes the other nodes to declare this node
+        dead. A timeout that the user has chosen is never reduced.
         """
         if self._timeout != DEFAULT_TIMEOUT or self._follower.current is None:
             return self._timeout, self._decision_timeout
@@ -322,7 +322,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         return timeout, timeout * _DECISION_SHARE
 
     async def _query(self) -> ClusterStatus | CsError:
-        """Return the current status, or the error that prevented reading it."""
+        """Return the current status, or the error if the query failed."""
         self._queried_at = boottime()
         timeout, decision_timeout = self._timeouts()
         with move_on_after(timeout):
@@ -331,7 +331,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             except CsError as error:
                 self._check_open()
                 if isinstance(error, BadHandle):
-                    raise  # Used from the wrong thread or after a fork, which is not a daemon failure.
+                    raise  # Not a daemon failure: we were called from the wrong thread or after a fork.
                 self._record_loss(error)
                 await self._follower.drop(self._follower.current)
                 return error
@@ -378,7 +378,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             self._record_response()
 
     def _distrust_stale_ring(self, status: ClusterStatus) -> ClusterStatus:
-        """If the status still describes the stale ring, report the quorum decision as pending."""
+        """If `_detect_stale_ring` has marked this status's ring as stale, report the decision as pending."""
         if self._stale_ring is None:
             return status
         ring_id, until = self._stale_ring
@@ -463,14 +463,13 @@ def watch_quorum(
     Args:
         address: None for the local corosync, or an address that contains "{service}"; see
             `votequorum_ipc.ipc.connect`.
-        patience: The timeout of one query in seconds, or None for no timeout. The state is UNKNOWN if the
+        patience: The timeout for each query in seconds, or None for no timeout. The state is UNKNOWN if the
             daemon does not respond in time. It is also UNKNOWN, with the error `BeingDecided`, if a quorum
-            decision stays pending for two thirds of this time. If you keep the default and iterate over the
-            watcher, you will see UNKNOWN within 3 seconds in both cases (sooner if totem's timeouts are
-            short).
+            decision stays pending for two thirds of this time. With the default, an `async for` loop sees
+            UNKNOWN within 3 seconds either way (sooner if totem's timeouts are short).
         require_provider: Report UNKNOWN if the daemon has no quorum provider. Such a daemon always claims to
             be quorate.
-        server_uids: The user IDs that the server may run as. If it runs as anyone else, the state is UNKNOWN.
+        server_uids: The user ids that the server may run as. If it runs as anyone else, the state is UNKNOWN.
 
     Raises:
         InvalidParam: If `address` or `patience` is invalid.
