@@ -1,9 +1,11 @@
 """The command-line wrapper that the examples share.
 
-If SIGTERM simply killed the program, corosync would keep counting its vote until the timeout. We therefore
-catch the signal and cancel `run_qdevice`, which withdraws the vote and unregisters the device. If the
-callback keeps failing, for example because a directory is missing or a server is down, the device does not
-vote, and the error is logged once.
+If SIGTERM simply killed the program, corosync would keep counting its vote until `quorum.device.timeout`
+expired. We therefore catch the signal and cancel `run_qdevice`, which withdraws the vote and unregisters the
+device.
+
+A callback may keep failing, for example because a directory is missing or a server is down. In that case, the
+device doesn't vote, and the error is only logged once.
 """
 
 from __future__ import annotations
@@ -24,8 +26,8 @@ from votequorum_ipc.qdevice import Vote, run_qdevice
 def main(name: str, make_vote: Callable[[str], Vote], argument: str, description: str | None) -> None:
     """Parse the command line, then run a quorum device until SIGTERM or Ctrl-C.
 
-    The program takes one positional argument, which `--help` shows as `argument`. We pass its value to
-    `make_vote` to create the vote callback.
+    The program takes one positional argument, and passes its value to `make_vote` to create the vote
+    callback. `argument` is the placeholder to show for it in the `--help` output, such as "URL".
     """
     parser = argparse.ArgumentParser(
         description=description, formatter_class=argparse.RawDescriptionHelpFormatter

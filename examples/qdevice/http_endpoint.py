@@ -4,8 +4,8 @@ Protects against: a node staying active after it loses access to a service that 
 a partition's vote remotely, by making the service return a status other than 200.
 
 Does not protect against: a split in which the service returns 200 to both partitions. In a two-node cluster,
-BOTH NODES THEN STAY QUORATE. The service can prevent this by returning 200 to only one partition: the query
-string contains the node id and the members of its partition.
+BOTH NODES THEN STAY QUORATE. The service can prevent this by returning 200 to only one partition. To help it
+choose, the query string says which node is asking, and which nodes are in the same partition.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ therefore quorum, while the other node keeps running.
 
 Does not protect against: a split in which only the link between the nodes fails. Both partitions then reach
 the gateway and vote, so in a two-node cluster BOTH NODES STAY QUORATE. Unless all traffic between the nodes
-passes through the gateway, combine this check with one that only one partition can pass, such as a lease.
+passes through the gateway, add a second check that at most one partition can pass, such as a lease.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Quorum devices: an extra vote in corosync's quorum, controlled by your own code.
+"""Write your own quorum device: an extra vote in the cluster, controlled by your code.
 
 ```python
 async def vote(view: View) -> bool:  # Called periodically, and immediately after each membership change.

@@ -19,11 +19,11 @@ times out."""
 
 
 class Command:
-    """One command for `Commands`.
+    """A command to be run by the `Commands` vote callback.
 
     Args:
         text: The command line. It is split with `shlex.split`, unless `shell` is true.
-        timeout: Seconds after which the command is killed and counts as failed.
+        timeout: If the command runs for longer than this many seconds, it is killed and counts as a failure.
         shell: Run the command line with /bin/sh.
 
     Raises:
@@ -92,7 +92,7 @@ class Commands:
         return self.summary()
 
     def summary(self) -> str:
-        """Return `reason`."""
+        """Describe the most recent outcomes. This returns the same text as the `reason` property."""
         failures = []
         for outcome in self.outcomes:
             if not outcome.succeeded:
@@ -105,8 +105,8 @@ class Commands:
 def reusing_supervisors(commands: Sequence[Command]) -> Iterator[None]:
     """Apply `SessionCommand.reusing_supervisor` to each command.
 
-    This is not the default, because the application might change its user, working directory or environment,
-    and a reused supervisor wouldn't see the change.
+    Supervisors aren't reused by default, because the application might change its user, working directory or
+    environment, and a reused supervisor wouldn't see the change.
     """
     with contextlib.ExitStack() as stack:
         for command in commands:

@@ -46,8 +46,8 @@ class View:
     """The deadline for casting the vote, on the event loop's clock. Use it with `trio.move_on_at` or
     `asyncio.timeout_at`."""
     vote_life: float = Timeouts().vote_life
-    """How long corosync may keep counting the device's vote after your callback's condition has become false,
-    in seconds. See `Timeouts.vote_life` for caveats."""
+    """How long corosync may keep counting the device's vote after the condition that your callback checks
+    stops being true, in seconds. See `Timeouts.vote_life` for caveats."""
 
     @property
     def time_left(self) -> float:
@@ -58,9 +58,9 @@ class View:
 class QuorumDevice:
     """An async context manager that registers this node's quorum device, and unregisters it on exit.
 
-    Leaving the block normally finishes within two seconds, even if corosync is not responding. However, if
-    the task is cancelled while the registration is pending, the device first waits up to 80 seconds for the
-    registration to complete. `left_behind` lists any state that could not be removed.
+    Cleanup usually takes at most two seconds, even if corosync is not responding. However, if the task is
+    cancelled while the registration is pending, the device first waits up to 80 seconds for the registration
+    to complete. `left_behind` lists any state that could not be removed.
 
     If the daemon exits, every method raises `Library`. To register again, re-enter the context manager.
 
@@ -72,14 +72,14 @@ class QuorumDevice:
         master_wins: Make a node quorate whenever its device votes, regardless of the number of votes. Use the
             same setting on all nodes.
         leave_registered: Keep the registration and the vote on exit, so that a new process with the same
-            device name can take over within the timeout.
-        server_uids: The user IDs that the server is allowed to run as. See `votequorum_ipc.ipc.connect`.
+            device name can take over before `quorum.device.timeout` expires.
+        server_uids: The user ids that the server is allowed to run as. See `votequorum_ipc.ipc.connect`.
 
     Raises:
         Library: On entry, if corosync is not running.
         Security: On entry, if the server runs as an untrusted user.
         Access: On entry, if this user may not connect, or the configuration does not allow a device. The
-            message names the setting.
+            error message says which setting is the problem.
         Exist: On entry, if a device with another name is registered anywhere in the cluster.
         InvalidParam: On entry, if the name is invalid.
         TryAgain: On entry, if the daemon remains busy.
@@ -124,13 +124,13 @@ class QuorumDevice:
 
     @property
     def left_behind(self) -> tuple[str, ...]:
-        """Warning messages about any state that could not be removed from corosync on leaving the block.
+        """Warnings about any state that we couldn't remove from corosync when the `async with` block exited.
 
-        Each message is also logged. The tuple is empty as long as the device is registered. It also stays
-        empty if the cleanup succeeds, if corosync is no longer running, or if you passed `leave_registered`.
+        Each warning is also logged. The tuple is empty while the device is registered. It stays empty if the
+        cleanup succeeds, if corosync is no longer running, or if you passed `leave_registered`.
 
-        If you try to enter the `async with` block again and that fails, the messages are kept until we know
-        that the old registration is gone.
+        Successfully entering the block again clears the warnings. A failed attempt keeps them, unless it
+        shows that the old registration is gone.
         """
         return self._left_behind
 
@@ -184,7 +184,7 @@ class QuorumDevice:
         Unless this is called again, the vote expires after quorum.device.timeout.
 
         Args:
-            vote: True to vote, or False to withdraw the vote immediately. Unlike True, False is sent even
+            vote: True to vote, or False to withdraw the vote immediately. You can withdraw the vote even
                 after `View.deadline` has passed.
             view: The view that the decision was based on. By default, the vote applies to the membership that
                 was current when `next_view`, `cast` or `__aenter__` last returned. This keeps a simple loop
@@ -197,7 +197,7 @@ class QuorumDevice:
                 event loop.
             TryAgain: The daemon remained busy until the deadline.
             NotExist: The device was unregistered.
-            InvalidParam: The device was replaced, or renamed on any node.
+            InvalidParam: The device was replaced, or one of the nodes renamed it.
             Access: The configuration does not allow a device. This can happen if the configuration was
                 reloaded, or if we couldn't read it when registering.
         """
@@ -322,9 +322,8 @@ class QuorumDevice:
         master_wins = self._master_wins
         info = self._info_at_rejection
         if info is not None:
-            # corosync rejected the device, so normally there is nothing to unregister. The exception is a
-            # reload that made the configuration incompatible with a device, which leaves our earlier
-            # registration in place.
+            # corosync rejected the device, so normally there is nothing to unregister. However, if a reload
+            # made the configuration incompatible with a device, our earlier registration is still in place.
             if InfoFlags.QDEVICE_REGISTERED not in info.flags or info.qdevice_name != self._name:
                 self._left_behind = ()
                 return
@@ -348,8 +347,8 @@ class QuorumDevice:
 
     async def _poll_once(self, vote: bool, voting_round: Round) -> None:
         await self._votequorum.dispatch(DispatchFlags.ALL)
-        # Don't yield between these checks and the request. Another task could block the event loop, so that
-        # the ring or the deadline would no longer be valid by the time we sent the vote.
+        # Don't yield between these checks and the request. Otherwise another task could block the event loop,
+        # and the ring could change or the deadline could pass before we send the vote.
         now = current_time()
         if not self._schedule.is_current(voting_round):
             raise MessageError(
@@ -370,7 +369,7 @@ class QuorumDevice:
     async def _fetch_current_ring(self) -> None:
         """Ask corosync to resend the current ring.
 
-        We call this when corosync rejects our ring id, because that suggests that we missed a notification.
+        We call this when corosync rejects our ring id, which probably means that we missed a notification.
         """
         with contextlib.suppress(Exist):
             await self._votequorum.trackstart()
@@ -379,7 +378,8 @@ class QuorumDevice:
     async def _handle_rejection(self, error: CsError) -> CsError:
         """Record that corosync rejected the device, and return the error to raise.
 
-        The result has the same type as `error`, but a more helpful message if we can work out the cause.
+        The result has the same type as `error`. If we can work out the cause, we give it a more helpful
+        message.
         """
         info = await self._votequorum.getinfo()
         self._info_at_rejection = info
@@ -410,7 +410,7 @@ def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     # (see message_handler_req_exec_votequorum_qdevice_reg).
     return (
         f"cannot register quorum device {name!r}: {existing!r} is already registered on another node. "
-        f"Use the same name, or unregister {existing!r} first. The old name can also be left over from a "
+        f"Use the same name, or unregister {existing!r} first. That name may also be left over from a "
         f"node that crashed or was partitioned. To clear it, start and stop a device named {existing!r} "
-        "while all nodes are members"
+        "while all nodes are in the cluster"
     )

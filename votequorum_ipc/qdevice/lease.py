@@ -1,9 +1,9 @@
 """A vote callback that grants the device's vote to one partition at a time.
 
-A store outside the cluster holds a numbered record that names the lease holder. Each time the callback runs
-on the holder, it writes a record with the next number, as a heartbeat. If another node sees no new record for
-`silence` seconds, it takes over the lease. The new holder doesn't vote until all the votes cast in the
-previous holder's partition have expired.
+A store outside the cluster holds a record with the lease holder's node id and a sequence number. As a
+heartbeat, the holder writes a new record with the next number each time its callback runs. If another node
+sees no new record for `silence` seconds, it takes over the lease. The new holder doesn't vote until all the
+votes cast in the previous holder's partition have expired.
 
 The protocol compares only durations measured on one node, so clocks need not be synchronized. The holder
 never releases the lease explicitly, even on a clean exit. It just lets the lease expire.
@@ -34,7 +34,7 @@ T = TypeVar("T")
 FORMAT: Final = 1
 """The version of the record format."""
 
-# The backoff, in seconds, for polling the thread that accesses the file system.
+# The initial and maximum delays between checks on the thread that accesses the file system, in seconds.
 _INITIAL_POLL_DELAY: Final = 0.001
 _MAX_POLL_DELAY: Final = 0.1
 
@@ -62,7 +62,7 @@ class LeaseStore(Protocol):
             Whether the record was stored.
 
         Raises:
-            OSError: The store failed or could not be reached. The record may or may not have been stored.
+            OSError: The write failed, or the store is unreachable. The record may have been saved anyway.
         """
 
 
@@ -72,7 +72,7 @@ class _Record:
     holder: int
     """The holder's node id."""
     since: int
-    """The value that `number` had when the current holder acquired the lease. This is 1 for the first
+    """The number of the record with which the current holder acquired the lease. This is 1 for the first
     holder."""
     age: float
     """A lower bound on how long the current holder has had the lease, in seconds."""
@@ -90,12 +90,14 @@ class _Record:
 
 
 class Lease:
-    """An exclusive vote callback: `run_qdevice("shared-disk", Lease("/shared/quorum"))`.
+    """A vote callback that gives the device's vote to at most one partition.
 
-    A node votes only if it is in the lease holder's partition, so at most one partition has the device's
-    vote. If the holder stops renewing the lease, another node takes over after a timeout (the `silence`
-    argument). That node's partition starts voting once the old votes have expired, `View.vote_life` seconds
-    later (42 with corosync's default timeouts).
+    To use it, call `run_qdevice("shared-disk", Lease("/shared/quorum"))`.
+
+    The device only votes in the lease holder's partition. If the holder stops renewing the lease, another
+    node takes over after a timeout (the `silence` argument). The device starts voting in that node's
+    partition once the old votes have expired, which takes `View.vote_life` seconds (42 seconds with
+    corosync's default timeouts).
 
     There is one caveat. While a membership change is in progress, `getinfo` still reports the previous vote
     and quorum, so two partitions can appear quorate. A flapping link can prolong the change indefinitely.
@@ -119,7 +121,7 @@ class Lease:
         """The explanation for the most recent decision, as shown by `votequorum-ipc qdevice status`."""
 
     async def __call__(self, view: View) -> bool:
-        """Renew or acquire the lease if possible, and return whether this partition may vote.
+        """Renew or acquire the lease if possible, and return whether the device may vote for this partition.
 
         Raises:
             OSError: The store is unavailable, or its record is invalid.
@@ -252,8 +254,8 @@ class LeaseDirectory:
 
         newest = self._newest_number()
         if newest is not None and newest > number:
-            # We lost the race after all. A record with this number did exist, and we could only create the
-            # file because that record had already been cleaned up.
+            # We lost the race after all. A record with this number did exist, and we were able to create the
+            # file only because that record had already been cleaned up.
             self._path(number).unlink(missing_ok=True)
             return False
         self._remove_before(number - 1)

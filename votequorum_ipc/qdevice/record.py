@@ -1,8 +1,8 @@
 """The state file in which a running device records its last ballot for `votequorum-ipc qdevice status`.
 
 corosync knows whether a device votes, but not why, and it does not detect two processes that use the same
-device name. Each device therefore has two files in a state directory: a lock file that is locked while the
-process runs, and a JSON file that is replaced atomically after each ballot.
+device name. Each device therefore has two files in a state directory: a lock file, which the process holds
+for as long as it runs, and a JSON file, which is replaced atomically after each ballot.
 
 The reader treats the JSON file as untrusted input. It tests the lock without acquiring it, because holding
 the lock even briefly could prevent a device from starting.
@@ -86,7 +86,7 @@ def runtime_directory() -> Path | None:
 def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[Callable[[Ballot], None]]:
     """Lock a device's state file, and yield a function that writes a ballot to it.
 
-    That function ignores write errors, because voting must not depend on the file system.
+    The yielded function ignores write errors, because voting must not depend on the file system.
 
     Raises:
         Busy: Another process is running a device with this name and address.
@@ -126,10 +126,10 @@ def open_recorder(directory: Path, name: str, address: str | None) -> Iterator[C
 
 @contextlib.contextmanager
 def recording(name: str, address: Address) -> Iterator[Callable[[Ballot], None] | None]:
-    """Call `open_recorder` with the default state directory. If that fails, yield None.
+    """Call `open_recorder` with the default state directory.
 
-    This includes the case where the file is already locked. The `qdevice run` command opens its own recorder
-    before it calls `run_qdevice`, so the lock may well be held by this very process.
+    Yield None if that fails, for example because the file is already locked. Finding it locked is normal
+    under `qdevice run`, because that command opens its own recorder before it calls `run_qdevice`.
     """
     directory = runtime_directory()
     if directory is None or isinstance(address, socket.socket):

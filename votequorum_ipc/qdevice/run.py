@@ -1,7 +1,7 @@
 """`run_qdevice`, the polling loop of a quorum device.
 
-Each round gets a view, calls the vote callback, and casts the vote that the callback returns. The device
-votes only on fresh information:
+Each round gets a view, calls the vote callback, and casts the vote that the callback returns. A vote must
+never be based on stale information. This table shows what can go wrong, and what we do about it:
 
     the callback returns False or raises    poll with False, which withdraws the vote immediately
     the callback times out                  do not poll, and let the previous vote expire
@@ -67,7 +67,7 @@ async def run_qdevice(
     report: OnBallot | None = None,
     task_status: trio.TaskStatus[QuorumDevice] | None = None,
 ) -> NoReturn:
-    """Run this node's quorum device until cancelled, casting whatever `vote` returns.
+    """Run this node's quorum device until cancelled. The callback decides whether the device votes.
 
     ```python
     asyncio.run(run_qdevice("shared-disk", vote))  # or trio.run(run_qdevice, "shared-disk", vote)
@@ -79,8 +79,8 @@ async def run_qdevice(
     within one second, for example because another task blocks the event loop, the result is discarded.
 
     On cancellation, the device is unregistered and its vote withdrawn. If the daemon exits, or corosync.conf
-    is reloaded with settings that are incompatible with a device, this function waits and registers the
-    device again.
+    is reloaded with settings that are incompatible with a device, this function keeps retrying until it can
+    register the device again.
 
     Args:
         name: Same as in `QuorumDevice`.

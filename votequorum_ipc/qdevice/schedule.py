@@ -1,9 +1,9 @@
 """The timing of a quorum device's decisions, with no I/O and no clock.
 
 corosync expects the device to poll at least every `timeout` seconds. After a membership change, it expects a
-poll with the new ring id within `sync_timeout` seconds. A device that misses either limit loses its vote
-until it polls again, so the vote callback has to finish a little before the limit. If corosync already
-considers the device dead, there is no limit to meet, and we give the callback a whole new `timeout`.
+poll with the new ring id within `sync_timeout` seconds. A device that misses either deadline loses its vote
+until it polls again, so the vote callback has to finish a little early. If corosync already considers the
+device dead, there is no deadline to meet, and we give the callback a full `timeout`.
 
 The caller passes in all times, in seconds on one monotonic clock.
 """
@@ -32,11 +32,11 @@ class Timeouts:
     timeout: float = 10.0
     """The maximum time between two polls (quorum.device.timeout)."""
     sync_timeout: float = 30.0
-    """The maximum time from a membership change to the next poll (quorum.device.sync_timeout)."""
+    """How long corosync waits for a poll after a membership change (quorum.device.sync_timeout)."""
 
     @property
     def vote_life(self) -> float:
-        """How long a vote can outlast the condition that the vote callback checks, in seconds.
+        """How many seconds a vote can stay in effect after the condition behind it stops being true.
 
         This allows one second each for checking the condition and for casting the vote. corosync then keeps
         the vote for `timeout`, plus `sync_timeout` if the membership changes at the last moment.
@@ -50,7 +50,7 @@ class Timeouts:
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """The ring that a decision applies to, and the deadline for casting the vote."""
+    """One round of voting: the ring that the vote applies to, and the deadline for casting it."""
 
     ring_id: RingId
     deadline: float
@@ -71,7 +71,7 @@ class Schedule:
         self._round_started_at = -math.inf
 
     def on_ring(self, ring_id: RingId, members: tuple[int, ...], now: float) -> None:
-        """Handle a nodelist notification, which may repeat the current ring."""
+        """Handle a nodelist notification. Ignore it if we already know about this ring."""
         if ring_id == self.ring_id:
             return
         self.ring_id = ring_id
@@ -81,7 +81,10 @@ class Schedule:
             self._expires_at = now + self.timeouts.sync_timeout
 
     def on_poll(self, sent: float) -> None:
-        """Record that corosync accepted a poll. We assume that its timer restarted when we sent the poll."""
+        """Record that corosync accepted a poll.
+
+        We assume that corosync restarted its device timer at the moment when we sent the poll.
+        """
         self._expires_at = sent + self.timeouts.timeout
 
     def is_alive(self, now: float) -> bool:
@@ -93,7 +96,7 @@ class Schedule:
         return self._round_started_at + min(interval, self.timeouts.timeout / MIN_POLLS_PER_TIMEOUT)
 
     def start_round(self, now: float) -> Round:
-        """Start a round of voting, and return the `Round`."""
+        """Start and return a new round of voting."""
         self._round_started_at = now
         return self.current_round(now)
 
@@ -103,7 +106,8 @@ class Schedule:
         shorter_timeout = min(self.timeouts.timeout, self.timeouts.sync_timeout)
         deadline = self._expires_at - POLL_RESERVE * shorter_timeout
         if deadline <= now:
-            # The vote has expired or is about to expire anyway, so we may as well allow a full timeout.
+            # The vote has expired or is about to expire anyway, so we may as well give the callback a full
+            # timeout period.
             deadline = now + (1 - POLL_RESERVE) * self.timeouts.timeout
         return Round(self.ring_id, deadline)
 

@@ -4,8 +4,8 @@ cmap does not respond while the nodes synchronize, and the nodes may be waiting 
 Reads therefore have a short timeout. If a read fails, we keep the previous values (initially the defaults)
 and read again after the next poll.
 
-See votequorum(5), and `votequorum_readconfig` in corosync 3.1.7 for the settings that are incompatible with a
-device.
+For the settings that are incompatible with a device, see votequorum(5) and `votequorum_readconfig` in
+corosync 3.1.7.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Remove a quorum device's state from corosync on shutdown, and report what could not be removed.
 
-corosync keeps two things after a device disconnects: the registration, including its vote, and the
+corosync keeps two things after a device disconnects: the registration (including its vote) and the
 master_wins setting. We remove each in a separate step with its own timeout, so that the second step runs even
 if the first fails. Failures are logged instead of raised, because another exception may be propagating.
 
@@ -72,8 +72,8 @@ async def withdraw(
 
 async def _wait_for_registration(votequorum: Votequorum) -> None:
     """Wait until a cancelled registration has completed or failed."""
-    # The connection doesn't send another request until the response to the registration has arrived, so we
-    # can wait for that response by making any request.
+    # A connection handles one request at a time, so any new request has to wait until corosync has responded
+    # to the registration.
     with move_on_after(REGISTRATION_TIMEOUT), contextlib.suppress(CsError):
         await votequorum.getinfo()
 
@@ -81,7 +81,7 @@ async def _wait_for_registration(votequorum: Votequorum) -> None:
 async def _run_step(
     step: Callable[[Votequorum], Awaitable[None]], votequorum: Votequorum, connect: Connect
 ) -> str:
-    """Run one step. Return an error message if it left state behind in corosync, or "" if it didn't."""
+    """Run one step. If it leaves state behind in corosync, return an error message. Otherwise, return ""."""
     with move_on_after(STEP_TIMEOUT):
         try:
             try:
