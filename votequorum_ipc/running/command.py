@@ -23,7 +23,7 @@ _MAX_RETRY_DELAY: Final = 60.0
 class CommandExited(Exception):
     """The command has exited on its own, and none of its processes remain.
 
-    The message is meant to follow the name of the command in the log.
+    The message is a verb phrase such as "exited with status 1", because we log it after the command's name.
     """
 
     def __init__(self, result: Result, exit_code: int) -> None:
@@ -46,8 +46,8 @@ class SupervisedCommand:
     The supervisor terminates the command when the deadline passes, even if this process dies or hangs.
 
     Raises:
-        OSError: Child processes cannot be tracked in this environment, so they might keep running after
-            quorum is lost.
+        OSError: If we can't track child processes in this environment. We refuse to run the command in that
+            case, because its children might keep running after quorum is lost.
     """
 
     def __init__(self, job: Job) -> None:
@@ -95,7 +95,7 @@ class SupervisedCommand:
         Raises:
             CommandExited: The command exited on its own.
             StopFailed: Some of the command's processes may still be running.
-            Interrupted: The deadline passed, or the system could not create a process.
+            Interrupted: The deadline passed, or fork() failed.
         """
         self.exit_code = None
         process = SupervisedProcess(self._job, self._deadline)
@@ -113,10 +113,10 @@ class SupervisedCommand:
             await trio.sleep(delay)
             raise Interrupted
         self._backoff = Backoff(_INITIAL_RETRY_DELAY, _MAX_RETRY_DELAY)
-        raise Interrupted("the command's deadline expired before it could be extended")
+        raise Interrupted("the command's deadline was not extended in time")
 
     def close(self) -> None:
-        """Terminate any remaining processes of the command, and its supervisor."""
+        """Kill the supervisor, and terminate any of the command's processes that are still running."""
         if self._process is not None:
             self._process.stop_without_supervisor()
 

@@ -1,8 +1,8 @@
 """Run an async function only while the node is quorate, under trio or asyncio.
 
 An event loop cannot force a function to stop: the function may ignore the cancellation or block the loop. We
-therefore set a kernel timer that kills the process if the function is still running when it should have
-stopped. Nothing in the process can delay the timer.
+therefore set a kernel timer that kills the process if the function hasn't stopped in time. Nothing in the
+process can delay the timer.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ async def run_while_quorate(
 
     `work` is started when the node is quorate, and cancelled when quorum is lost. It is restarted when quorum
     returns, but never before the previous call has finished. While quorum is unknown, for example while
-    corosync restarts, `work` continues for at most the duration of a normal failover.
+    corosync restarts, `work` keeps running, but for no longer than a failover normally takes.
 
     The "votequorum_ipc.running" logger reports when and why `work` starts, stops or has to wait. The messages
     about waiting and stopping are warnings.
@@ -65,8 +65,8 @@ async def run_while_quorate(
 
     - `work` takes more than `stop_within` seconds to finish after it is cancelled. The other nodes may have
       taken over by then.
-    - The event loop is blocked for longer than a normal failover plus `stop_within` (about 17 s by default),
-      even while the node is quorate. Run blocking code in a thread.
+    - The event loop is blocked for longer than a normal failover plus `stop_within` (about 17 s in total by
+      default), even while the node is quorate. Run blocking code in a thread.
 
     Child processes started by `work` are not killed. Use `votequorum-ipc run` if you need that.
 
@@ -119,7 +119,7 @@ def make_permit(
 
 @contextlib.contextmanager
 def _open_watchdog(stop_within: float) -> Iterator[Callable[[float], None]]:
-    """Yield a function that sets a deadline.
+    """Start a watchdog, and yield a function that sets its deadline.
 
     The watchdog kills this process `stop_within` seconds after the most recently set deadline.
     """

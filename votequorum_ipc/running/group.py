@@ -1,4 +1,4 @@
-"""Handles a lock's I/O: exchanges messages over CPG, and receives ring and quorum events from corosync.
+"""The I/O layer of a lock: cpg messages, and ring and quorum events from corosync.
 
 Members exchange JSON messages in a group named after the lock. Malformed messages are ignored.
 """
@@ -35,7 +35,7 @@ from .rules import HEARTBEAT, Contender, Message, MessageKind, Terms
 _GROUP_PREFIX: Final = "votequorum-ipc:"
 
 _MAX_NAME_LENGTH: Final = 128 - len(_GROUP_PREFIX)
-"""The maximum length of a lock name, in bytes. CPG limits group names to 128 bytes."""
+"""The maximum length of a lock name, in bytes. A cpg group name is limited to 128 bytes."""
 
 _CLOSE_TIMEOUT: Final = 1.5
 """Seconds to wait for an unresponsive corosync when closing the connections."""
@@ -44,7 +44,9 @@ _RELOAD_KEY: Final = "config.reload_in_progress"
 
 
 class LockGroup:
-    """One member's connections to corosync. `connect` may be called again after `aclose`.
+    """The corosync connections used by one member of a lock's group.
+
+    `connect` may be called again after `aclose`.
 
     Raises:
         InvalidParam: The lock name or the address is invalid.
@@ -67,12 +69,13 @@ class LockGroup:
         self._ring_before_join: RingId | None = None
         self.cmap: Cmap
         self.votequorum: Votequorum | None = None
-        """None if corosync has no quorum provider."""
+        """The votequorum handle, or None if corosync has no quorum provider."""
         self.names: dict[int, str] = {}
         """Node names by node id. A node without a name maps to an empty string."""
         self.local_node_id = 0
         self.config_changed = True
-        """Whether the configuration may have changed. The caller clears this flag after reading it."""
+        """Whether the configuration may have changed. The caller clears this flag once it has reread the
+        configuration."""
 
     async def connect(self) -> Self:
         """Connect to corosync and join the group."""
@@ -103,7 +106,8 @@ class LockGroup:
 
     async def aclose(self) -> None:
         """Close the connections, even if corosync is not responding."""
-        # Cpg reports undelivered messages on close, but the protocol tolerates losing them.
+        # Closing a `Cpg` raises if some messages are still undelivered, but the lock protocol can cope with
+        # losing them.
         with contextlib.suppress(Library, Timeout):
             await shielded(_CLOSE_TIMEOUT, self._connections.aclose)
 
@@ -146,9 +150,9 @@ class LockGroup:
                 self._joined = True
             elif isinstance(event, CpgTotemConfchg):
                 # `on_ring` starts the quiet period. That must not happen before we have joined the group,
-                # because until then we can't hear the lock holder. However, if another process joins at the
-                # same time as we do, the ring notification can arrive before our own join completes. corosync
-                # won't send it again, so we save it for later.
+                # because until then we don't receive the lock holder's messages. However, if another process
+                # joins at the same time as we do, the ring notification can arrive before our own join
+                # completes. corosync won't resend the notification, so we save it for later.
                 if self._joined:
                     contender.on_ring(event.ring_id, boottime())
                 else:

@@ -1,8 +1,8 @@
-"""The permit behind `run --lock` and `run_while_quorate(lock=...)`.
+"""The `Permit` that implements `run --lock` and `run_while_quorate(lock=...)`.
 
-`LockPermit` connects the state machine in `rules` to the group in `group`. There is no background task, so
-the lease is renewed only while the caller awaits `next_permission`. If the connection to corosync is lost,
-the lease remains valid until it expires, and the member rejoins under the same id.
+`LockPermit` connects the state machine in `rules` to a cpg group (see `LockGroup`). There is no background
+task, so the lease is renewed only while the caller awaits `next_permission`. If the connection to corosync is
+lost, the lease remains valid until it expires, and the member rejoins under the same id.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class LockPermit:
 
     Args:
         name: The name of the lock.
-        stop_within: How long the command or function is given to stop, in seconds. This must be the same on
+        stop_within: How long the command or function may take to stop, in seconds. This must be the same on
             all nodes.
         fenced: Pass True if the cluster fences failed nodes. This lets you use the lock even if the
             configuration allows two partitions to be quorate at once.
@@ -165,7 +165,7 @@ class LockPermit:
         group.dispatch(self._contender)
 
     async def _read_terms(self, group: LockGroup) -> None:
-        """Recompute the lock's timeouts from the configuration, and check that the configuration is safe.
+        """Check that the configuration is safe, and recompute the lock's timeouts from it.
 
         If corosync is busy, leave everything unchanged so that the next call tries again.
         """

@@ -1,4 +1,4 @@
-"""Defines the `Permit` interface, and `QuorumPermit`, its simplest implementation.
+"""The `Permit` interface and its simplest implementation, `QuorumPermit`.
 
 A `Permit` decides when this node is allowed to run a command or function, without knowing anything about what
 is being run. It reports each of its decisions as a `Permission` object. A `Permission` includes a deadline,
@@ -31,8 +31,8 @@ class Permission:
     """A decision by a `Permit`: whether the command or function is allowed to run, and until when."""
 
     deadline: float | None
-    """When the command or function must start shutting down, as a `boottime` value. None means that it isn't
-    allowed to run at all, and `math.inf` means that there is no time limit."""
+    """The time at which the command or function must start shutting down, as a `boottime` value. None means
+    that it isn't allowed to run at all, and `math.inf` means that there is no time limit."""
     reason: str
     """A short explanation, which changes only when the state does."""
     detail: str = ""
@@ -41,7 +41,7 @@ class Permission:
 
     @property
     def text(self) -> str:
-        """The reason, followed by the detail if there is one."""
+        """The full explanation: `reason`, followed by `detail` if it isn't empty."""
         if self.detail:
             return f"{self.reason}: {self.detail}"
         return self.reason
@@ -53,12 +53,15 @@ class Permit(Protocol):
     async def next_permission(self) -> Permission:
         """Wait until the decision changes or the deadline is extended, and return the new `Permission`.
 
-        The first time you call this method, it returns the current state without waiting for a change. The
-        same applies after each `release`.
+        The first call returns the current state without waiting for a change, and so does the first call
+        after each `release`.
         """
 
     async def release(self, *, final: bool) -> None:
-        """Report that the command or function has stopped. Pass `final=True` if it won't be restarted."""
+        """Tell the permit that the protected command or function has stopped.
+
+        Pass `final=True` if it won't be restarted.
+        """
 
     async def release_in_supervisor(self) -> None:
         """Like `release(final=True)`, but for use in the supervisor after its parent has died or hung."""
@@ -70,10 +73,10 @@ class Permit(Protocol):
 class QuorumPermit:
     """A `Permit` that is granted for as long as this node is quorate.
 
-    Each time a query confirms quorum, we extend the deadline by enough to ride out a normal failover,
-    counting from the start of the query. If corosync hangs or restarts, or a membership change is in
-    progress, the command or function can keep running until the deadline. But if corosync reports that quorum
-    is lost, the permit is revoked immediately.
+    Each time a query confirms quorum, we set the deadline to the query's start time plus enough time to ride
+    out a normal failover. If corosync hangs or restarts, or a membership change is in progress, the command
+    or function can keep running until the deadline. But if corosync reports that quorum is lost, the permit
+    is revoked immediately.
 
     A restarted corosync is not quorate until it has found the other nodes. That does not count as a loss of
     quorum.
@@ -127,7 +130,7 @@ class QuorumPermit:
         """Do nothing, because no other node is waiting for this one."""
 
     async def _next_view(self) -> QuorumView:
-        """Return the next view, after a change or when a renewal is due."""
+        """Wait until something changes or a renewal is due, then return the current view."""
         if self._has_view:
             with move_on_after(_RENEWAL_INTERVAL):
                 return await anext(self._watcher)

@@ -1,7 +1,7 @@
 """The protocol of a cluster-wide lock, as a state machine with no I/O and no clock.
 
 The lock protects a command or function, which we call "the work". Holding the lock means holding a lease,
-which the holder renews by multicasting to a CPG group. Other members have to wait for a quiet period before
+which the holder renews by multicasting to a cpg group. Other members have to wait for a quiet period before
 they claim the lock. The quiet period is long enough that, even if there is a holder that they can't hear, its
 lease will have expired and its work will have stopped.
 
@@ -26,12 +26,14 @@ period in ring B started later still, so by the time it ends, the holder's lease
 stopped. Within one ring, all members agree on the winner, because they receive the same messages in the same
 order.
 
-With a quorum device, two quorate rings may have no node in common. Both can count the device's vote for up to
-`Terms.device` seconds, so the quiet period is extended by that time. In addition, a corosync daemon that was
-frozen may still count a vote that expired long ago. To detect this, all members send heartbeats. If a
-member's echo is slow to arrive, the member neither acquires nor renews the lease for the next `Terms.device`
-seconds. A member that has just joined cannot know whether corosync was frozen earlier, so for the first
-`FREEZE_THRESHOLD` seconds, a STOPPED message doesn't let it skip the quiet period.
+With a quorum device, two quorate rings may have no node in common. Both rings can count the device's vote for
+up to `Terms.device` seconds, so the quiet period is extended by that time.
+
+In addition, a corosync daemon that was frozen may still count a vote that expired long ago. To detect this,
+all members send heartbeats. If one of a member's own messages takes too long to come back, the member neither
+acquires nor renews the lease for the next `Terms.device` seconds. A member that has just joined cannot know
+whether corosync was frozen earlier. If it receives STOPPED during its first `FREEZE_THRESHOLD` seconds, it
+therefore still waits for the full quiet period.
 """
 
 from __future__ import annotations
@@ -52,16 +54,16 @@ MARGIN: Final = 1.0
 """Seconds added to the quiet period to allow for scheduling delays."""
 
 FREEZE_THRESHOLD: Final = 2.0
-"""If an echo takes longer than this many seconds to arrive, or this much time passes between two events, we
-assume that corosync was frozen."""
+"""We assume that corosync was frozen if one of our own messages takes more than this many seconds to come
+back, or if there is a gap this long between two events."""
 
 
 class MessageKind(enum.Enum):
-    """The state that a message reports for its sender. The values are part of the wire format."""
+    """The state of a message's sender. The values are part of the wire format."""
 
     HEARTBEAT = "here"
-    """The sender is waiting for the lock. This message lets it detect that corosync was frozen, which only
-    matters if the cluster has a quorum device."""
+    """The sender is waiting for the lock. Waiting members send this periodically and time how long it takes
+    to come back, so that they notice if corosync freezes. It is only needed with a quorum device."""
     CLAIM = "claims"
     HOLD = "holds"
     STOPPED = "stopped"
@@ -73,13 +75,13 @@ class Terms:
     """The timing parameters of a lock, in seconds."""
 
     lease: float
-    """How long the holder keeps the lock if it can't renew its lease. This must be longer than a normal
-    membership change takes."""
+    """How long the holder keeps the lock if it can't renew its lease. This must be long enough to outlast a
+    normal membership change."""
     stop_within: float
     """How long the holder's command or function is given to stop."""
     device: float = 0.0
-    """The maximum time for which two partitions can both count the quorum device's vote. Zero if the cluster
-    has no device."""
+    """An upper bound on how long two partitions can count the quorum device's vote at the same time. Zero if
+    the cluster has no device."""
 
     @property
     def quiet_period(self) -> float:
@@ -119,7 +121,7 @@ class _RingState:
     joined_at: float
     quiet_since: float
     holders: dict[str, int] = dataclasses.field(default_factory=dict)
-    """The node id of each member that reports holding the lock, in delivery order.
+    """Maps each member that says it holds the lock to its node id, in delivery order.
 
     There can be several holders after two quorate partitions merge. The first one keeps the lock.
     """
@@ -130,7 +132,8 @@ class _RingState:
     claim_won: bool = False
     """Whether this member's claim was delivered before any other."""
     last_echo: _Echo | None = None
-    """The echo of a message that we sent. A second echo will confirm that message."""
+    """One of our own messages that has been delivered back to us. It counts as confirmed once a second
+    message, sent after that delivery, has come back too."""
 
     @property
     def holder(self) -> str | None:
@@ -141,7 +144,7 @@ class _RingState:
         self.holders.setdefault(member, node)
 
     def record_unknown_holder(self, now: float) -> None:
-        """Assume that some other member might hold the lock as of `now`, e.g. because it sent a claim."""
+        """Record that another member may hold the lock as of `now`, e.g. because it sent a claim."""
         self._restart_quiet_period(now)
         self.holders.clear()
 
@@ -160,10 +163,10 @@ class _RingState:
 
 
 class Contender:
-    """One member of a lock's group.
+    """The state machine of one group member that is competing for the lock.
 
     Call `tick` every `HEARTBEAT` seconds, and the `on_*` methods as events occur. After each call, multicast
-    the messages in `outgoing` in order. The work may run while `deadline` is in the future.
+    the messages in `outgoing` in order. The work may run until `deadline`, and must not run if that is None.
 
     All times must come from one clock that keeps counting while the system is suspended.
     """
@@ -175,7 +178,7 @@ class Contender:
         self.deadline: float | None = None
         """When the lease expires, or None if this member has no lease."""
         self.fatal_error: str | None = None
-        """The reason why this member has to leave the group, or None if it can stay."""
+        """Why this member must leave the group, or None if it can stay."""
         self.names: Mapping[int, str] = {}
         """Maps node ids to the names to use in log and error messages."""
         self.connection_error = ""
@@ -193,14 +196,14 @@ class Contender:
         self._quorum_decision: tuple[RingId, bool] | None = None
         self._ring_state: _RingState | None = None
         self._was_quorate = False
-        """Whether we have had quorum since connecting. If corosync has just restarted, it isn't quorate until
-        it finds its peers, and that doesn't count as losing quorum."""
+        """Whether we have had quorum since connecting. After a restart, corosync isn't quorate until it finds
+        its peers. We use this flag to avoid mistaking that for a loss of quorum."""
         self._last_event_at = now
         self._distrust_until = -math.inf
 
     @property
     def finished(self) -> bool:
-        """Whether this member is leaving, and the group has been told that its work has stopped."""
+        """Whether this member is leaving, and has told the group that it is no longer running the work."""
         return self._leaving and not self._stop_unannounced
 
     @property
@@ -248,8 +251,8 @@ class Contender:
     def _quiet_period(self) -> float:
         """How long we must wait before claiming the lock.
 
-        Other members may use longer timeouts than we do, so this is the maximum of our own quiet period and
-        those announced in recent HOLD and CLAIM messages.
+        Other members may use longer timeouts than we do, so we use the longest quiet period that we know of:
+        either our own, or one that was announced in a recent HOLD or CLAIM message.
         """
         longest = self.terms.quiet_period
         for peer in self._peer_terms.values():
@@ -265,14 +268,14 @@ class Contender:
         self._update_ring_state(now)
 
     def on_disconnect(self, now: float) -> None:
-        """Handle the loss of the connection to corosync, which also ends the group membership."""
+        """Handle a lost connection to corosync. Losing the connection also removes us from the group."""
         self._detect_freeze(now)
         self._ring = None
         self._was_quorate = False
         self._update_ring_state(now)
 
     def on_quorum(self, ring: RingId, quorate: bool, now: float) -> None:
-        """Handle votequorum's report of whether a ring is quorate."""
+        """Handle a notification that says whether `ring` is quorate."""
         self._detect_freeze(now)
         self._quorum_decision = (ring, quorate)
         self._update_ring_state(now)
@@ -334,7 +337,11 @@ class Contender:
             self._send_state(now)
 
     def _send_state(self, now: float) -> None:
-        """Queue a message with our state. We send it repeatedly, because corosync may silently drop it."""
+        """Queue a message with our state.
+
+        This is called on every tick, even if nothing has changed, because corosync may silently drop
+        messages.
+        """
         self._apply_terms(now)
         if self.deadline is not None and now >= self.deadline:
             self._drop_lease("the lease expired because the cluster did not respond in time")
@@ -361,7 +368,7 @@ class Contender:
         """Shorten our lease if the timeouts were reduced, and forget the timeouts of peers that are gone.
 
         Each peer announces how long we must wait for it. If we haven't heard from a peer for that long, and
-        the ring has stayed the same and quorate throughout, the peer can no longer be using the lock.
+        the ring hasn't changed or lost quorum in the meantime, the peer can no longer be using the lock.
         """
         if self.deadline is not None:
             self.deadline = min(self.deadline, now + self.terms.lease)
@@ -389,8 +396,9 @@ class Contender:
         if self.terms.device and now - message.sent > FREEZE_THRESHOLD:
             self._distrust_quorum(now)
 
-        # It takes a second message to confirm this one. Normally the next tick sends it, but we don't wait
-        # for the tick if this is our first echo in the ring, or if we have just won the race for the lock.
+        # This message isn't confirmed until we send another one and get that back too. Normally, we leave the
+        # sending to the next call to `tick`. But we send right away if this is the first message that we've
+        # gotten back in this ring, or if we have just won the race for the lock.
         confirm_immediately = state.last_echo is None
         if message.kind is MessageKind.HOLD:
             state.record_holder(self.id, node, now)
@@ -411,7 +419,7 @@ class Contender:
     def _handle_confirmed(self, message: Message, state: _RingState, now: float) -> None:
         """Renew or acquire the lease.
 
-        We call this once we know that the token visited every node after we sent `message`.
+        We call this once we know that the token has visited every node since we sent `message`.
         """
         deadline = message.sent + min(message.terms.lease, self.terms.lease)
         if self.deadline is not None:
@@ -448,7 +456,8 @@ class Contender:
         if state is None or sender not in state.holders:
             return
         del state.holders[sender]
-        # If we have only just joined, this message may be old: a frozen corosync could have held it back.
+        # If we have only just joined, this message may be old, because corosync may have been frozen while
+        # the message was queued.
         may_be_stale = self.terms.device > 0 and now - state.joined_at <= FREEZE_THRESHOLD
         state.released = not state.holders and not may_be_stale
         self._send_state(now)
@@ -465,9 +474,10 @@ class Contender:
         self._last_event_at = now
 
     def _distrust_quorum(self, now: float) -> None:
-        """Don't acquire or renew the lease for the next `Terms.device` seconds.
+        """Don't acquire or renew the lease until any stale device vote has timed out.
 
-        corosync may be counting a device vote that has expired, so we can't rely on its quorum state.
+        corosync may be counting a device vote that has expired, so we can't rely on its quorum state for the
+        next `Terms.device` seconds.
         """
         self._distrust_until = now + self.terms.device
         if self._ring_state is not None and self.deadline is None:

@@ -1,4 +1,4 @@
-"""The main loop that runs a command or an async function while a `Permit` allows it.
+"""The main loop that runs a command or an async function for as long as a `Permit` allows it.
 
 We refer to the command or function as "the work". The loop waits until the permit is granted, runs the work
 alongside a task that tracks the permit, and releases the permit once the work has stopped. Every deadline is
@@ -22,14 +22,17 @@ from .permit import Permission, Permit
 T = TypeVar("T")
 
 RELEASE_TIMEOUT: Final = 3.0
-"""Before exiting, we spend at most this many seconds notifying the other nodes."""
+"""Before exiting, we spend at most this many seconds telling the other nodes that the lock is free."""
 
 _DETAIL_LOG_INTERVAL: Final = 600.0
 """The minimum time, in seconds, between two log lines that differ only in `Permission.detail`."""
 
 
 class Action(enum.StrEnum):
-    """Whether the runner is waiting, starting, continuing or stopping. The values appear in the log."""
+    """What the runner is doing: waiting for the permit, or starting, continuing or stopping the work.
+
+    The values appear in the log.
+    """
 
     WAIT = "waits"
     START = "starts"
@@ -44,8 +47,8 @@ Report = Callable[[Action, str], None]
 class Interrupted(Exception):
     """Raised by the `work` callback if it failed to start, or was stopped by the watchdog.
 
-    `run_permitted` calls `work` again as soon as it is allowed to run. The exception's message gives the
-    reason. Leave the message empty if you have already logged the reason.
+    `run_permitted` calls `work` again as soon as the permit allows. The exception's message should explain
+    what happened. Leave it empty if you have already logged an explanation.
     """
 
 
@@ -139,8 +142,8 @@ class _PermitTracker:
         self._set_deadline(boottime())
         self._report_if_new(Action.STOP, permission)
         cancel_work()
-        # The permit only talks to corosync while we await it, so keep doing that during the shutdown. Even if
-        # the permit is granted again, we finish stopping first.
+        # The permit only talks to corosync while we await it, so keep awaiting it while the work stops. Even
+        # if we get permission to run again, we finish stopping first.
         while True:
             await self._permit.next_permission()
 
@@ -156,7 +159,7 @@ class _PermitTracker:
     async def _renew_until_revoked(self) -> Permission:
         """Keep extending the deadline until the permit is revoked or expires.
 
-        The returned `Permission` has no deadline, and holds the reason for stopping.
+        The returned `Permission` has no deadline, and its `reason` says why we have to stop.
         """
         while True:
             with move_on_after(max(self._deadline - boottime(), 0)) as timeout:

@@ -1,6 +1,6 @@
 """Check whether a cluster's configuration is safe for a lock, and derive the lock's timing from it.
 
-The protocol in `rules` requires that any two quorate partitions share a node or the quorum device. See
+The protocol in `rules` assumes that any two quorate partitions share a node or the quorum device. See
 votequorum(5) and corosync.conf(5) for the settings that break this assumption.
 """
 
@@ -18,7 +18,7 @@ from .rules import Terms
 
 _MAX_VOTES: Final = 510
 """Maximum number of votes in a cluster. votequorum stores the quorum threshold (just over half of the votes)
-in 8 bits, so any more votes would overflow that field."""
+in 8 bits, so a larger total would overflow that field."""
 
 _DEVICE_TIMEOUT_FACTOR: Final = 1.6
 """corosync-qdevice can take 1.6 times `quorum.device.timeout` to give up on an unreachable server. Its vote
@@ -37,7 +37,7 @@ async def read_terms(cmap: Cmap, votequorum: Votequorum | None, stop_within: flo
 
 
 def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
-    """Explain why two nodes could hold a lock at the same time, and how to fix it.
+    """If the configuration would let two nodes hold a lock at the same time, explain why and how to fix it.
 
     Args:
         info: The result of `getinfo` for this node, or None if votequorum is not in use.
@@ -61,8 +61,8 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
     total_votes = node_votes + info.qdevice_votes
     if total_votes > _MAX_VOTES:
         return f"this cluster has {total_votes} votes, but votequorum supports at most {_MAX_VOTES}"
-    # A node doesn't add the device's votes to its expected votes until its device has registered. Until then,
-    # those votes don't count toward quorum either.
+    # A node only includes the device in its expected votes once the device has registered on that node. Until
+    # then, the device's votes don't count toward quorum either.
     if 2 * info.quorum <= node_votes or 2 * info.quorum < total_votes:
         return (
             f"two partitions can both be quorate, because quorum requires only {info.quorum} of "
