@@ -186,7 +186,7 @@ CELLS = (
         "s390x",
         "qemu-s390x",
         "linux-image-s390x",
-        note="This big-endian platform runs with its own kernel in an emulated machine.",
+        note="This platform is big-endian. The tests run in an emulated machine with its own kernel.",
     ),
     Cell(
         "i386",

@@ -109,7 +109,7 @@ def stored(directory: Path) -> list[Outcome]:
 
 _HEAD = """# Compatibility
 
-This page lists the platforms that we test on, and which commit was last tested on each platform. The library
+This page lists the platforms that we test on, and the last commit that was tested on each. The library
 requires 64-bit Linux and Python 3.11 or newer. To test one platform and update this page, run
 `make compat CELLS=NAME` as root on Debian 12.
 
@@ -117,9 +117,9 @@ requires 64-bit Linux and Python 3.11 or newer. To test one platform and update 
 |---|---|---|---|---|---|--:|--:|--:|--:|---|
 """
 
-_LEGEND = """Failed tests are retried one at a time; "on retry" counts those that then passed.
-The test subsets are listed in `tools/compat/cells.py`. Platforms that are not in the table,
-including other kernels and musl, are untested.
+_LEGEND = """Failed tests are retried one at a time. The "on retry" column is the number of tests that
+passed the second time. The test subsets are listed in `tools/compat/cells.py`. Platforms that are
+not in the table, including other kernels and musl, are untested.
 """
 
 
