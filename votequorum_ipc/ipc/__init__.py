@@ -1,6 +1,7 @@
-"""The client side of libqb's IPC protocol: `await connect(service)`, then `request` and `next_event`.
+"""The client side of libqb's IPC protocol.
 
-It works with any libqb service. Messages are `bytes` and include their header.
+Call `connect` to open a `Connection` to any libqb service. You can then send requests with `request`, and
+receive events with `next_event`. Messages are `bytes` and include their header.
 
 | modules | purpose |
 |---|---|
@@ -11,7 +12,7 @@ It works with any libqb service. Messages are `bytes` and include their header.
 | `waiting` | schedule the tasks that wait on a connection |
 | `backend`, `*_backend`, `run_lock`, `polling` | wait under trio, under asyncio, or in threads |
 | `transport`, `shm`, `datagram` | carry messages over shared memory or sockets |
-| `lifetime` | own and release the resources |
+| `lifetime` | own a connection's file descriptors and shared memory, and release them |
 """
 
 from __future__ import annotations

@@ -121,11 +121,11 @@ _enclosing_shields: Final = contextvars.ContextVar[tuple[object, ...]]("enclosin
 
 
 class _ShieldedTask(asyncio.Task[None]):
-    """A task that can only be cancelled from inside, for example by its own timeouts.
+    """A task that can only be cancelled by its own code, for example by its own timeouts.
 
     `asyncio.shield` is not enough: `asyncio.run` and many shutdown handlers cancel every task directly.
-    We use a context variable to recognize a `cancel()` call from inside, because the task's callbacks and
-    child tasks inherit its context.
+    We use a context variable to tell whether a `cancel()` call comes from the task's own code. This also
+    covers the task's callbacks and child tasks, because they inherit its context.
     """
 
     def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:

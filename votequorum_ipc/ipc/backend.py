@@ -32,8 +32,8 @@ class BlockingRun:
         self.backend = backend
         self.lock = lock
         self.outer = outer
-        """The enclosing `run_blocking` call, if any. Calls are rarely nested, except when a signal handler
-        uses the library."""
+        """The enclosing `run_blocking` call, if any. Calls can nest if, for example, a signal handler uses
+        the library."""
         self.outer_loops = running_loops()
         """The event loops that were already running in this thread."""
         self.scope: Any = None
@@ -112,8 +112,8 @@ def running_loops() -> tuple[str, ...]:
 
     trio comes first, because it can run inside asyncio in guest mode.
     """
-    # A loop cannot be running unless the program has imported it. AttributeError means that another thread
-    # is still importing it.
+    # An event loop can't be running unless its library has been imported. AttributeError means that another
+    # thread is still importing the library.
     loops: tuple[str, ...] = ()
     trio = sys.modules.get("trio")
     if trio is not None:
@@ -143,7 +143,7 @@ async def sleep(seconds: float) -> None:
 
 
 async def checkpoint() -> None:
-    """Let other tasks run, and deliver a pending cancellation."""
+    """Let other tasks run, and deliver any pending cancellation."""
     await current().checkpoint()
 
 

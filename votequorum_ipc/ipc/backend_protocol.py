@@ -54,7 +54,10 @@ class Edges(Protocol):
         """Make `wait` return. Only called while a task is waiting."""
 
     def close(self) -> None:
-        """Release resources. Call this after waking any waiting task and before closing the epoll object."""
+        """Release resources.
+
+        If a task is waiting, wake it first. Don't close the epoll object until this method has returned.
+        """
 
 
 class Backend(Protocol):
@@ -84,7 +87,7 @@ class Backend(Protocol):
     async def sleep(self, seconds: float) -> None: ...
 
     async def checkpoint(self) -> None:
-        """Let other tasks run, and deliver a pending cancellation."""
+        """Let other tasks run, and deliver any pending cancellation."""
 
     async def checkpoint_if_cancelled(self) -> None:
         """Raise the backend's cancellation exception if the calling task has been cancelled.
@@ -121,7 +124,7 @@ class Backend(Protocol):
         """Wake a suspended task."""
 
     def tasks(self) -> AbstractAsyncContextManager[TaskGroup]:
-        """Open a task group. The block exits when all of its tasks have finished."""
+        """Open a task group. The `async with` block doesn't exit until all of the tasks have finished."""
 
     async def wait_for_any(self, connections: Sequence[Any], interrupt: Event | None) -> None:
         """Wait until `has_news()` is true for one of the connections, or `interrupt` is set."""

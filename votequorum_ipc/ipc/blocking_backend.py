@@ -1,12 +1,13 @@
 """The backend for programs without an event loop.
 
-Under this backend, a coroutine never yields when it has to wait. It blocks the calling thread instead, so a
-single `send()` runs it to completion. When a deadline passes, `DeadlinePassed` propagates to the scope that
-set it, like a cancellation under trio.
+Under this backend, a coroutine that has to wait blocks the calling thread instead of yielding, so a single
+`send()` runs it to completion. When a deadline passes, `DeadlinePassed` propagates to the scope that set it,
+like a cancellation under trio.
 
-Threads that pass the same `RunLock` to `run_blocking` behave like the tasks of one event loop. A signal
-handler is different: the call that it interrupted cannot continue until the handler returns, so the handler
-must never wait for that call. It may close the handle, but any other use raises `Busy`.
+Threads that pass the same `RunLock` to `run_blocking` behave like the tasks of one event loop. Signal
+handlers are different. If a signal interrupts a call, that call cannot continue until the handler returns, so
+the handler must never wait for it. The handler may close the connection, but any other operation on that
+connection raises `Busy`.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ __all__ = ["BlockingBackend", "DeadlinePassed", "RunLock", "close_blocking", "ru
 T = TypeVar("T")
 
 _MAX_WAIT: Final = 86400.0
-"""The longest we wait in a single call, in seconds. poll(2) accepts at most 2**31 milliseconds."""
+"""The maximum duration of a single wait, in seconds. poll(2) accepts at most 2**31 milliseconds."""
 
 _POLL_INTERVAL: Final = 0.005
 """How often to poll, in seconds, when no other thread is able to wake the caller."""
@@ -58,12 +59,12 @@ def run_blocking(
         timeout: Timeout in seconds, or None for no limit. If this call is nested in another one, the outer
             timeout does not apply to it.
         lock: Held while the coroutine runs, and released while it waits. Connections that the coroutine opens
-            can be used by any thread that passes the same lock. Without a lock, only this thread can use
-            them.
+            can be used by any thread that passes the same lock. Without a lock, only the calling thread can
+            use them.
 
     Raises:
         Timeout: The timeout expired.
-        Busy: The caller is a signal handler, and it interrupted a call that uses the same lock.
+        Busy: This function was called from a signal handler that interrupted a call that uses the same lock.
         RuntimeError: The coroutine waited for something that needs an event loop.
     """
     outer = BLOCKING_RUNS.get(threading.get_ident())
@@ -78,8 +79,9 @@ def close_blocking(
 ) -> None:
     """Like `run_blocking(close(), timeout, lock)`, but also safe in a signal handler.
 
-    If the interrupted call holds the lock, it may be accessing shared memory. In that case this function
-    returns immediately, and the interrupted call runs `close` as soon as it releases the lock.
+    If the signal interrupted a call that holds the lock, that call may be accessing shared memory. In that
+    case this function returns immediately, and the interrupted call runs `close` as soon as it releases the
+    lock.
     """
 
     def close_unless_closed() -> None:
@@ -100,7 +102,7 @@ def timeout_error(timeout: float) -> Timeout:
 
 
 def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[BlockingRun]:
-    """Return the `run_blocking` calls that use `lock`, starting at `run` and working outward."""
+    """Return the nested `run_blocking` calls that use `lock`, from `run` to the outermost call."""
     runs = []
     while run is not None and lock is not None:
         if run.lock is lock:
@@ -127,7 +129,7 @@ def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: Blocking
             return result
         except BaseException:
             # If a signal handler raised this exception, the coroutine may have been interrupted just before
-            # it could wake another thread. Wake them all to be safe.
+            # it could wake another thread. Wake all sleeping threads to be safe.
             if lock is not None and lock.sleepers:
                 lock.wake_all()
             raise
@@ -166,7 +168,7 @@ def _current_run() -> BlockingRun:
 
 
 class _Scope:
-    """A cancel scope for blocking calls. Waits inside it raise `DeadlinePassed` after the deadline."""
+    """A cancel scope for blocking calls. After the deadline, any attempt to wait raises `DeadlinePassed`."""
 
     def __init__(self, deadline: float) -> None:
         self.cancelled_caught = False
@@ -194,7 +196,8 @@ def _block(
     """Block until `poll` succeeds, releasing the current `RunLock` in the meantime.
 
     Args:
-        poll: Waits for a number of milliseconds, or forever if given None. Returns a falsy value on timeout.
+        poll: A function that waits for up to the given number of milliseconds, or forever if given None. It
+            returns a falsy value on timeout.
         seconds: Return after this long, even if `poll` has not succeeded.
         wake: A function that makes `poll` succeed. Other threads may call it to wake us early.
 
@@ -264,7 +267,7 @@ class _Edges:
 
 
 class _SharedEdges:
-    """Waits on the epoll object of a connection that is shared between threads."""
+    """Waits on the epoll object of a connection that several threads may use."""
 
     def __init__(self, epoll: select.epoll) -> None:
         self._interrupted = PollableFlag()
@@ -295,7 +298,7 @@ class _SharedEdges:
 
 
 class _Sleeper:
-    """Lets one thread sleep until another one wakes it. Needs no file descriptor."""
+    """A way for one thread to sleep until another wakes it, without using a file descriptor."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -314,8 +317,8 @@ class _Sleeper:
 def _suspend(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None:
     run = _current_run()
     if run.lock is None:
-        # No other thread shares the connection, so we must be in a signal handler, about to wait for the call
-        # that the handler interrupted. That would deadlock.
+        # No other thread shares the connection, so we must be in a signal handler that interrupted another
+        # call. Waiting for that call would deadlock.
         raise Busy(_REENTRANT_CALL)
     if _runs_with_lock(run.outer, run.lock):
         # A signal handler is closing the handle. The call that it interrupted can't wake us, because that
@@ -353,7 +356,7 @@ class _Event:
 class _Lock:
     """A fair lock for the threads that share a `RunLock`.
 
-    A thread releases the `RunLock` whenever it waits, but keeps holding this lock.
+    Unlike the `RunLock`, this lock stays held while its owner waits.
     """
 
     def __init__(self) -> None:
@@ -377,13 +380,13 @@ class _Lock:
             wake()
 
     def _owner(self) -> BlockingRun | None:
-        # A finished run is still in the queue if KeyboardInterrupt was raised at the start of __aexit__().
+        # If KeyboardInterrupt is raised at the start of __aexit__(), a finished run is left in the queue.
         self._queue = [run for run in self._queue if not run.is_finished]
         return self._queue[0] if self._queue else None
 
 
 class BlockingBackend:
-    """The implementation of `Backend` that blocks the calling thread."""
+    """A `Backend` that blocks the calling thread."""
 
     name: Final = "blocking"
     lock: Final = _Lock
@@ -405,7 +408,7 @@ class BlockingBackend:
     checkpoint = checkpoint_if_cancelled
 
     async def let_others_run(self) -> None:
-        pass  # other threads run as soon as this one waits
+        pass  # nothing to do: other threads get to run whenever this one blocks
 
     def move_on_after(self, seconds: float) -> _Scope:
         return _Scope(time.monotonic() + seconds)
@@ -457,8 +460,9 @@ def _wait_for_edges(connections: Sequence[Any], interrupt: _Event | None) -> Non
     if run.lock is None:
         _block(new_poller(fds).poll)
         return
-    # Another thread may poll the connection first, in which case epoll won't wake us. If that thread receives
-    # an event from the daemon or notices a disconnect, it wakes us by setting this flag.
+    # We can't rely on epoll alone, because another thread may poll the connection first and consume the epoll
+    # event. If that thread then receives an event from the daemon or notices a disconnect, it sets this flag
+    # to wake us.
     try:
         flag = PollableFlag()
     except OSError:

@@ -1,4 +1,4 @@
-"""Lets a function be used both as `await connect(...)` and as `async with connect(...) as connection`.
+"""A decorator that allows both `await connect(...)` and `async with connect(...) as connection`.
 
 The decorated function still returns a coroutine, so it can also be started as a task.
 """
@@ -50,7 +50,10 @@ class Connecting(Coroutine[Any, Any, T], Generic[T]):
 
 
 def connecting(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Connecting[T]]:
-    """Decorate an async function that returns a context manager, so that `async with function()` works."""
+    """Decorate an async function that returns an async context manager.
+
+    Callers can then write `async with function()` instead of `async with await function()`.
+    """
     return cast(
         "Callable[P, Connecting[T]]", functools.update_wrapper(_ConnectingFunction(function), function)
     )

@@ -80,17 +80,18 @@ class Connection:
 
         Args:
             message: The request.
-            response_size: Maximum size of the response in bytes. Defaults to `max_msg_size`. The smaller it
-                is, the more requests can be in flight.
+            response_size: Maximum size of the response in bytes. Defaults to `max_msg_size`. A smaller value
+                allows more requests to be in flight.
             deferred: Whether the daemon may respond to later requests first.
             undo: For requests that create something in the daemon, such as an iterator. If the call is
                 cancelled, we call `undo` with the response when it arrives. `undo` returns a request that
                 deletes the object, or None. That request is sent the next time a task waits on this
                 connection.
-            rollback: Like `undo`, but only used while the connection is being closed. It is for deferred
-                requests that the daemon responds to even after the client has disconnected. If you pass
-                `rollback`, `aclose` waits for the response. If the call was cancelled and the response
-                arrives during that wait, `rollback` is called with the response.
+            rollback: Like `undo`, but only used while the connection is being closed. For some deferred
+                requests, the daemon sends the response even if we have disconnected by then, and another
+                client may receive it. To prevent that, pass `rollback`, which makes `aclose` wait for the
+                response. If the call was cancelled and the response arrives during that wait, `rollback` is
+                called with the response.
 
         Raises:
             TooBig: The message is larger than `max_msg_size`.
@@ -110,8 +111,8 @@ class Connection:
         except BaseException:
             self._exchange.abandon(call)
             if self._lifetime.is_open:
-                # If the response arrived together with the cancellation, abandon() may have just queued an
-                # undo request, which we need to send.
+                # If the response arrived just as we were cancelled, abandon() may have queued an undo
+                # request. Send it now.
                 self._waiting.send()
             raise
         if call.error is not None:
@@ -126,13 +127,13 @@ class Connection:
         If the call is cancelled, all responses are dropped.
 
         Returns:
-            One item per request, in order: its response, or the error that `request` would have raised. That
-            is `TryAgain` if flow control blocked the request, or `Library` if the daemon disconnected before
-            responding.
+            One item per request, in order: its response, or the error that `request` would have raised. The
+            error is `TryAgain` if flow control blocked the request, or `Library` if the daemon disconnected
+            before responding.
 
         Raises:
             TooBig: A message is larger than `max_msg_size`.
-            BadHandle: Same as in `request`.
+            BadHandle: Same as for `request`.
             Library: The connection had already been lost.
         """
         await self._check_connected()
@@ -151,12 +152,12 @@ class Connection:
         response_size: int | None = None,
         undo: Undo | None = None,
     ) -> list[bytes]:
-        """Send a request and then a dependent one, without any other task's request between the two.
+        """Send a request and then a dependent one, with no request from another task in between.
 
         Args:
             message: The first request.
-            follow_up: Given the first response, returns the second request, or None if there is none. It may
-                run in another task. If it raises `CsError`, no second request is sent.
+            follow_up: Given the first response, returns the second request, or None to skip it. This function
+                may run in another task. If it raises `CsError`, no second request is sent.
             response_size: The maximum size of either response; see `request`.
             undo: Undoes the first request if the call is cancelled; see `request`. It is also used if the
                 first request succeeds but the second one fails.
@@ -194,16 +195,16 @@ class Connection:
         return [call.response for call in calls]
 
     async def send(self, message: bytes, *, refuse_if_paused: bool = False) -> None:
-        """Send a message that has no response, and return once it is sent.
+        """Send a message that doesn't get a response, and return once it is sent.
 
-        Never use this for a request that has a response, because all later responses would be matched with
-        the wrong calls. If the call is cancelled, the message may or may not have been sent. Raises the same
-        errors as `request`.
+        Never use this for a request that does get a response, because all later responses would be matched
+        with the wrong calls. If the call is cancelled, the message may or may not have been sent. Raises the
+        same errors as `request`.
 
         Args:
             message: The message.
-            refuse_if_paused: Also raise `TryAgain` while the server has paused reading requests, as corosync
-                does during synchronization.
+            refuse_if_paused: Also raise `TryAgain` if the server has temporarily stopped reading requests, as
+                corosync does during synchronization.
         """
         await self._check_connected()
         call = self._new_call(message, 0)
@@ -218,7 +219,7 @@ class Connection:
             for call in calls:
                 self._exchange.unsent[call] = None
             self._waiting.send()
-            # The last call usually completes last, so this is usually the only wait.
+            # Calls normally complete in order, so waiting for the last one is usually enough.
             await self._waiting.wait(calls[-1])
             for call in calls:
                 if not call.ready:
@@ -232,7 +233,7 @@ class Connection:
         """Queue a request without waiting, and drop its response.
 
         This is meant for cleanup. The request reaches the daemon before any later request. If the connection
-        is lost or closed, nothing happens, because the daemon then cleans up by itself.
+        is already lost or closed, this method does nothing; the daemon cleans up after a disconnect anyway.
 
         Raises:
             TooBig: The message is larger than `max_msg_size`.
@@ -263,7 +264,7 @@ class Connection:
 
         Raises:
             Library: The connection to the daemon was lost.
-            QueueFull: Unread events exceeded `MAX_UNREAD_EVENT_BYTES`, which closes the connection.
+            QueueFull: Unread events exceeded `MAX_UNREAD_EVENT_BYTES`, so the connection was closed.
             BadHandle: The connection is closed, or belongs to another thread or process.
         """
         while True:
@@ -299,7 +300,7 @@ class Connection:
         return count
 
     def leave_events(self) -> None:
-        """Let the daemon queue the events that exceed `MAX_UNREAD_EVENT_BYTES`.
+        """Stop reading, instead of disconnecting, when unread events exceed `MAX_UNREAD_EVENT_BYTES`.
 
         Normally, we close the connection when unread events exceed that limit. After you call this method, we
         stop reading instead, and resume when your program has consumed some events. In the meantime, the
@@ -375,7 +376,7 @@ class Connection:
             raise self._wrong_backend() from error
 
     async def _check_connected(self) -> None:
-        """Deliver a pending cancellation, and raise if no request can be sent."""
+        """Check for cancellation, and raise an error if the connection is unusable."""
         try:
             await self._backend.checkpoint_if_cancelled()
         except RuntimeError as error:
@@ -396,9 +397,9 @@ class Connection:
     async def aclose(self) -> None:
         """Close the connection and release its resources, even if cancelled. Closing twice does nothing.
 
-        Tasks that are waiting on the connection get `BadHandle`. If the daemon has died, its files are
-        removed from /dev/shm, as libqb's client does. If a request with a `rollback` is pending, we wait up
-        to 60 seconds for its response before closing.
+        Tasks that are waiting on the connection get `BadHandle`. If the daemon has died, we remove its files
+        from /dev/shm, as libqb's client does. If a request with a `rollback` is pending, we wait up to 60
+        seconds for its response before closing.
 
         Raises:
             BadHandle: The connection belongs to another thread.

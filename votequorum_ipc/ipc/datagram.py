@@ -1,18 +1,19 @@
 """The socket transport: one datagram per message, plus a small control block in shared memory.
 
 Requests and responses share one pair of connected datagram sockets, and events use another. The setup socket
-only signals a disconnect. Only the peer can send to a connected datagram socket (others get EPERM). We
-connect the client's sockets before binding them, so no other process ever has a chance to send to them.
+is only used to detect disconnects. Only the peer can send to a connected datagram socket (others get EPERM).
+We connect the client's sockets before binding them, so no other process ever has a chance to send to them.
 
 The control block has three counters, one each for requests, responses and events. They count the messages
 that have been sent but not yet received. Whenever we receive a response or an event, we decrement its counter
-atomically, using a system call. The server only increments these two counters after it has sent the message,
-so they can briefly be -1. The same happens with libqb's client.
+atomically, using a system call. The server doesn't increment the counter until after it has sent the message,
+so the value can briefly be -1, just as it can with libqb's client.
 
 The server treats the request counter as the length of its queue. Undercounting is harmless, because the
 server still reads the remaining requests, one at a time. Overcounting would make it wait for requests that
-don't exist. So we don't increment this counter for every request. If no requests are in flight, no other
-process can be modifying the counter, and we set it to 1. Otherwise we leave it alone.
+don't exist. So we don't increment this counter for every request. Instead, we set it to 1 when we send a
+request while no others are in flight. That is safe, because the server can't be modifying the counter at that
+point. If other requests are in flight, we leave the counter alone.
 
 See libqb's lib/ipc_socket.c and `protocol_specs/libqb-ipc.md`.
 """
@@ -40,7 +41,7 @@ _RESPONSE_SENT: Final = offset_of(CONTROL_BLOCK, "response.sent") // WORD
 _EVENT_SENT: Final = offset_of(CONTROL_BLOCK, "event.sent") // WORD
 
 _DATAGRAM_OVERHEAD: Final = 1024
-"""An upper bound for the socket buffer space that a datagram needs in addition to its data, in bytes."""
+"""An upper bound on the socket buffer space that a datagram needs in addition to its data, in bytes."""
 
 
 class SocketTransport(Transport):
@@ -71,8 +72,8 @@ class SocketTransport(Transport):
         self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
         self._decrement_events = atomic_adder(self._control, _EVENT_SENT, -1)
         self._unanswered = 0
-        # The server drops a response if it doesn't fit into the server's socket buffer. That buffer is the
-        # same size as ours, so we check ours.
+        # The server drops a response if it doesn't fit into the server's socket buffer. We can't query that
+        # buffer, but ours is the same size.
         self.response_capacity = self.request_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2
 
     def cost(self, response_size: int) -> int:
@@ -141,7 +142,7 @@ class SocketTransport(Transport):
 
     def close(self, *, server_gone: bool) -> None:
         self.close_copy()
-        # Like libqb's client, remove the control file and its directory even if the server is alive. The
+        # Like libqb's client, we remove the control file and its directory even if the server is alive. The
         # server has already opened the file, so it no longer needs the path.
         remove_shared(self._control_path)
 

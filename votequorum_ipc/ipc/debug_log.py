@@ -24,7 +24,8 @@ _SECRET_FIELDS: Final = ("value", "old_value", "new_value", "message", "extra_in
 """The fields to redact. They hold cmap values, cpg messages and a quorum device's extra info."""
 
 _REQUEST_HEADER_SIZE: Final = 16
-"""How many bytes of an unknown message to log. These bytes only contain the id and the size."""
+"""How many bytes of an unknown message to log. This covers just the id and the size, so it can't reveal any
+secrets."""
 
 
 def with_debug_log(transport: Transport, service: str) -> Transport:

@@ -2,11 +2,12 @@
 
 The errno alone is rarely helpful, but the environment often reveals the cause:
 
-- corosync's other sockets show whether corosync is stopped, lacks the service, or listens somewhere else.
-- This process's namespaces show whether it runs in a container, which may not share the host's network.
-- If a shared file is missing while the server is still connected, this process has a different /dev/shm.
+- By checking corosync's other sockets, we can tell whether the daemon is stopped, lacks the service, or
+  listens somewhere else.
+- Our namespaces show whether we are in a container, which may not share the host's network.
+- If a shared file is missing while the server is still connected, we must have a different /dev/shm.
 
-The messages only state facts that we were able to check. This code only runs after a failure.
+The messages only state facts that we were able to check. None of these checks run unless connecting fails.
 """
 
 from __future__ import annotations
@@ -56,8 +57,8 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
                 template = candidate.replace(service, "{service}")
                 return (
                     f"corosync is listening on {candidate}, but this program tried {where}. This happens "
-                    f"when only one of them can see {FORCE_FILESYSTEM_SOCKETS}. Make that file visible to "
-                    f"both or neither, or use the address {template!r}"
+                    f"when only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. Make that file "
+                    f"visible to both or neither, or use the address {template!r}"
                 )
 
     others = [name for name in KNOWN_SERVICES if name != service and _listens(name, address, listening)]
@@ -150,7 +151,7 @@ def _is_in_a_container() -> bool:
 
 
 def refusal(service: str, where: str, number: int) -> CsError:
-    """Return the exception for the errno in a server's handshake response."""
+    """Convert the errno in a server's handshake response to an exception."""
     if number == errno.EACCES:
         message = _explain_access_denied(where)
     elif number == errno.EAGAIN:

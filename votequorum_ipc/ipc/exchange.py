@@ -4,17 +4,18 @@ Requests are sent in order. We don't wait for a response before sending the next
 transport has space for all of the responses. Responses carry no request id, so each response belongs to the
 oldest call in `unanswered`. There are three special cases:
 
-- If a call is `deferred`, the daemon may have to hear from the cluster before it can respond. We send nothing
+- If a call is `deferred`, the daemon may have to wait for other nodes before it can respond. We send nothing
   else until the response arrives.
-- If a call's `cost` is 0, the service won't respond. The call is complete as soon as the request is sent.
+- If a call's `cost` is 0, its request doesn't get a response. The call is complete as soon as the request is
+  sent.
 - If a call is not `wanted`, it was cancelled or was sent by `post`. We pass the response to the call's `undo`
   function if it has one, and otherwise discard the response.
 
 Events are moved from the transport to a local queue whenever a task polls the connection. If we let the event
-ring fill up, corosync would queue further events in its own memory, without a limit, and try to send them 20
-times per second. When the local queue exceeds its limit, the program receives the queued events and then an
-error. If the events carry application data, the client can choose to stop reading at the limit instead, and
-let corosync queue the rest.
+ring fill up, corosync would queue further events in its own memory, without a limit, and retry sending them
+20 times per second. When the local queue exceeds its limit, the program receives the queued events and then
+an error. If the events carry application data, the client can choose to stop reading at the limit instead,
+and let corosync queue the rest.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ class PendingCall(Waiter):
         self.ready = False
         self.message = message
         self.cost = cost
-        """The transport capacity that the response needs, or 0 if the request has no response."""
+        """How much of `Transport.response_capacity` the response takes up, or 0 if there is no response."""
         self.deferred = deferred
         self.wanted = True
         """Whether a task is waiting for the response."""
@@ -93,7 +94,8 @@ class PendingCall(Waiter):
         self.rollback: Undo | None = None
         """See `Connection.request`."""
         self.follow_up: Callable[[bytes], PendingCall | None] | None = None
-        """Given the response, returns the call to send next, ahead of all queued calls."""
+        """A callback that takes the response and may return another call, which is sent before any queued
+        calls."""
         self.refuse_if_paused = False
         """Whether to also fail with `TryAgain` if the flow control level is `FLOW_CONTROL_PAUSED`."""
         self.response = b""
@@ -125,7 +127,8 @@ class Exchange:
         self.error: CsError | None = None
         """The error that made the connection unusable."""
         self._pending_undos = 0
-        """The number of cancelled calls in flight that must be undone before anything else is sent."""
+        """How many cancelled calls are still in flight and need to be undone. Until they have been undone, we
+        send nothing else."""
         self._is_in_transport = False
         self._transport = transport
         self._wake = wake
@@ -145,7 +148,8 @@ class Exchange:
         """Send a request and check for its response. This is the fast path for a single caller.
 
         Returns:
-            False if the call must be queued, because other calls are pending or the transport is full.
+            True if the request was sent or the call has failed. False if the caller must queue the call, for
+            example because other calls are pending or the transport is full.
         """
         if self.unanswered or self.unsent or self.error is not None:
             return False
@@ -164,7 +168,7 @@ class Exchange:
         return event
 
     def abandon(self, call: PendingCall) -> None:
-        """Give up on a cancelled call. If the request has already been sent, undo it if possible."""
+        """Give up on a cancelled call. If the request was already sent, try to undo its effect."""
         call.wanted = False
         if call.ready:
             self._undo(call)
@@ -174,7 +178,7 @@ class Exchange:
             self._pending_undos += 1
 
     def schedule_rollback(self, call: PendingCall) -> None:
-        """Arrange to roll back an abandoned call when its response arrives."""
+        """Arrange for the effect of a cancelled call to be undone once its response arrives."""
         call.undo = call.rollback
         self._pending_undos += 1
 
@@ -193,7 +197,10 @@ class Exchange:
         self.unsent.move_to_end(call, last=False)
 
     def fail(self, error: CsError) -> None:
-        """Mark the connection as unusable, and wake all waiters. Each call gets its own copy of the error."""
+        """Mark the connection as unusable, and wake all waiters.
+
+        Each pending call gets its own copy of the error.
+        """
         try:
             self._fail(error)
         except BaseException:
@@ -267,7 +274,7 @@ class Exchange:
         if not batch:
             return
         for _ in range(self._transport.send(batch)):
-            # Remove the call from `unsent` last, so that fail() can find it if we're interrupted.
+            # Leave the call in `unsent` until the end, so that fail() can find it if we're interrupted.
             call = next(iter(self.unsent))
             if call.cost:
                 self.unanswered.append(call)
@@ -349,7 +356,7 @@ class Exchange:
             self._undo(call)
         if call.wanted and call.follow_up is not None:
             successor = None
-            with contextlib.suppress(CsError):  # the caller reports a malformed response
+            with contextlib.suppress(CsError):  # if the response is malformed, the caller will report it
                 successor = call.follow_up(response)
             if successor is not None:
                 self._queue_first(successor)

@@ -56,7 +56,8 @@ async def set_up(
         servers.append(sender or unknown_server())
         is_default = address is None
         check_server(servers[-1], where, server_uids, is_default_address=is_default)
-        if not isinstance(address, socket.socket):  # a caller's socket may come from socketpair()
+        # If the caller passed in a socket, it might be one end of a socketpair(), which has no listener.
+        if not isinstance(address, socket.socket):
             listener = credentials(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.sizeof()))
             check_server(listener, where, server_uids, is_default_address=is_default, is_listener=True)
 

@@ -8,12 +8,13 @@ explicit address, we trust that choice, and only check the server against `serve
 
 Checking the sender is not enough. An attacker could accept our connection, then run a setuid program such as
 sudo with its output redirected to the socket. Whatever that program wrote would appear to come from root. We
-therefore also check which user called listen() (SO_PEERCRED). If that user is root, this check always passes,
-because a server may drop its privileges after it starts listening.
+therefore require that the user who called listen() (SO_PEERCRED) is trusted too. For this second check, we
+accept root even if it isn't in `server_uids`, because a server may start listening as root and then drop its
+privileges.
 
 In a user namespace, the kernel reports every unmapped user as the overflow uid (65534). A server with that
 uid could be running as root on the host, or as any other user. The kernel reports the same uid for a message
-that has no credentials. In both cases, we only trust the server if `server_uids` contains 65534.
+that has no credentials. So we only trust a server with that uid if `server_uids` contains 65534.
 """
 
 from __future__ import annotations
@@ -52,7 +53,8 @@ def check_server(
         where: A human-readable form of the address, for the error message.
         server_uids: The trusted users, or None for the default.
         is_default_address: Whether the caller passed `address=None`.
-        is_listener: Whether these are the credentials of the listener, rather than of the sender.
+        is_listener: True if `server` is the process that called listen(), or False if it is the process that
+            sent the handshake response.
     """
     if is_listener and server.uid == 0:
         return
@@ -88,7 +90,7 @@ def _describe(server: Credentials, where: str) -> str:
 def _advice(server: Credentials) -> str:
     if is_unmapped(server.uid):
         return (
-            "If you are sure that nothing but the host's corosync can listen in this network namespace, "
+            "If you are sure that only the host's corosync can listen in this network namespace, "
             f"connect with server_uids={{{server.uid}}}, or use the address '@{{service}}'. Otherwise, run "
             "this program outside the user namespace"
         )

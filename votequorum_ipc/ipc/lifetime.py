@@ -3,9 +3,9 @@
 | cause | effect |
 |---|---|
 | the program closes the connection | waiting tasks get `BadHandle`, and all resources are released |
-| the connection is garbage collected, or the program exits | we emit a `ResourceWarning`, then close it |
+| the connection is garbage collected, or the program exits | a `ResourceWarning`; the connection is closed |
 | the daemon disconnects | calls raise `Library`; the program must still close the connection |
-| the process forks | calls in the child raise `BadHandle`; the child only releases its own copies |
+| the process forks | calls in the child raise `BadHandle`; the child only releases what it inherited |
 
 The daemon normally removes a connection's files. If the daemon has died, the client removes them on close, as
 libqb's client does. A daemon that is shutting down closes its connections a few milliseconds before it exits,
@@ -40,14 +40,14 @@ _POLL_INTERVAL: Final = 0.01
 """Seconds between checks while a connection is closing. libqb uses the same interval."""
 
 MAX_LINGER: Final = 60.0
-"""When closing, how many seconds to wait for the response to a request that has a `rollback`. This is long
+"""How long `aclose` waits for the response to a request that has a `rollback`, in seconds. This is long
 enough for a membership change, even if a quorum device delays it by the default `sync_timeout` of 30
 seconds."""
 
 _MAX_LINGER_UNREAD: Final = 0.2
-"""Used instead of `MAX_LINGER` if the daemon hasn't read the request from shared memory yet. We don't need to
-wait long in that case, because disconnecting discards the request. With the socket transport, the daemon may
-still read the request before it notices the disconnect, so this limit does not apply."""
+"""How long to wait, in seconds, if the daemon hasn't read the request from shared memory yet. This is much
+shorter than `MAX_LINGER`, because disconnecting discards the request. With the socket transport, the daemon
+may still read the request before it notices the disconnect, so we always use `MAX_LINGER`."""
 
 
 class Lifetime:
@@ -73,8 +73,8 @@ class Lifetime:
     def register(self) -> None:
         """Keep this object alive until it is closed.
 
-        Don't call this until a `Connection` refers to the object. If a signal handler raised an exception
-        before then, nothing would close the object, and it would leak.
+        Don't call this until a `Connection` refers to the object. Otherwise, an exception from a signal
+        handler could leave the object registered, with nothing to close it.
         """
         _open.add(self)
 
@@ -99,7 +99,7 @@ class Lifetime:
             )
 
     def check_open(self) -> None:
-        """Raise `BadHandle` if the connection is closed, or belongs to another thread or process."""
+        """Raise `BadHandle` if the connection is closed or belongs to another thread or process."""
         self.check_thread()
         if self._exchange.error is not None and not self.is_open:
             raise copy.copy(self._exchange.error)
@@ -111,7 +111,7 @@ class Lifetime:
             raise copy.copy(self._exchange.error)
 
     async def aclose(self) -> None:
-        """Wait until it is safe to disconnect, then close. The waits are shielded from cancellation."""
+        """Wait until it is safe to disconnect, then close. The wait is shielded from cancellation."""
         try:
             if self._has_pending_rollback():
                 await shielded(INFINITY, self._linger)
@@ -120,7 +120,7 @@ class Lifetime:
             self.close()
 
     def close(self) -> None:
-        """Raise `BadHandle` in all waiting tasks, and release all resources."""
+        """Release all resources. Any waiting tasks get `BadHandle`."""
         if not self.is_open:
             return
         server_gone = self._is_lost() and self._server_is_dead()
@@ -151,8 +151,8 @@ class Lifetime:
     def close_copy(self) -> None:
         """Release the file descriptors and mappings that a forked child has inherited.
 
-        This wakes no tasks and does not notify the event loop. The loop's own file descriptors are shared
-        with the parent, so using them would disturb the parent.
+        This doesn't wake any tasks or notify the event loop. The loop's own file descriptors are shared with
+        the parent, so using them would interfere with the parent's loop.
         """
         self._exchange.error = BadHandle(
             f"{self!r} belongs to the parent process and cannot be used after fork(); connect again in the "
@@ -177,7 +177,7 @@ class Lifetime:
             await sleep(delay)
 
     def _linger_steps(self) -> Iterator[float]:
-        """Wait for a call that has a `rollback` to complete, and roll the call back if it was cancelled.
+        """If a pending call has a `rollback`, wait for the response. Roll the call back if it was cancelled.
 
         This generator polls the connection. Between polls, it yields the number of seconds that the caller
         should sleep.
@@ -193,9 +193,9 @@ class Lifetime:
             if not (exchange.unanswered or exchange.unsent):
                 return
             if was_read and not call.ready and not call.wanted and call.undo is None:
-                # The daemon has read the request but hasn't responded, so it must be carrying the request
-                # out. This is the only case that needs a rollback: the daemon only responds immediately when
-                # the request changes nothing.
+                # The daemon has read the request but hasn't responded, so it must still be executing the
+                # request. This is the only case that needs a rollback. If the daemon had responded
+                # immediately, that would mean that the request hadn't changed anything.
                 exchange.schedule_rollback(call)
             was_read = was_read or self._transport.server_has_read_requests()
             is_discardable = not was_read and self._transport.name == "shm"
@@ -241,7 +241,10 @@ def _has_exited(pid: int) -> bool:
 
 
 async def wait_for_server_exit(lifetimes: Sequence[Lifetime]) -> None:
-    """If a connection was lost, wait up to 30 ms for its daemon to exit. Shielded from cancellation."""
+    """If a connection was lost, wait up to 30 ms for its daemon to exit.
+
+    The wait is shielded from cancellation.
+    """
     lifetimes = [lifetime for lifetime in lifetimes if lifetime.is_open]
     for lifetime in lifetimes:
         lifetime.check_thread()

@@ -1,4 +1,4 @@
-"""Operations on several connections."""
+"""Helpers for waiting on several connections at the same time."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ async def wait_for_any(
 ) -> bool:
     """Wait until one of the connections has an event or is disconnected.
 
-    No event is consumed, so check each connection afterwards. No background tasks or threads outlive the
-    call.
+    This doesn't consume any events, so check each connection afterwards. No background tasks or threads
+    outlive the call.
 
     Args:
         connections: The connections to wait for.
@@ -42,9 +42,9 @@ async def wait_for_any(
 
 
 async def let_servers_end(connections: Sequence[Connection]) -> None:
-    """If a connection was lost, wait up to 30 ms for its daemon to exit. Shielded from cancellation.
+    """If any of the connections was lost, wait up to 30 ms for its daemon to exit.
 
     `Connection.aclose` does the same for a single connection. Call this before closing several connections to
-    one daemon, so that the delay only occurs once.
+    one daemon, so that the delay only occurs once. The wait is shielded from cancellation.
     """
     await wait_for_server_exit([connection._lifetime for connection in connections])

@@ -23,8 +23,8 @@ from .shm import ShmTransport
 from .transport import Transport
 
 DEFAULT_MAX_MSG_SIZE: Final = 8192
-"""Large enough for every votequorum and quorum message. The C clients request 1 MiB for each of the three
-rings."""
+"""The default message size limit, in bytes. This is large enough for every votequorum and quorum message. By
+comparison, the C clients request 1 MiB for each of the three rings."""
 
 TRANSPORTS: Final[dict[int, Callable[..., Transport]]] = {
     TRANSPORT_SHM: ShmTransport,

@@ -34,7 +34,10 @@ class Poller(Protocol):
 
 
 def new_poller(fds: Iterable[int], events: int = select.POLLIN) -> Poller:
-    """Return a poller for some file descriptors. Under gevent or eventlet, it lets other greenlets run."""
+    """Return a poller for the given file descriptors.
+
+    Under gevent or eventlet, the poller lets other greenlets run while it waits.
+    """
     if not isinstance(select.select, BuiltinFunctionType):
         return _GreenPoller(fds, events)
     poller = select.poll()
@@ -44,7 +47,7 @@ def new_poller(fds: Iterable[int], events: int = select.POLLIN) -> Poller:
 
 
 class _GreenPoller:
-    """Waits in the hub of gevent or eventlet.
+    """A poller that waits through the gevent or eventlet hub.
 
     We wrap the file descriptors in a temporary epoll object, and only give that to the hub. This avoids two
     problems. If another greenlet closes a file descriptor that the hub is watching, gevent's event loop can

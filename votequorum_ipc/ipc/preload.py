@@ -12,6 +12,6 @@ from .backend import current
 
 
 def survive_upgrades() -> None:
-    """Import the current event loop's backend now, because the import could fail after an upgrade."""
+    """Import the current event loop's backend now, in case a package upgrade later replaces our files."""
     with contextlib.suppress(RuntimeError):  # no event loop is running
         current()

@@ -1,7 +1,7 @@
 """The file descriptor behind `Connection.fileno`, which is readable while an event is pending.
 
-If we haven't received a pending event yet, the transport's event socket is readable. If we have already
-queued it in this process, we set a `PollableFlag`. An epoll object watches both the socket and the flag.
+While an event is still in the transport, the transport's event socket is readable. Once we have moved the
+event to our own queue, we set a `PollableFlag`. An epoll object watches both the socket and the flag.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ _MIN_TIMEOUT: Final = 0.1
 
 
 class RunLock:
-    """Serializes the threads that run coroutines on one handle or watcher. See `run_blocking`."""
+    """Ensures that only one thread at a time runs the code of a handle or watcher. See `run_blocking`."""
 
     def __init__(self) -> None:
         self._reset()
@@ -82,7 +82,7 @@ _all_locks: Final = weakref.WeakSet[RunLock]()
 
 
 def _reset_after_fork() -> None:
-    # A lock may be held by a thread that does not exist in the child, and would never be released.
+    # If another thread held a lock when we forked, nothing in the child would ever release it.
     for lock in _all_locks:
         lock._reset()
 

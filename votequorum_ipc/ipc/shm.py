@@ -1,11 +1,12 @@
 """The shared-memory transport: one ring each for requests, responses and events.
 
 The client sends a notification byte on the setup socket for each request, and the server sends one for each
-event. The server sends no byte for a response. However, it reads the request's byte after responding, which
-frees space in the client's socket buffer and triggers an EPOLLOUT event.
+event. The server sends no byte for a response. However, after responding, it reads the notification byte that
+the client sent with the request. That frees space in the client's socket buffer and triggers an EPOLLOUT
+event.
 
 If we wake up and find no response, either the server has not read the byte yet, or corosync has deferred the
-response. To distinguish the two cases, we query how much data is still unread in the socket.
+response. To distinguish the two cases, we check how much unread data is left in the socket.
 
 See libqb's lib/ipc_shm.c and lib/ipcs.c, and `protocol_specs/libqb-ipc.md`.
 """
@@ -56,8 +57,8 @@ class ShmTransport(Transport):
         stems = (response.request, response.response, response.event)
         directories = {stem.rpartition("/")[0] for stem in stems}
         if len(directories) != 1:
-            # libqb keeps all of a connection's rings in the same directory, so at least one of these rings
-            # must belong to another connection.
+            # libqb keeps all of a connection's rings in the same directory, so if the directories differ, at
+            # least one of these rings must belong to another connection.
             message = f"expected all rings to be in the same directory, got {stems}"
             raise MessageError(message, field="connection response")
         with contextlib.ExitStack() as cleanup:
@@ -82,10 +83,10 @@ class ShmTransport(Transport):
         return self._request.flow_control
 
     def send(self, messages: Sequence[bytes]) -> int:
-        # Don't add requests while earlier ones are still in the ring. The server could wake up for the
-        # earlier ones at any time, take the new requests too, and block until it receives their notification
-        # bytes. If this process were stopped before sending those bytes, corosync would freeze. We get an
-        # epoll event once the server has taken the earlier requests, and try again then.
+        # Don't add requests while earlier ones are still in the ring. At any moment, the server could wake up
+        # to handle the earlier requests, read the new ones too, and block until it receives their
+        # notification bytes. If this process were stopped before sending those bytes, corosync would freeze.
+        # We get an epoll event once the server has read the earlier requests, and then we try again.
         if self._request.queued():
             return 0
         count = self._request.put(messages)

@@ -1,7 +1,8 @@
 """Helpers that run several tasks concurrently under trio or asyncio.
 
 Each function returns only after all of its tasks have finished. If a task fails or the caller is cancelled,
-the remaining tasks are cancelled. The blocking backend has no tasks, and raises `RuntimeError`.
+the remaining tasks are cancelled. Under the blocking backend, which has no tasks, these functions raise
+`RuntimeError`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ BackgroundTask = Callable[[Callable[[], object]], Coroutine[Any, Any, None]]
 async def run_with_background_task(work: Callable[[], Awaitable[T]], background: BackgroundTask) -> T | None:
     """Run `work` while `background` runs in another task, then cancel that task.
 
-    An exception from either function propagates.
+    If either function raises an exception, it propagates to the caller.
 
     Returns:
         The result of `work`, or None if `background` cancelled `work`.

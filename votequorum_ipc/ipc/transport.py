@@ -24,7 +24,7 @@ EDGES: Final = select.EPOLLIN | select.EPOLLOUT | select.EPOLLRDHUP | select.EPO
 
 FLOW_CONTROL_TRY_AGAIN: Final = 1
 """The flow control level at which libqb's client refuses to send (`fc_enable_max`). At level 2, which
-corosync sets during synchronization, requests are sent and wait in the ring."""
+corosync sets during synchronization, the client still sends requests, but they wait in the ring."""
 
 FLOW_CONTROL_PAUSED: Final = 2
 """The flow control level at which the server leaves requests unread.
@@ -36,8 +36,9 @@ DAEMON_GONE_HINT: Final = "corosync has stopped or crashed; check its log, resta
 
 _BEING_FREED: Final = 1
 """The value that TIOCOUTQ reports if the data has been read but not freed yet. The kernel's `sock_wfree`
-leaves the count at 1 while it wakes the sender. We can't confuse this with one unread byte, because the count
-includes the kernel's overhead for each buffer. Even a single unread byte counts as several hundred."""
+leaves the count at 1 while it wakes the sender. There's no risk of confusing this with one unread byte,
+because the count includes the kernel's overhead for each buffer. Even a single unread byte counts as several
+hundred."""
 
 
 class Transport(Protocol):
@@ -50,13 +51,13 @@ class Transport(Protocol):
     name: TransportName
     """The value of `system.qb_ipc_type` in corosync.conf that selects this transport."""
     response_capacity: int
-    """The space available for the responses to all pending requests, in the unit of `cost`."""
+    """The space available for the responses to all pending requests, in the same units as `cost`."""
     max_unanswered: int
     """Maximum number of requests in flight."""
     event_socket: socket.socket
     """The socket that is readable while an event is pending."""
     request_socket: socket.socket
-    """The socket that carries requests, or their notification bytes."""
+    """The socket that we send requests on. With shared memory, it only carries their notification bytes."""
     setup_socket: socket.socket
     files: Sequence[Memory]
     """The shared-memory files."""
@@ -95,7 +96,10 @@ class Transport(Protocol):
         return
 
     def server_has_read_requests(self) -> bool:
-        """Return whether the server has read everything from `request_socket`, or True if we can't check."""
+        """Return whether the server has read everything from `request_socket`.
+
+        If we can't tell, return True.
+        """
         try:
             (unread,) = struct.unpack("=i", fcntl.ioctl(self.request_socket, termios.TIOCOUTQ, bytes(4)))
         except OSError:

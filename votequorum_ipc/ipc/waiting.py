@@ -14,11 +14,11 @@ A waiting task is always in one of four states:
   over the I/O.
 - Woken. The task is in the event loop's run queue. If its result isn't ready when it runs, it either becomes
   the I/O task or is suspended again.
-- Doing the I/O. The task is recorded in `io_task` until its own result is ready or it is cancelled.
+- Doing the I/O. The task is recorded in `io_task` until it gets its own result or is cancelled.
 - Ready. The result is stored in the task's `Waiter`, and the task is about to return to its caller.
 
-When a task stops waiting and there is no I/O task, it wakes the first suspended task to take over. This
-guarantees that some task is doing the I/O for as long as any task is waiting.
+When a task stops waiting and there is no I/O task, it wakes the first suspended task, which takes over the
+I/O. This guarantees that some task is doing the I/O for as long as any task is waiting.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ _MAX_DELAY: Final = 0.02
 _SPIN_ITERATIONS: Final = 30
 _MAX_FAILED_SPINS: Final = 3
 _SPIN_RETRY_PERIOD: Final = 100
-"""If spinning fails `_MAX_FAILED_SPINS` times in a row, we stop spinning, and only try it again every
-`_SPIN_RETRY_PERIOD` calls."""
+"""If spinning fails `_MAX_FAILED_SPINS` times in a row, we turn it off. This is how often we then give it
+another try, measured in calls."""
 
 
 class Waiting:
@@ -114,12 +114,13 @@ class Waiting:
             raise
         self.exchange.send()
         if self.exchange.unanswered and self.io_task is not None:
-            # Some responses are still missing, and the epoll events that we just consumed may have been the
-            # last ones. Wake the I/O task, so that it can switch to polling on a timer if it needs to.
+            # Some responses are still missing, and now that we have consumed the epoll events, there may be
+            # nothing left to wake the I/O task. Wake it ourselves, so that it can switch to polling on a
+            # timer if it needs to.
             self.wake(self.io_task)
 
     def wake(self, waiter: Waiter) -> None:
-        """Wake a waiter. Does nothing if its task is already runnable."""
+        """Wake a waiter, unless its task is already runnable."""
         if waiter in self.suspended:
             self._backend.resume(self.suspended.pop(waiter))
         elif waiter is self.io_task:
@@ -178,7 +179,7 @@ class Waiting:
                 return
 
     async def _wait_for_edge(self) -> None:
-        """Wait for an epoll event, or until it is time to poll for a deferred response.
+        """Wait until an epoll event arrives or it is time to poll for a deferred response.
 
         Raises:
             NoMemory, NoSpace: No more file descriptors can be registered with epoll.
@@ -195,11 +196,11 @@ class Waiting:
             self._io_task_is_asleep = False
 
     def _next_poll_delay(self) -> float | None:
-        """Return the seconds until the next poll, or None if the next response will trigger an epoll event.
+        """Return the poll delay in seconds, or None if the next response will trigger an epoll event.
 
-        The event is triggered when the daemon reads a request's notification byte, which it normally does
-        after responding. If the daemon has read all the bytes and a response is still missing, no event will
-        be triggered when that response arrives, so we have to poll.
+        The event fires when the daemon reads a request's notification byte, which it normally does after
+        responding. If the daemon has read all the bytes and a response is still missing, no event will fire
+        when that response arrives, so we have to poll.
         """
         if not self.exchange.unanswered:
             self._delay = _MIN_DELAY
