@@ -11,9 +11,9 @@ truncated. If a file is truncated between that check and an access, the process 
 accessed through system calls, and tolerates anything the peer does. See `memory` and `semaphore`.
 
 The reader first copies a chunk, and then stores a new `read_pt`, which lets the writer reuse the chunk's
-space. The semaphore operations act as memory barriers, but we don't touch the semaphore between these two
-steps. A processor such as aarch64 could therefore perform the store before the copy has finished. `_barrier`
-prevents that.
+space. On a weakly ordered architecture such as aarch64, the store could take effect before the copy has
+finished. A semaphore operation would act as a memory barrier, but there is none between these two steps, so
+we use `_barrier` instead.
 
 libqb's reader also clears the chunk's size and marks the chunk as reclaimed. We omit those two stores,
 because nothing reads them: the writer only uses the pointers, and our reader checks the pointers before the
@@ -69,7 +69,7 @@ _DATA_PATH: Final = offset_of(RING_HEADER, "data_path")
 
 
 def ring_words(max_msg_size: int, alignment: int = _ALIGNMENT) -> int:
-    """Return the size of a ring in words, calculated as libqb does."""
+    """Return the size of a ring in words, calculated the same way as in libqb."""
     needed = max_msg_size + _MARGIN + 1
     return math.ceil(needed / alignment) * alignment // WORD
 
@@ -246,7 +246,7 @@ class Ring:
         read_pt = header[_READ_PT]
         if write_pt >= count or read_pt >= count:
             raise self._bad_pointer(write_pt)
-        # Equal pointers always mean an empty ring, because the writer leaves two words of a full ring free.
+        # Equal pointers always mean an empty ring, because the writer always leaves two words free.
         used = (write_pt - read_pt) % count
         if not used:
             raise MessageError(
@@ -285,13 +285,16 @@ class Ring:
 
     @ref_count.setter
     def ref_count(self, value: int) -> None:
-        # This is not atomic. An update can only be lost when both ends close the ring concurrently, which is
-        # harmless because the count is only ever compared with 2.
+        # This isn't atomic, so an update can be lost if both ends close the ring at the same time. That's
+        # harmless, because the count is only used to check whether both ends still have the ring open.
         self._header[_REF_COUNT] = value & 0xFFFFFFFF
 
     @property
     def flow_control(self) -> int:
-        """A request ring's flow control level (qb/qbipcs.h): 0 is off, 1 rejects requests, 2 delays them."""
+        """A request ring's flow control level (qb/qbipcs.h).
+
+        At level 0, flow control is off. At level 1, requests are rejected, and at level 2, they are delayed.
+        """
         return self._header[_FLOW_CONTROL]
 
     @flow_control.setter
@@ -303,15 +306,16 @@ class Ring:
         check_lengths(self.files)
 
     def close(self, *, count_out: bool = True) -> None:
-        """Decrement the reference count and unmap the ring. The server removes the files with `unlink`.
+        """Decrement the reference count and unmap the ring. This doesn't remove the files; see `unlink`.
 
-        We skip the decrement if `count_out` is false. We also skip it if a file has been truncated, because
-        touching the shared memory could then crash the process.
+        We skip the decrement if `count_out` is false. We also skip it if one of the ring's files has been
+        truncated, because touching the shared memory could then crash the process.
         """
         if self.closed:
             return
         self.closed = True
-        # These functions hold raw addresses, and would crash the process once the file is unmapped.
+        # These functions hold raw addresses, so calling them after the file is unmapped would crash the
+        # process.
         self._post = self._try_wait = _raise_closed
         if count_out:
             with contextlib.suppress(MessageError, OSError):

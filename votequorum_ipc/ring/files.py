@@ -110,13 +110,13 @@ def _open_subdirectory(parent: int, name: str, path: str) -> int:
 
 
 def remove_shared(*paths: str) -> None:
-    """Remove the files, and any directories that this leaves empty. Ignore errors and unsafe paths."""
+    """Remove the files, and any directories that end up empty. Ignore errors and unsafe paths."""
     for path in paths:
         remove_shared_file(path)
     for directory in {path.rpartition("/")[0] for path in paths}:
         # If the directory is a direct child of /dev/shm, there is no path component that the peer could
-        # replace with a link, so we can safely pass the full path to rmdir(). This has the advantage that it
-        # works even if we are out of file descriptors.
+        # replace with a link, so we can safely pass the full path to rmdir(). That works even if we are out
+        # of file descriptors.
         if f"{directory.rpartition('/')[0]}/" == SHM_DIRECTORY:
             with contextlib.suppress(OSError):
                 Path(directory).rmdir()

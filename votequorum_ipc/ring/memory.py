@@ -45,7 +45,7 @@ class Memory(Protocol):
     content: Any
     """The contents of the file, as bytes. Reading a slice returns a copy."""
     min_length: int
-    """If the file is truncated to less than this many bytes, part of the mapping becomes invalid."""
+    """The minimum size, in bytes, that the file must have for the whole mapping to stay valid."""
     length: Callable[[], int]
     """A function that returns the current file size."""
 
@@ -141,7 +141,7 @@ def check_lengths(files: Iterable[Memory]) -> None:
 def open_memory(path: str, size: int, *, trusted: bool) -> Memory:
     """Open a file that the peer has created. Raises the same errors as `open_shared_file`.
 
-    `trusted` must only be true if the peer runs as root.
+    Don't pass `trusted=True` unless the peer runs as root.
     """
     with open_shared_file(path, size) as fd:
         if trusted:
@@ -179,8 +179,8 @@ def _address(mapping: mmap.mmap) -> int:
 
 
 def _min_length(size: int) -> int:
-    # Only require the first byte of the last page, because libqb's client truncates the header file to 8248
-    # bytes if the ring has no user data.
+    # The file only has to reach into the last page of the mapping. We can't require the full size, because
+    # libqb's client truncates the header file to 8248 bytes if the ring has no user data.
     return (size - 1) // mmap.PAGESIZE * mmap.PAGESIZE + 1
 
 

@@ -24,7 +24,7 @@ _FUTEX_NUMBERS: Final = {
 
 
 def check_platform() -> None:
-    """Raise `NotSupported` if libqb's handshake and shared memory have a different layout here."""
+    """Raise `NotSupported` unless libqb's structs have the layout that we expect on this platform."""
     if sys.platform != "linux":
         raise NotSupported(f"unsupported platform {sys.platform}: only Linux is supported")
     bits = struct.calcsize("P") * 8

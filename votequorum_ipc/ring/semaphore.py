@@ -1,14 +1,14 @@
 """Atomic counters in shared memory: a ring's semaphore, and the message counters of the socket transport.
 
-With a trusted peer, we use the C library's `sem_post` and `sem_trywait`, which take 140 ns each. These
+With a trusted peer, we use the C library's `sem_post` and `sem_trywait`, which take about 140 ns each. These
 functions are unsafe with an untrusted peer: glibc aborts or hangs if the words that follow the semaphore's
 value are corrupt, and accessing a truncated file raises SIGBUS.
 
-With an untrusted peer, we use `futex(FUTEX_WAKE_OP)` instead. This system call takes one microsecond. It adds
-to the value and wakes a waiter in one step, reads no other word, and reports EFAULT for a truncated file. To
-decrement, we check the value and then add -1. That needs no compare-and-swap, because each counter has a
-single reader, and only the reader decrements it. A futex operation is a full memory barrier on every
-architecture.
+With an untrusted peer, we use `futex(FUTEX_WAKE_OP)` instead. This system call takes about a microsecond. It
+adds to the value and wakes a waiter in one step, reads no other word, and reports EFAULT for a truncated
+file. To decrement, we check that the value is positive, and then add -1. That needs no compare-and-swap,
+because each counter has a single reader, and only the reader decrements it. A futex operation is a full
+memory barrier on every architecture.
 
 The futex method also works for counters that are not a `sem_t`, and across C libraries. In contrast, musl's
 `sem_post` increments a glibc semaphore but does not wake its waiter.
@@ -31,8 +31,9 @@ from .platform import futex_number
 
 _FUTEX_WAKE_OP: Final = 5
 _FUTEX_OP_ADD: Final = 1 << 28
-"""From linux/futex.h. The other bits encode a 12-bit operand, a comparison and its argument. We leave the
-comparison and its argument at 0, so the kernel tests whether the old value equals 0."""
+"""From linux/futex.h. The top four bits select the operation. The rest encode a 12-bit operand, a comparison
+and its argument. We leave the comparison and its argument at 0, so the kernel tests whether the old value
+equals 0."""
 
 # We use PyDLL so that we keep the GIL. Releasing it would take longer than the calls themselves.
 _libc = ctypes.PyDLL(None)
@@ -46,7 +47,10 @@ _VALUE_PATTERN: Final = 0x01020304
 
 @functools.cache
 def value_offset() -> int:
-    """Return the byte offset of the value in a `sem_t`: 0, or 4 with glibc on a big-endian machine."""
+    """Return the byte offset of the value in a `sem_t`.
+
+    This is 4 with glibc on big-endian machines, and 0 everywhere else.
+    """
     semaphore = ctypes.create_string_buffer(SEM_T_SIZE)
     _libc.sem_init(semaphore, 1, _VALUE_PATTERN)
     # On 32-bit platforms, the C library stores the value bit-shifted, so this search would fail. That's fine,
@@ -58,11 +62,11 @@ class Semaphore(NamedTuple):
     """The operations on a process-shared `sem_t`. As in C, `post` and `try_wait` return 0 on success."""
 
     post: Callable[[], int]
-    """Increments the count and wakes a waiter."""
+    """A function that increments the count and wakes a waiter."""
     try_wait: Callable[[], int]
-    """Decrements the count if it is positive. Otherwise, returns -1 without waiting."""
+    """A function that decrements the count if it is positive, and otherwise returns -1 without waiting."""
     value: Callable[[], int]
-    """Returns the count."""
+    """A function that returns the current count."""
 
 
 def trusted_semaphore(memory: Memory, word: int) -> Semaphore:
@@ -76,7 +80,7 @@ def trusted_semaphore(memory: Memory, word: int) -> Semaphore:
 
 
 def guarded_semaphore(memory: Memory, word: int) -> Semaphore:
-    """Return operations based on futex(), which tolerate anything the peer does to the memory."""
+    """Return a futex-based `Semaphore` that is safe no matter what the peer does to the memory."""
     word += value_offset() // WORD
     value = functools.partial(memory.words.__getitem__, word)
     decrement = atomic_adder(memory, word, -1)
@@ -99,7 +103,7 @@ def create_semaphore(memory: Memory, word: int) -> None:
 def atomic_adder(memory: Memory, word: int, amount: int) -> Callable[[], int]:
     """Return a function that atomically adds `amount` to a shared int32.
 
-    That function returns 0, or raises `MessageError` if the file was truncated.
+    The returned function returns 0 on success, and raises `MessageError` if the file was truncated.
     """
     address = memory.address(word)
     # Convert the arguments up front, because converting them takes as long as the system call itself.

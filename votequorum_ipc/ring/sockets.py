@@ -1,7 +1,9 @@
 """Socket helpers for both ends of a connection.
 
-With SO_PASSCRED, the kernel attaches the sender's credentials to each message. They are the only reliable way
-to identify the peer. Functions that need to wait take a callback, so they work under any event loop.
+With SO_PASSCRED, the kernel attaches the sender's credentials to each message. These credentials are the only
+reliable way to identify the peer.
+
+Functions that need to wait take a callback, so they work under any event loop.
 """
 
 from __future__ import annotations
@@ -23,7 +25,10 @@ _ANCILLARY_SIZE: Final = socket.CMSG_SPACE(_UCRED_SIZE)
 
 
 class Credentials(NamedTuple):
-    """The peer's identity, as reported by the kernel. `pid` is 0 if its pid namespace is not visible."""
+    """The peer's identity, as reported by the kernel.
+
+    `pid` is 0 if the peer is in a pid namespace that we can't see.
+    """
 
     pid: int
     uid: int
@@ -41,7 +46,7 @@ def credentials(ucred: bytes) -> Credentials:
 
 
 def receive(sock: socket.socket, size: int) -> tuple[bytes, Credentials | None]:
-    """Receive up to `size` bytes, and the sender's credentials if they are attached."""
+    """Receive up to `size` bytes, and return them along with the sender's credentials, if any."""
     data, ancillary, _, _ = sock.recvmsg(size, _ANCILLARY_SIZE)
     for level, kind, value in ancillary:
         if (level, kind) == (socket.SOL_SOCKET, socket.SCM_CREDENTIALS) and len(value) == _UCRED_SIZE:
@@ -52,7 +57,7 @@ def receive(sock: socket.socket, size: int) -> tuple[bytes, Credentials | None]:
 async def receive_all(
     sock: socket.socket, size: int, readable: Wait, check: Callable[[Credentials | None], Any]
 ) -> bytes:
-    """Receive `size` bytes. The result is only shorter if the peer disconnects first.
+    """Receive `size` bytes. You get fewer bytes only if the peer disconnects first.
 
     The data may arrive in several chunks. Before accepting a chunk, we call `check` with the credentials of
     its sender.
@@ -88,7 +93,7 @@ def datagram_socket(max_msg_size: int, name: str, peer: str | None = None) -> so
         sock.setblocking(False)
 
         # Both addresses are abstract, because libqb treats a name that begins with "/" as abstract even when
-        # it is using filesystem sockets.
+        # filesystem sockets are enabled.
         #
         # We have to connect before we bind. If we bound the socket first, any process that knows the name
         # could send us a datagram before we connect.
