@@ -1,8 +1,9 @@
 """corosync's IPC protocol in pure Python: clients, message definitions and fuzzing support.
 
-`Votequorum`, `Quorum`, `Cmap`, `Cfg` and `Cpg` are the clients for trio and asyncio; `blocking` provides them
-for programs without an event loop. `wire` defines the messages with construct, `strategies` generates them
-for hypothesis, and `testing` provides a simulated cluster. `ipc` is a general libqb client.
+`Votequorum`, `Quorum`, `Cmap`, `Cfg` and `Cpg` are the clients for trio and asyncio; `blocking` has
+synchronous versions for programs without an event loop. `wire` defines the messages with construct,
+`strategies` generates those messages for Hypothesis tests, and `testing` provides a simulated cluster. `ipc`
+is a general libqb client.
 """
 
 from typing import TYPE_CHECKING

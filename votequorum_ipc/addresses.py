@@ -1,12 +1,12 @@
 """Socket addresses of libqb services, shared by the client and the server.
 
 Callers give an address as a string with an optional "{service}" placeholder. `locate` converts it to a socket
-address, and `sibling` derives the address of another service of the same daemon.
+address, and `sibling` derives the address of another service on the same daemon.
 
 libqb binds each service to an abstract socket with the service's name, padded with NULs to the full length of
 `sun_path`; the padding is part of the name. If the file `FORCE_FILESYSTEM_SOCKETS` exists, libqb uses
-filesystem sockets instead. Their directory is chosen when libqb is built: `/var/run` by default, `/tmp` on
-Debian 12. See libqb's lib/ipc_setup.c and lib/ipc_socket.c.
+filesystem sockets instead. The socket directory is chosen when libqb is built: `/var/run` by default, `/tmp`
+on Debian 12. See libqb's lib/ipc_setup.c and lib/ipc_socket.c.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def locate(service: str, address: str | os.PathLike[str] | None) -> tuple[bytes 
 
 
 def sibling(address: Address, service: str) -> Address:
-    """Return the address of another service of the same daemon.
+    """Return the address of another service on the same daemon.
 
     An address that contains "{service}" works for every service and is returned unchanged. If the address
     ends with a service name, as in "@sim-votequorum", that name is replaced.

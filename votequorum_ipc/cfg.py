@@ -30,7 +30,8 @@ SERVICE: Final = "cfg"
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 RELOAD_ERROR_MESSAGE: Final = "config.reload_error_message"
-"""The cmap key in which corosync 3.1.9 and later report a reload error. Each reload deletes it first."""
+"""The cmap key in which corosync 3.1.9 and later report a reload error. corosync deletes the key at the start
+of each reload."""
 
 _MAX_MSG_SIZE: Final = 16 << 10
 """Large enough for the response to ring_status_get, which is 10,272 bytes."""
@@ -131,18 +132,19 @@ class Cfg(Handle[ShutdownNotification]):
         return _node_addresses(response)
 
     async def node_status_get(self, nodeid: int, version: int = 1) -> NodeStatus:
-        """Return whether a node is reachable, and the state of each link (corosync_cfg_node_status_get).
+        """Return a node's reachability and the state of its links (corosync_cfg_node_status_get).
 
         Requires corosync 3.1.1 or later.
 
         Args:
-            nodeid: The node to query. 0 does not mean the local node here; use `local_get`.
+            nodeid: The node to query. 0 does not mean the local node here; call `local_get` to get the local
+                node's id.
             version: The version of the status struct. corosync only defines version 1.
 
         Raises:
             FailedOperation: The node is not configured.
             NotSupported: The version is unknown, or the daemon is corosync 2.x.
-            InvalidParam: The corosync version is between 3.0.0 and 3.1.0.
+            InvalidParam: The daemon is corosync 3.0.0 through 3.1.0.
         """
         await self._probe.reject_version_2(_NODE_STATUS_REQUIREMENT)
         response = await self._call(
@@ -199,8 +201,8 @@ class Cfg(Handle[ShutdownNotification]):
 
     async def _ring_status_would_crash(self) -> bool:
         # corosync 3 reads a status string for each of the node's addresses. The udp and udpu transports only
-        # provide a single string, so corosync crashes if there is a second address. This can happen by
-        # accident: if the node has neither a nodeid nor a name, its address is listed twice.
+        # provide a single string, so corosync crashes if there is a second address. A node can get a second
+        # address by accident: if it has neither a nodeid nor a name, corosync records the same address twice.
         try:
             addresses = await self.get_node_addrs(0)
         except NotExist:
@@ -217,12 +219,12 @@ class Cfg(Handle[ShutdownNotification]):
         await self._call(Call(wire.RINGREENABLE, wire.RINGREENABLE_RESPONSE))
 
     async def kill_node(self, nodeid: int, reason: str) -> None:
-        """Terminate corosync on a member, which may be the local node (corosync_cfg_kill_node).
+        """Terminate corosync on a cluster member, which may be this node (corosync_cfg_kill_node).
 
         Returns as soon as the request has been sent to the cluster.
 
         Args:
-            nodeid: The member to terminate.
+            nodeid: The id of the member.
             reason: A message for that node's log, at most 255 bytes.
 
         Raises:
@@ -293,7 +295,7 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             Busy: A client refused, or did not reply in time.
             Exist: Another shutdown is in progress.
-            Library: The daemon exited before its response was read.
+            Library: The daemon exited before we could read its response.
         """
         await self._call(Call(wire.TRYSHUTDOWN, wire.TRYSHUTDOWN_RESPONSE, flags=int(flags)), deferred=True)
 
@@ -306,7 +308,7 @@ class Cfg(Handle[ShutdownNotification]):
         await self._call(Call(wire.REPLYTOSHUTDOWN, wire.REPLYTOSHUTDOWN_RESPONSE, response=int(agree)))
 
     async def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES) -> None:
-        """Subscribe to shutdown requests for the local corosync (corosync_cfg_trackstart).
+        """Get notified when a client tries to shut down the local corosync (corosync_cfg_trackstart).
 
         Reply to each `ShutdownNotification` with `replyto_shutdown`; a missing reply counts as a refusal.
         corosync ignores `flags`. Requires corosync 3.1.1 or later.
@@ -334,7 +336,7 @@ def _node_addresses(response: wire.GetNodeAddrsResponse) -> list[IPAddress]:
             field="get_node_addrs response.num_addrs",
         )
     # corosync 3.1.7 omits addresses that start with two zero bytes, such as ::1, but still reserves space for
-    # them. If the response has an unused slot, the first address may not belong to the first link.
+    # them. If the response has an unused slot, the first address might not belong to the first link.
     includes_first_link = len(response.addrs) - size < wire.ADDRESS_LENGTH
     addresses: list[IPAddress] = []
     for start in range(0, size, wire.ADDRESS_LENGTH):

@@ -54,19 +54,21 @@ MAX_LISTED_KEYS: Final = 1 << 18
 statistics map has about 130,000 keys in a cluster of 384 nodes with 8 links each."""
 
 COROSYNC_2_KEY: Final = "runtime.totem.pg.mrp.srp.mtt_rx_token"
-"""A key that corosync 2.x creates before it accepts clients. corosync 3 moved it to the statistics map."""
+"""The key that we use to detect corosync 2.x, which creates it before accepting any clients. In corosync 3,
+this value is in the statistics map instead."""
 
 _MAPS: Final[dict[str, int]] = {"cmap": wire.MAP_DEFAULT, "stats": wire.MAP_STATS}
 
 _MAX_MSG_SIZE: Final = 64 << 10
-"""Large enough for a change notification, which has two values of up to 16 KiB (ICMAP_MAX_VALUE_LEN)."""
+"""Large enough for a change notification, which carries the old and the new value. Each can be up to 16 KiB
+(ICMAP_MAX_VALUE_LEN)."""
 
 _INITIAL_BUFFER_SIZE: Final = 256
 """The buffer size of the first get request. Longer values need additional requests."""
 
 _MAX_GET_ATTEMPTS: Final = 5
-"""How many times we try to read a value. We may need to retry because the value can grow after we query its
-size but before we fetch it."""
+"""The maximum number of attempts to read a value. We have to retry if the value grows between the request for
+its size and the request for its contents."""
 
 _NO_KEY: Final = "key {key_name!r} does not exist"
 _READ_ONLY: Final = "{key_name!r} is read-only while corosync is running; change corosync.conf instead"
@@ -251,7 +253,7 @@ class Cmap(Handle[KeyChange]):
             InvalidParam: A number was given without `kind`, the value does not fit its type, or the value is
                 larger than `VALUE_MAXLEN` bytes.
             Access: The key is read-only while corosync is running.
-            NameTooLong: The name is not a valid key name.
+            NameTooLong: corosync rejected `key` because it is too short or contains an invalid character.
         """
         if kind is None:
             kind = _default_type(value)
@@ -272,9 +274,9 @@ class Cmap(Handle[KeyChange]):
         await self._write(Call(wire.DELETE, wire.DELETE_RESPONSE, key_name=_key_name(key)))
 
     async def _write(self, call: Call[Any]) -> None:
-        """Make a call that can add or remove a key, after any iterations in progress have finished."""
+        """Wait for any iterations to finish, then make a call that may add or remove a key."""
         # corosync's iterator holds a reference to its current key. If we deleted that key, the deletion would
-        # be delayed until the iterator advances. Any value that was set in the meantime would then be lost.
+        # be delayed until the iterator advanced. Any value that was set in the meantime would then be lost.
         if self._iterations:
             async with self._iteration_lock:
                 pass

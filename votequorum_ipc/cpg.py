@@ -2,7 +2,7 @@
 
 There is a method for each libcpg function. As in corosync, a handle can join only one group, and only once.
 Messages and membership changes are delivered as events, and all members see them in the same order. The
-sender learns a message's position in that order when it receives the message itself, not when `mcast`
+sender learns a message's position in that order when the message is delivered back to it, not when `mcast`
 returns.
 
 A message that does not fit in one request is sent in fragments, and is delivered completely or not at all. If
@@ -62,12 +62,12 @@ _REASSEMBLY_OVERHEAD: Final = 1024
 _FRAGMENT_SIZE: Final = wire.MAX_MSG_SIZE - 1024
 """Maximum payload of one request, as in libcpg."""
 
-# The backoff while the daemon is busy, in seconds.
+# The initial and maximum delays between retries while the daemon is busy, in seconds.
 _INITIAL_DELAY: Final = 0.001
 _MAX_DELAY: Final = 0.05
 
 _CLOSE_TIMEOUT: Final = 5.0
-"""How long to wait for the daemon at the end of a `with` block, in seconds."""
+"""How long to wait for the daemon to accept pending messages at the end of a `with` block, in seconds."""
 
 _PID_MAX_LIMIT: Final = 1 << 22
 """Linux process ids are always below this value."""
@@ -85,9 +85,9 @@ class Cpg(Handle[CpgEvent]):
     """A connection to the local daemon's cpg service.
 
     Any number of tasks may use a handle concurrently, and a cancelled call leaves it usable. While the daemon
-    is busy or the cluster is synchronizing, calls wait and retry until they are cancelled. Besides the errors
-    listed for each method, any call can raise `Library` if the connection is lost, `BadHandle` if the handle
-    has been finalized, and `MessageError` if a response is malformed.
+    is busy or the cluster is synchronizing, calls keep retrying until they succeed or are cancelled. Besides
+    the errors listed for each method, any call can raise `Library` if the connection is lost, `BadHandle` if
+    the handle has been finalized, and `MessageError` if a response is malformed.
 
     At the end of an `async with` block, the handle waits up to five seconds for the daemon to accept any
     pending messages. If the time runs out and messages may have been lost, it raises `Timeout`.
@@ -117,8 +117,8 @@ class Cpg(Handle[CpgEvent]):
         self._closing = False
         self._sending_fragments = False
         self._pending_messages = 0
-        """The number of unfragmented messages that we have sent but not yet received back. corosync sends no
-        response to these requests."""
+        """The number of unfragmented messages that we have sent, and that corosync hasn't delivered back to
+        us yet. corosync doesn't acknowledge these messages in any other way."""
         self._partial_messages: dict[CpgAddress, bytearray] = {}
 
     @classmethod
@@ -139,7 +139,7 @@ class Cpg(Handle[CpgEvent]):
         As with libcpg, a connection uses 3 MiB of /dev/shm.
 
         Args:
-            deliver: Called for each message to the group.
+            deliver: Called for each message that is sent to the group.
             confchg: Called when processes join or leave the group.
             totem_confchg: Called when the cluster's membership changes.
             deliver_initial_totem_conf: If true, you receive a `CpgTotemConfchg` with the cluster's current
@@ -163,11 +163,11 @@ class Cpg(Handle[CpgEvent]):
         """Wait until the daemon has accepted all messages, then close the connection (cpg_finalize(3)).
 
         If the handle is still in a group, it leaves with `CpgReason.PROCDOWN`. The connection is closed even
-        if this call fails or is cancelled, but the last messages may then be lost.
+        if this call fails or is cancelled, but in that case, any pending messages may be lost.
 
         Raises:
-            BadHandle: The handle has already been finalized; libcpg reports the same error. However, leaving
-                the `async with` block after `finalize` is not an error.
+            BadHandle: The handle has already been finalized; libcpg reports the same error. It is safe to
+                call `finalize` inside an `async with` block, though.
             Library: The connection was lost while messages were pending, and no earlier call has reported
                 the loss.
         """
@@ -220,11 +220,11 @@ class Cpg(Handle[CpgEvent]):
     async def join(self, group: str) -> None:
         """Join a group (cpg_join(3)). The next `CpgConfchg` lists this process in `joined`.
 
-        If you are cancelled while joining, call `join` again to finish.
+        If this call is cancelled, call `join` again to finish joining.
 
         Args:
             group: The group name, 1 to 128 bytes. Many C programs include the terminating NUL in the name;
-                use "name\\0" to join their group.
+                to join the same group as such a program, use "name\\0".
 
         Raises:
             Exist: This handle has already joined a group; it can't join again, even after `leave`. Also
@@ -245,7 +245,7 @@ class Cpg(Handle[CpgEvent]):
         _joined_handles.add(self)
 
     async def _join(self, group: str) -> None:
-        may_have_joined = self._group is not None  # An earlier call was cancelled.
+        may_have_joined = self._group is not None  # True if an earlier join was cancelled.
         self._group = group
         try:
             try:
@@ -254,8 +254,8 @@ class Cpg(Handle[CpgEvent]):
                 if self._has_sibling_in(group):
                     raise
                 if not may_have_joined:
-                    # A member of the group has our pid, so it must be in another pid namespace. Join with a
-                    # made-up pid that is too large to belong to any real process.
+                    # Another member has the same pid as us, so that member must be in a different pid
+                    # namespace. Join with a made-up pid that is too large to belong to any real process.
                     self._pid = _PID_MAX_LIMIT + int.from_bytes(os.urandom(3))
                     await self._send_join(group)
         except CsError:
@@ -277,8 +277,8 @@ class Cpg(Handle[CpgEvent]):
     async def leave(self) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Once you have called `leave`, `mcast` raises `NotExist`. If you are cancelled while leaving, call
-        `leave` again to finish. To rejoin, initialize a new handle.
+        Once you have called `leave`, `mcast` raises `NotExist`. If this call is cancelled, call `leave` again
+        to finish leaving. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
@@ -301,7 +301,10 @@ class Cpg(Handle[CpgEvent]):
         self._has_left = True
 
     async def membership_get(self, group: str) -> tuple[CpgAddress, ...]:
-        """Return the members of any group, ordered by node id and pid (cpg_membership_get(3))."""
+        """Return the members of `group`, ordered by node id and pid (cpg_membership_get(3)).
+
+        You don't have to join the group first.
+        """
         response = await self._call(Call(wire.MEMBERSHIP, wire.MEMBERSHIP_RESPONSE, group_name=group))
         raw = response.member_list
         if response.member_count * wire.ADDRESS.sizeof() > len(raw):
@@ -403,8 +406,8 @@ class Cpg(Handle[CpgEvent]):
                     await self._retry(self._call, call)
                     start = end
                 except Interrupt:
-                    # The group changed, so we start over. When receivers see a first fragment again, they
-                    # discard the fragments that we sent before.
+                    # The group changed, so we start over. A new first fragment makes the receivers discard
+                    # the partial message.
                     start = 0
         finally:
             self._sending_fragments = False

@@ -222,7 +222,7 @@ class FailedOperation(CsError):
 class MessageError(CsError):
     """A message is malformed, or has an outdated ring id (CS_ERR_MESSAGE_ERROR).
 
-    If a message from the peer could not be decoded, `field` names the offending field, such as
+    If a message from the peer could not be decoded, `field` tells you which part of it was invalid, such as
     "getinfo response.size". `field` is None if the daemon returned this error code, as it does for a
     `qdevice_poll` with an outdated ring id.
     """
@@ -296,7 +296,7 @@ ERROR_CLASSES: dict[CsErrorCode, type[CsError]] = {cls.code: cls for cls in CsEr
 def error_from_code(code: int, message: str = "") -> CsError:
     """Return the exception for the `cs_error_t` in a response.
 
-    A code that corotypes.h does not define as a failure yields a `MessageError`.
+    If `code` isn't one of the error codes in corotypes.h, return a `MessageError`.
     """
     try:
         cls = ERROR_CLASSES[CsErrorCode(code)]
@@ -347,7 +347,7 @@ def error_from_errno(number: int | None, message: str = "") -> CsError:
     code becomes `Library`.
 
     If `number` is None, the error didn't come from a system call (see `is_system_error`). In that case, we
-    re-raise the current exception, if there is one.
+    re-raise the current exception, or return `Library` if no exception is being handled.
     """
     if number is None and sys.exc_info()[0] is not None:
         raise

@@ -1,7 +1,7 @@
 """The base class of all clients. It implements calls, events, dispatching and finalizing.
 
-A handle wraps a connection, and each client supplies two tables. One has a decoder for each event id. The
-other has hints, which we add to the message when a request fails.
+A handle wraps a connection, and each client supplies two tables. One maps event ids to decoders. The other
+holds hints that we add to the error message when a request fails.
 
 A program can consume events by iterating over the handle, or by calling `dispatch` to run callbacks as in the
 C API. Both read from the same queue, and an event is only decoded when it is consumed.
@@ -100,7 +100,7 @@ class Handle(Generic[EventT]):
         so that it isn't lost if `KeyboardInterrupt` is raised at any earlier point."""
         self._decode_started: bytes | None = None
         self._decode_finished: bytes | None = None
-        """The last message that we started to decode, and the last one that we finished. They let us recover
+        """The last message that we finished decoding. Together with `_decode_started`, this lets us recover
         if a signal handler interrupts the decoding."""
 
     @property
@@ -112,8 +112,8 @@ class Handle(Generic[EventT]):
         """Close the connection and release all resources. Tasks waiting on this handle get `BadHandle`.
 
         Raises:
-            BadHandle: The handle has already been finalized. The C libraries report the same error. However,
-                exiting an `async with` block after calling this method is not an error.
+            BadHandle: The handle has already been finalized; the C libraries report the same error. It is
+                safe to call `finalize` inside an `async with` block, though.
         """
         if self._finalized:
             raise BadHandle("this handle has already been finalized")
@@ -150,14 +150,18 @@ class Handle(Generic[EventT]):
             Library: The connection to the daemon was lost. All earlier events are delivered first.
             BadHandle: The handle was finalized.
             MessageError: An event could not be decoded. That event is skipped.
-            QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
-                connection. `Cpg` never raises this, because it stops reading at that limit and lets the
+            QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, so the connection
+                was closed. `Cpg` never raises this, because it stops reading at that limit and lets the
                 daemon queue the rest.
         """
         return _EventIterator(self)
 
     async def next_event(self) -> EventT:
-        """Wait for the next event. Raises the same errors as `events`, but never warns."""
+        """Wait for the next event. Raises the same errors as `events`.
+
+        Unlike `events`, this doesn't warn if you haven't called `trackstart`, or if several tasks are waiting
+        for events.
+        """
         # Checkpoint before taking the event from the queue, so that the event isn't lost if we're cancelled.
         if self._ready:
             await checkpoint()
@@ -173,7 +177,7 @@ class Handle(Generic[EventT]):
         return self._ready.popleft()[0]
 
     async def dispatch(self, flags: DispatchFlags = DispatchFlags.BLOCKING) -> None:
-        """Call the callbacks for events, like `votequorum_dispatch` and `quorum_dispatch`.
+        """Pass incoming events to their callbacks, like `votequorum_dispatch` and `quorum_dispatch`.
 
         An event without a callback counts as dispatched, and is dropped. If another task finalizes the handle
         while this call is waiting, the call returns. Exceptions from callbacks propagate.
@@ -279,7 +283,7 @@ class Handle(Generic[EventT]):
         self._ready.append((event, callback))
 
     def _start_iteration_step(self) -> None:
-        """Warn if the program is iterating in a way that is probably a mistake.
+        """Warn if the program hasn't subscribed to events, or if another task is already iterating.
 
         An iterator calls this each time it is about to wait for an event, and must reset `_is_iterated`
         afterwards.
@@ -372,7 +376,8 @@ class Handle(Generic[EventT]):
             limit: Stop early once we have more than this many items.
         """
         # corosync doesn't copy the prefix of a cmap iterator. It reads the prefix from the request buffer
-        # during the first step, so no other request may come between `begin` and that step.
+        # when we fetch the first item, so no other request may come between `begin` and the first `step`
+        # call.
         responses = await self._connection.request_pair(
             begin.data,
             functools.partial(_dependent_request, begin, step),
@@ -429,7 +434,7 @@ def _dependent_request(
 def event_decoder(
     layout: Message[..., ResponseT], convert: Callable[[ResponseT], EventT]
 ) -> dict[int, Callable[[bytes], EventT]]:
-    """Return a dict that maps the id of one event to its decoder.
+    """Return a single-entry dict that maps an event's id to its decoder.
 
     The decoder parses a message with `layout`, then calls `convert` to build the event object. A client
     merges these dicts to get its table of decoders.
@@ -454,7 +459,7 @@ class _EventIterator(AsyncIterator[EventT]):
 
 
 def parse_dispatch_flags(flags: DispatchFlags) -> tuple[bool, bool]:
-    """Return whether `dispatch` must wait for events, and whether it must stop after the first one."""
+    """Return whether `dispatch` should wait for events, and whether it should stop after the first one."""
     try:
         flags = DispatchFlags(flags)
     except ValueError:

@@ -2,7 +2,7 @@
 
 For each libquorum function, there is a method with the same name. A handle uses one of two notification
 models. Model 0 has a single notification, with the ring sequence number and the members. Model 1 (corosync
-3.1.0 and later) adds full ring ids and a node list notification with the nodes that joined and left. See
+3.1.0 and later) adds full ring ids and a node list notification that reports which nodes joined or left. See
 corosync's quorum.h and the quorum_*(3) man pages.
 """
 
@@ -48,7 +48,7 @@ class Quorum(Handle[QuorumEvent]):
     STARTS_EVENTS = "trackstart"
 
     quorum_type: QuorumType
-    """Whether the daemon has a quorum provider (`SET`) or always reports quorum (`FREE`)."""
+    """Whether the daemon has a quorum provider (`SET`) or always claims to be quorate (`FREE`)."""
 
     @classmethod
     @connecting
@@ -124,7 +124,8 @@ class Quorum(Handle[QuorumEvent]):
                 only), then a quorum notification.
 
         Raises:
-            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
+            Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
+                current state.
         """
         self._events_started = True
         await self._call(Call(wire.TRACKSTART, wire.TRACKSTART_RESPONSE, track_flags=flags))

@@ -50,11 +50,11 @@ class Backoff:
 async def retry(
     call: Callable[..., Awaitable[T]], *args: Any, timeout: float = math.inf, deadline: float = math.inf
 ) -> T:
-    """Call an async function, and retry with exponential backoff while it raises `TryAgain`.
+    """Call an async function, and retry with exponential backoff for as long as it raises `TryAgain`.
 
-    For example, `await retry(vq.getinfo, 1, timeout=30)` calls `vq.getinfo(1)`. At least one attempt is made.
-    An attempt in progress is never interrupted, so use a cancel scope or `asyncio.timeout` to guard against a
-    daemon that hangs.
+    For example, `await retry(vq.getinfo, 1, timeout=30)` calls `vq.getinfo(1)`. We always make at least one
+    attempt. An attempt in progress is never interrupted, so use a cancel scope or `asyncio.timeout` to guard
+    against a daemon that hangs.
 
     Args:
         call: The function to call.

@@ -43,7 +43,7 @@ _NO_NODE = "unknown node {nodeid}; run 'votequorum-ipc status' to list the membe
 _DEVICE_NOT_ALLOWED = (
     "corosync's configuration does not allow a quorum device; search the corosync log for 'configuration "
     "error'. This happens if two_node is set, or if corosync was started with last_man_standing, "
-    "auto_tie_breaker or allow_downscale. It also happens if the device votes are not set or are too high"
+    "auto_tie_breaker or allow_downscale. It also happens if quorum.device.votes is missing or too high"
 )
 _EXTRA_INFO_REQUIREMENT = "extra info requires a version of corosync newer than 3.1.10"
 
@@ -199,7 +199,7 @@ class Votequorum(Handle[VotequorumEvent]):
         await self._call(Call(wire.SETEXPECTED, wire.STATUS_RESPONSE, expected_votes=expected_votes))
 
     async def setvotes(self, nodeid: int, votes: int) -> None:
-        """Set the number of votes of a node (votequorum_setvotes(3)).
+        """Set how many votes a node has (votequorum_setvotes(3)).
 
         Raises:
             NameNotFound: The node is unknown.
@@ -216,7 +216,8 @@ class Votequorum(Handle[VotequorumEvent]):
                 quorum notification.
 
         Raises:
-            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
+            Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
+                current state.
         """
         if isinstance(context, TrackFlags):
             warn(
@@ -252,7 +253,7 @@ class Votequorum(Handle[VotequorumEvent]):
             TryAgain: Another registration is in progress.
         """
         # corosync responds only after the cluster has confirmed the registration. If we have closed the
-        # connection by then, it sends the response anyway, and another client may receive it.
+        # connection by then, corosync sends the response anyway, and another client may receive it.
         await self._call(
             Call(wire.QDEVICE_REGISTER, wire.STATUS_RESPONSE, name=_device_name(name)),
             deferred=True,
@@ -333,7 +334,7 @@ class Votequorum(Handle[VotequorumEvent]):
         This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The data is too long, or the corosync version is between 3.0.0 and 3.1.10.
+            InvalidParam: The data is too long, or the daemon is corosync 3.0.0 through 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         size = buffer_size(data, "extra info")
@@ -348,7 +349,7 @@ class Votequorum(Handle[VotequorumEvent]):
         This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The corosync version is between 3.0.0 and 3.1.10.
+            InvalidParam: The daemon is corosync 3.0.0 through 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         await self._probe.reject_version_2(_EXTRA_INFO_REQUIREMENT)

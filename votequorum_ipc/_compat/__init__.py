@@ -7,7 +7,7 @@ here. Each module re-exports the names of its replacement.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    # Never executed. These imports make PyInstaller bundle the modules; it does not follow `__path__`.
+    # PyInstaller doesn't follow `__path__`, so it needs these imports to find the modules. They never run.
     from . import (
         attack,
         changes,

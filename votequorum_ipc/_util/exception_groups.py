@@ -16,7 +16,8 @@ def collapse_exception_group(levels: float = 1, *, alike: bool = False) -> Itera
         levels: The number of nested groups to unwrap, one for each internal nursery. We stop there, so that
             if the caller's own code raises an exception group, the caller still sees a group.
         alike: If true, a group with several exceptions is also unwrapped, and only its first exception is
-            raised. Use this if all tasks in the nursery do the same thing, and so fail in the same way.
+            raised. Use this if all tasks in the nursery do the same thing, and therefore fail in the same
+            way.
     """
     try:
         yield

@@ -38,7 +38,7 @@ _ITIMERSPEC: Final = struct.Struct("4l")
 
 
 def boottime() -> float:
-    """Return the seconds since boot, including time spent in suspend (`CLOCK_BOOTTIME`)."""
+    """Return the number of seconds since boot, including time spent in suspend (`CLOCK_BOOTTIME`)."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
@@ -83,7 +83,7 @@ class KillTimer:
 
 
 def become_subreaper() -> None:
-    """Have orphaned descendants reparented to this process instead of init.
+    """Become a subreaper, so that orphaned descendants are reparented to this process instead of init.
 
     Raises:
         OSError: A seccomp filter or an emulator denies prctl(2).

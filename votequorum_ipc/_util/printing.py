@@ -10,8 +10,8 @@ import re
 import time
 from typing import Any, Final
 
-# We match escaped backslashes and valid surrogate pairs first, so that we don't mistake part of one for a
-# lone surrogate.
+# We match escaped backslashes and valid surrogate pairs first. Otherwise, we could mistake half of a pair, or
+# the text after an escaped backslash, for a lone surrogate.
 _JSON_ESCAPE: Final = re.compile(
     r"""
     \\\\                                # escaped backslash

@@ -1,6 +1,7 @@
 """Synchronous clients for programs without an event loop.
 
-They have the same methods, values and errors as the async clients in `votequorum_ipc`, and are thread-safe.
+They have the same methods, return types and exceptions as the async clients in `votequorum_ipc`, and are
+thread-safe.
 
 ```python
 from votequorum_ipc.blocking import Votequorum

@@ -64,18 +64,19 @@ class Cfg(Handle[ShutdownNotification]):
         return run_blocking(self._handle.get_node_addrs(nodeid), timeout, self._lock)
 
     def node_status_get(self, nodeid: int, version: int = 1, *, timeout: float | None = None) -> NodeStatus:
-        """Return whether a node is reachable, and the state of each link (corosync_cfg_node_status_get).
+        """Return a node's reachability and the state of its links (corosync_cfg_node_status_get).
 
         Requires corosync 3.1.1 or later.
 
         Args:
-            nodeid: The node to query. 0 does not mean the local node here; use `local_get`.
+            nodeid: The node to query. 0 does not mean the local node here; call `local_get` to get the local
+                node's id.
             version: The version of the status struct. corosync only defines version 1.
 
         Raises:
             FailedOperation: The node is not configured.
             NotSupported: The version is unknown, or the daemon is corosync 2.x.
-            InvalidParam: The corosync version is between 3.0.0 and 3.1.0.
+            InvalidParam: The daemon is corosync 3.0.0 through 3.1.0.
         """
         return run_blocking(self._handle.node_status_get(nodeid, version), timeout, self._lock)
 
@@ -108,12 +109,12 @@ class Cfg(Handle[ShutdownNotification]):
         run_blocking(self._handle.ring_reenable(), timeout, self._lock)
 
     def kill_node(self, nodeid: int, reason: str, *, timeout: float | None = None) -> None:
-        """Terminate corosync on a member, which may be the local node (corosync_cfg_kill_node).
+        """Terminate corosync on a cluster member, which may be this node (corosync_cfg_kill_node).
 
         Returns as soon as the request has been sent to the cluster.
 
         Args:
-            nodeid: The member to terminate.
+            nodeid: The id of the member.
             reason: A message for that node's log, at most 255 bytes.
 
         Raises:
@@ -151,7 +152,7 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             Busy: A client refused, or did not reply in time.
             Exist: Another shutdown is in progress.
-            Library: The daemon exited before its response was read.
+            Library: The daemon exited before we could read its response.
         """
         run_blocking(self._handle.try_shutdown(flags), timeout, self._lock)
 
@@ -164,7 +165,7 @@ class Cfg(Handle[ShutdownNotification]):
         run_blocking(self._handle.replyto_shutdown(agree), timeout, self._lock)
 
     def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES, *, timeout: float | None = None) -> None:
-        """Subscribe to shutdown requests for the local corosync (corosync_cfg_trackstart).
+        """Get notified when a client tries to shut down the local corosync (corosync_cfg_trackstart).
 
         Reply to each `ShutdownNotification` with `replyto_shutdown`; a missing reply counts as a refusal.
         corosync ignores `flags`. Requires corosync 3.1.1 or later.

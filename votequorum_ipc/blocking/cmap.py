@@ -102,7 +102,7 @@ class Cmap(Handle[KeyChange]):
             InvalidParam: A number was given without `kind`, the value does not fit its type, or the value is
                 larger than `VALUE_MAXLEN` bytes.
             Access: The key is read-only while corosync is running.
-            NameTooLong: The name is not a valid key name.
+            NameTooLong: corosync rejected `key` because it is too short or contains an invalid character.
         """
         run_blocking(self._handle.set(key, value, kind), timeout, self._lock)
 

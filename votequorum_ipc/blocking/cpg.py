@@ -44,7 +44,7 @@ class Cpg(Handle[CpgEvent]):
         As with libcpg, a connection uses 3 MiB of /dev/shm.
 
         Args:
-            deliver: Called for each message to the group.
+            deliver: Called for each message that is sent to the group.
             confchg: Called when processes join or leave the group.
             totem_confchg: Called when the cluster's membership changes.
             deliver_initial_totem_conf: If true, you receive a `CpgTotemConfchg` with the cluster's current
@@ -69,11 +69,11 @@ class Cpg(Handle[CpgEvent]):
     def join(self, group: str, *, timeout: float | None = None) -> None:
         """Join a group (cpg_join(3)). The next `CpgConfchg` lists this process in `joined`.
 
-        If you are cancelled while joining, call `join` again to finish.
+        If this call is cancelled, call `join` again to finish joining.
 
         Args:
             group: The group name, 1 to 128 bytes. Many C programs include the terminating NUL in the name;
-                use "name\\0" to join their group.
+                to join the same group as such a program, use "name\\0".
 
         Raises:
             Exist: This handle has already joined a group; it can't join again, even after `leave`. Also
@@ -84,8 +84,8 @@ class Cpg(Handle[CpgEvent]):
     def leave(self, *, timeout: float | None = None) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
 
-        Once you have called `leave`, `mcast` raises `NotExist`. If you are cancelled while leaving, call
-        `leave` again to finish. To rejoin, initialize a new handle.
+        Once you have called `leave`, `mcast` raises `NotExist`. If this call is cancelled, call `leave` again
+        to finish leaving. To rejoin, initialize a new handle.
 
         Raises:
             NotExist: This handle is not in a group.
@@ -93,7 +93,10 @@ class Cpg(Handle[CpgEvent]):
         run_blocking(self._handle.leave(), timeout, self._lock)
 
     def membership_get(self, group: str, *, timeout: float | None = None) -> tuple[CpgAddress, ...]:
-        """Return the members of any group, ordered by node id and pid (cpg_membership_get(3))."""
+        """Return the members of `group`, ordered by node id and pid (cpg_membership_get(3)).
+
+        You don't have to join the group first.
+        """
         return run_blocking(self._handle.membership_get(group), timeout, self._lock)
 
     def local_get(self, *, timeout: float | None = None) -> int:

@@ -34,9 +34,10 @@ class Handle(Generic[EventT]):
     threads. The default, None, means no limit. When the timeout expires, the method raises `Timeout` and the
     handle stays usable.
 
-    A signal handler may call `finalize`. Any other method raises `Busy` if the handler has interrupted a call
-    on the same handle. If a handler raises an exception such as `KeyboardInterrupt` while a message is being
-    sent or received, the connection is closed and later calls raise `Library`.
+    A signal handler may call `finalize`. It may only call other methods if the signal didn't interrupt a call
+    on the same handle; otherwise, they raise `Busy`. If a signal handler raises an exception such as
+    `KeyboardInterrupt` while a message is being sent or received, the connection is closed and later calls
+    raise `Library`.
     """
 
     def __new__(cls, *args: Any) -> Self:
@@ -62,8 +63,8 @@ class Handle(Generic[EventT]):
         Any `dispatch` call that is waiting in another thread returns. Other pending calls raise `BadHandle`.
 
         Raises:
-            BadHandle: The handle has already been finalized. The C libraries report the same error. However,
-                exiting a `with` block after calling this method is not an error.
+            BadHandle: The handle has already been finalized; the C libraries report the same error. It is
+                safe to call `finalize` inside a `with` block, though.
         """
         self._finalized_by = threading.get_ident()
         close_blocking(self._handle.finalize, timeout, self._lock)
@@ -84,9 +85,9 @@ class Handle(Generic[EventT]):
     def events(self, *, timeout: float | None = None) -> Iterator[EventT]:
         """Return an endless iterator over the events, in order. `for event in handle` is equivalent.
 
-        Each event goes to only one thread. The handle only receives events while one of its methods is
-        running. The rest of the time, the daemon queues them, first in a 12 KiB ring and then in its own
-        memory.
+        If several threads iterate, each event goes to only one of them. The handle only receives events while
+        one of its methods is running. The rest of the time, the daemon queues them, first in a 12 KiB ring
+        and then in its own memory.
 
         Args:
             timeout: The maximum time to wait for each event, in seconds.
@@ -96,8 +97,8 @@ class Handle(Generic[EventT]):
             Library: The connection to the daemon was lost. All earlier events are delivered first.
             BadHandle: The handle was finalized.
             MessageError: An event could not be decoded. That event is skipped.
-            QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, which closes the
-                connection. `Cpg` never raises this, because it stops reading at that limit and lets the
+            QueueFull: Unread events exceeded `votequorum_ipc.ipc.MAX_UNREAD_EVENT_BYTES`, so the connection
+                was closed. `Cpg` never raises this, because it stops reading at that limit and lets the
                 daemon queue the rest.
         """
         return _EventIterator(self, timeout)
@@ -113,9 +114,9 @@ class Handle(Generic[EventT]):
         deadline = _Deadline(timeout)
         while True:
             deadline.run(wait(), self._lock)
-            # Taking the event from the queue is our very last step, so that a KeyboardInterrupt can't make us
-            # drop it. Since we no longer hold the lock, another thread might have taken the event already. In
-            # that case, we wait for the next one.
+            # We pop the event last, so that a KeyboardInterrupt can't make us lose it. Since we no longer
+            # hold the lock, another thread might have taken the event already. In that case, we wait for the
+            # next one.
             try:
                 return self._handle._ready.popleft()[0]
             except IndexError:
@@ -133,15 +134,16 @@ class Handle(Generic[EventT]):
     def dispatch(
         self, flags: DispatchFlags = DispatchFlags.BLOCKING, *, timeout: float | None = None
     ) -> None:
-        """Call the callbacks for events, like `votequorum_dispatch` and `quorum_dispatch`.
+        """Pass incoming events to their callbacks, like `votequorum_dispatch` and `quorum_dispatch`.
 
-        Callbacks run in the calling thread without any lock held, and may make calls on this handle. Their
-        exceptions propagate. An event without a callback counts as dispatched, and is dropped. If another
-        thread finalizes the handle, the call returns.
+        Callbacks run in the calling thread without any lock held, and may make calls on this handle. If a
+        callback raises an exception, it propagates to the caller. An event without a callback counts as
+        dispatched, and is dropped. If another thread finalizes the handle, the call returns.
 
         Args:
             flags: How many events to dispatch, and whether to wait for them.
-            timeout: The time limit for the whole call, in seconds. It never interrupts a callback.
+            timeout: The time limit for the whole call, in seconds. A callback that is already running is not
+                interrupted when the time runs out.
 
         Raises:
             TryAgain: `flags` is ONE_NONBLOCKING and no event is pending.

@@ -23,7 +23,7 @@ class Quorum(Handle[QuorumEvent]):
 
     @property
     def quorum_type(self) -> QuorumType:
-        """Whether the daemon has a quorum provider (`SET`) or always reports quorum (`FREE`)."""
+        """Whether the daemon has a quorum provider (`SET`) or always claims to be quorate (`FREE`)."""
         return self._handle.quorum_type
 
     @classmethod
@@ -79,7 +79,8 @@ class Quorum(Handle[QuorumEvent]):
                 only), then a quorum notification.
 
         Raises:
-            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
+            Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
+                current state.
         """
         run_blocking(self._handle.trackstart(flags), timeout, self._lock)
 

@@ -108,7 +108,7 @@ class Votequorum(Handle[VotequorumEvent]):
         run_blocking(self._handle.setexpected(expected_votes), timeout, self._lock)
 
     def setvotes(self, nodeid: int, votes: int, *, timeout: float | None = None) -> None:
-        """Set the number of votes of a node (votequorum_setvotes(3)).
+        """Set how many votes a node has (votequorum_setvotes(3)).
 
         Raises:
             NameNotFound: The node is unknown.
@@ -127,7 +127,8 @@ class Votequorum(Handle[VotequorumEvent]):
                 quorum notification.
 
         Raises:
-            Exist: Tracking is already enabled on this handle. The daemon sends the current state anyway.
+            Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
+                current state.
         """
         run_blocking(self._handle.trackstart(context, flags), timeout, self._lock)
 
@@ -210,7 +211,7 @@ class Votequorum(Handle[VotequorumEvent]):
         This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The data is too long, or the corosync version is between 3.0.0 and 3.1.10.
+            InvalidParam: The data is too long, or the daemon is corosync 3.0.0 through 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         run_blocking(self._handle.qdevice_set_extra_info(data), timeout, self._lock)
@@ -221,7 +222,7 @@ class Votequorum(Handle[VotequorumEvent]):
         This requires a version of corosync newer than 3.1.10.
 
         Raises:
-            InvalidParam: The corosync version is between 3.0.0 and 3.1.10.
+            InvalidParam: The daemon is corosync 3.0.0 through 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
         return run_blocking(self._handle.qdevice_get_extra_info(nodeid), timeout, self._lock)

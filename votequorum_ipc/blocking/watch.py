@@ -24,7 +24,7 @@ def cluster_status(
 ) -> ClusterStatus:
     """Connect, read this node's view of the cluster, and disconnect.
 
-    See `votequorum_ipc.cluster_status` for the other arguments and errors.
+    See `votequorum_ipc.cluster_status` for `address`, `server_uids` and the other possible errors.
 
     Raises:
         Timeout: If the call takes longer than `timeout` seconds.
@@ -36,7 +36,7 @@ class QuorumWatcher(Iterator[QuorumView]):
     """A thread-safe context manager and iterator that yields `QuorumView`s. Create it with `watch_quorum`.
 
     Any number of threads may call `current` concurrently, even while another thread iterates. Only one thread
-    may wait for the next view at a time. The thread that iterates sees each change exactly once: if that
+    at a time may wait for the next view. The thread that iterates sees each change exactly once: if that
     thread has already seen a change by calling `current`, the iterator doesn't repeat it. Calls from other
     threads never cause the iterating thread to miss a change.
 
@@ -72,9 +72,8 @@ class QuorumWatcher(Iterator[QuorumView]):
         """Query the daemon, connecting first if necessary, and return the current view.
 
         Concurrent callers can share a query, but the result always comes from a query that started after you
-        called this method. The time limit for each query is the `patience` argument of `watch_quorum`. If an
-        earlier query is still running, it has to finish first, so this method can take up to twice that
-        limit.
+        called this method. Each query is limited to `patience` seconds (see `watch_quorum`). If an earlier
+        query is still running, it has to finish first, so this method can take up to twice as long.
 
         Raises:
             Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads.
