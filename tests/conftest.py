@@ -1,4 +1,4 @@
-"""Fixtures for all tests: real corosync daemons, started when a test first asks for one.
+"""Fixtures for all tests: real corosync daemons, started on first use.
 
   shm_daemon, socket_daemon   a one-node corosync, shared between tests, in its configured state; the test
                               runs in its network namespace, so that default addresses reach it
@@ -11,11 +11,10 @@
   start_cluster               the same for a cluster
 
 Tests marked `thorough` run only with --thorough, as in `make model-check`: they repeat another test with a
-larger bound, or explore.
+larger bound, or search for new failures.
 
-A test that leaves shared daemons changed costs the next one a restart of half a second, nothing else. On a
-machine that cannot run a daemon, these tests are skipped with the reason, or fail with it if
-REQUIRE_COROSYNC=1.
+If a test modifies a shared daemon, we restart the daemon for the next test, which takes half a second. On a
+machine that cannot run a daemon, tests that need one are skipped, or fail if REQUIRE_COROSYNC=1.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ StartCluster = Callable[[Config], Cluster]
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    # By default, an example that takes 0.2 s fails. On a busy machine any example may.
+    # By default, an example fails if it takes 0.2 s. On a busy machine, that can happen to any example.
     settings.register_profile("quick", deadline=None, max_examples=40, derandomize=True)
     settings.register_profile("exploring", deadline=None, max_examples=200)
     settings.load_profile("exploring" if config.getoption("--thorough") else "quick")
@@ -66,9 +65,9 @@ def pytest_terminal_summary(terminalreporter) -> None:
 
 
 def _take_usual_signals() -> None:
-    """Give all that the tests start the usual signals, whatever pytest was started with.
+    """Restore default signal handling, so that subprocesses don't depend on how pytest was started.
 
-    Programs inherit ignored and blocked signals: SIGHUP from nohup, SIGINT from a shell's background job.
+    Programs inherit ignored and blocked signals, such as SIGHUP under nohup, or SIGINT in a background job.
     """
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     for number in signal.valid_signals() - {signal.SIGPIPE, signal.SIGXFSZ}:  # Python ignores these two
@@ -78,7 +77,7 @@ def _take_usual_signals() -> None:
 
 
 def pytest_collection_finish() -> None:
-    # Otherwise each collection that a test asks for examines thousands of collected tests.
+    # Otherwise, each gc.collect() in a test would have to scan thousands of pytest's test items.
     gc.collect()
     gc.freeze()
 
@@ -95,11 +94,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def _for_workers(items: Sequence[pytest.Item], workers: int) -> list[pytest.Item]:
-    """Return the tests in an order that leaves no worker alone with some that wait, while a processor idles.
+    """Order the tests so that the run doesn't end with one worker on slow tests while the others are idle.
 
-    Each worker begins with an equal part of the list. In each part, tests with real daemons come first: they
-    wait more than they compute. Those with the shared cluster are in one part, as each worker would start its
-    own.
+    Each worker starts with an equal share of the list. Within a share, tests with real daemons come first,
+    because they spend most of their time waiting. All tests that use the shared cluster go to one worker,
+    because otherwise each worker would start its own cluster.
     """
 
     def rank(item: pytest.Item) -> int:
@@ -117,7 +116,7 @@ def _for_workers(items: Sequence[pytest.Item], workers: int) -> list[pytest.Item
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call() -> Generator[None, object, object]:
-    """Let Ctrl-C end the run also in a test under trio, which puts the exception into a group."""
+    """Let Ctrl-C stop the run even during a trio test, where the exception is wrapped in a group."""
     try:
         return (yield)
     except BaseExceptionGroup as group:
@@ -128,7 +127,7 @@ def pytest_pyfunc_call() -> Generator[None, object, object]:
 
 @pytest.fixture(scope="session")
 def real_corosync() -> None:
-    """Real daemons can be started here, and leftovers of earlier runs are removed."""
+    """Check that real daemons can be started, and remove any leftovers from earlier runs."""
     if reason := requirements.missing():
         cannot(reason)
     leftovers.reap()
@@ -142,7 +141,7 @@ def daemon_pool(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -
 
 
 def _unless_unbuildable(build: Callable[[], Cluster]) -> Cluster:
-    """Skip if the kernel has no bridges or veth pairs: that is no defect of the code under test."""
+    """Build a cluster, or skip the test if the kernel doesn't support bridges or veth pairs."""
     try:
         return build()
     except SwitchError as error:
@@ -165,7 +164,7 @@ def shm_daemon(daemon_pool: DaemonPool) -> Iterator[Daemon]:
 
 @pytest.fixture
 def knet_daemon(daemon_pool: DaemonPool) -> Iterator[Daemon]:
-    """As `shm_daemon`, with corosync's default way between nodes: it has a link, also to itself."""
+    """Like `shm_daemon`, but with knet, corosync's default transport. The node has a link to itself."""
     yield from _visited(daemon_pool, "shm", knet=True)
 
 
@@ -183,16 +182,16 @@ def daemon(request: pytest.FixtureRequest, daemon_pool: DaemonPool) -> Iterator[
 
 @pytest.fixture(params=["shm", "socket"])
 def many_votes_daemon(request: pytest.FixtureRequest, daemon_pool: DaemonPool) -> Iterator[Daemon]:
-    """As `daemon`, but its node has `MANY_VOTES` votes, so that a test can change expected votes freely.
+    """Like `daemon`, but the node has `MANY_VOTES` votes, so that a test can change expected votes freely.
 
-    The next test gets the configured expected votes back; a node's votes could not be restored.
+    We can restore the expected votes for the next test, but we couldn't restore a node's votes.
     """
     yield from _visited(daemon_pool, request.param, MANY_VOTES)
 
 
 @pytest.fixture
 def start_daemon(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StartDaemon]:
-    """Start a ready one-node daemon from a configuration; it ends with the test."""
+    """A function that starts a one-node daemon and waits until it is ready. It is stopped after the test."""
     with contextlib.ExitStack() as daemons:
 
         def start(config: Config) -> Daemon:
@@ -220,7 +219,7 @@ def cluster3(daemon_pool: DaemonPool) -> Cluster:
 
 @pytest.fixture
 def start_cluster(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StartCluster]:
-    """Start a cluster from a configuration, all nodes in one membership; it ends with the test."""
+    """A function that starts a cluster and waits for all nodes to join. It is stopped after the test."""
     with contextlib.ExitStack() as clusters:
 
         def start(config: Config) -> Cluster:

@@ -1,4 +1,4 @@
-"""Runs programs printed in documents, as readers would run them."""
+"""Runs the example programs from the documentation, the way a user would."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ _ENVIRONMENT: Final = {**os.environ, "PYTHONPATH": str(ROOT)}
 _WITHOUT_PLUGINS: Final = [
     f"-pno:{name}" for name in ("anyio", "asyncio", "hypothesispytest", "trio", "xdist")
 ]
-"""A test that needs none of these plugins starts faster."""
+"""Tests start faster without these plugins."""
 
 
 def program_on(host: Host, program: str) -> subprocess.CompletedProcess[str]:
-    """Run a program to its end on a host."""
+    """Run a program on a host, and wait for it to exit."""
     return subprocess.run(
         host.command([sys.executable, "-c", program]),
         capture_output=True,

@@ -1,4 +1,4 @@
-"""Shared by tests of the clients: what this process holds, and C answers to compare with."""
+"""Helpers for the client tests: leak checks, and conversions for comparing results with the C libraries."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ class Holdings:
 
 
 def holdings() -> Holdings:
-    """What this process holds now, with garbage collected first."""
+    """Run the garbage collector, then return the resources that this process holds."""
     gc.collect()
     maps = Path("/proc/self/maps").read_text().splitlines()
-    # Files from a killed daemon may remain: its client waits only briefly for the daemon's end.
+    # A killed daemon's files may remain, because its client only waits briefly for the daemon to exit.
     files = {
         path.name
         for path in Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")
@@ -79,8 +79,9 @@ async def give_many_votes(handle: Votequorum) -> None:
 
 
 async def events_here(handle: Votequorum | Quorum | Cmap, count: int) -> None:
-    """Wait until this many events have come. corosync sends them after the answer to the call that caused
-    them.
+    """Wait until `count` events have arrived.
+
+    corosync sends events after the response to the call that caused them.
     """
     await eventually_async(
         lambda: handle.connection.queued_events() >= count,
@@ -90,8 +91,9 @@ async def events_here(handle: Votequorum | Quorum | Cmap, count: int) -> None:
 
 @contextlib.contextmanager
 def nothing_left() -> Iterator[None]:
-    """Check that the block leaves no descriptor or mapping behind; the daemon's files may take a moment to
-    go.
+    """Check that the block leaks no file descriptors or mappings.
+
+    The daemon's files may take a moment to disappear.
     """
     before = holdings()
     yield

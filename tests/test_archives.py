@@ -1,4 +1,4 @@
-"""The sdist and the wheel, as people install them: their contents, and that the command runs."""
+"""Check the contents of the sdist and the wheel, and that the installed command runs."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_the_wheel_has_the_package_and_no_tests(wheel: Path) -> None:
 
 
 def test_an_installed_command_runs_and_its_units_are_beside_it(wheel: Path, tmp_path: Path) -> None:
-    """As pipx installs it: a virtual environment for the command; it borrows the dependencies of this one."""
+    """Install into a new virtual environment, as pipx does, but reuse this environment's dependencies."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(tmp_path)], check=True)
     python = tmp_path / "bin/python"
     pip = [sys.executable, "-m", "pip", f"--python={python}", "install", "--quiet", "--no-compile"]
@@ -116,7 +116,7 @@ def test_an_installed_command_runs_and_its_units_are_beside_it(wheel: Path, tmp_
 
 
 def _needed(name: str, extra: str, found: set[str]) -> set[str]:
-    """The distributions that one needs here, with their own needs."""
+    """Return a distribution and all of its transitive dependencies on this platform."""
     if name not in found:
         found.add(name)
         for text in importlib.metadata.requires(name) or ():
@@ -128,7 +128,7 @@ def _needed(name: str, extra: str, found: set[str]) -> set[str]:
 
 @pytest.fixture(scope="module")
 def one_file(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """What `make pyz` makes, with the installed dependencies instead of those of an index."""
+    """Build what `make pyz` builds, but from the installed dependencies instead of downloading them."""
     directory = tmp_path_factory.mktemp("pyz")
     with zipfile.ZipFile(wheel) as packed:
         packed.extractall(directory / "all")
@@ -146,7 +146,7 @@ def one_file(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.thorough
 def test_one_file_runs_by_itself(one_file: Path) -> None:
     def run(*arguments: str) -> str:
-        # -I: nothing but the standard library comes from elsewhere.
+        # With -I, only the standard library is imported from outside the archive.
         argv = [sys._base_executable, "-I", "-S", str(one_file), *arguments]  # type: ignore[attr-defined]
         done = subprocess.run(argv, cwd=one_file.parent, env={}, capture_output=True, text=True, check=True)
         return done.stdout

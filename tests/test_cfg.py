@@ -1,7 +1,7 @@
-"""cfg with a real corosync: links, reloading, shutting down and killing, compared with corosync-cfgtool.
+"""Tests for cfg against a real daemon, compared with corosync-cfgtool: links, reloads, shutdowns and kills.
 
-Tests that start a daemon run only under trio: each takes a second, and a cfg call waits as calls of other
-services do.
+Tests that start a daemon only run under trio. Each takes a second, and cfg calls wait in the same way as the
+calls of other services.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ async def test_links_are_those_of_cfgtool_and_a_link_that_goes_down_is_reported(
     async with await connected(pair[1]) as cfg:
 
         async def connected_links() -> list[bool]:
-            """The links that are ready for packets of an ordinary size, for which knet searches a while."""
+            """Return whether each link is ready for normal-sized packets. MTU discovery takes a while."""
             status = await cfg.node_status_get(2)
             return [link.connected and link.mtu > 1000 for link in status.link_status if link.enabled]
 
@@ -161,7 +161,7 @@ async def test_a_reload_reads_the_file_and_a_bad_file_is_refused(start_daemon: S
         file.write_text("totem {\n")
         with pytest.raises(InvalidParam) as refused:
             await cfg.reload_config()
-        # corosync-cfgtool does the same. The one of 3.1.9 prints the error but exits with 0.
+        # corosync-cfgtool fails too. In 3.1.9, it prints the error but exits with status 0.
         assert "Could not reload configuration" in node.run(["corosync-cfgtool", "-R"]).stderr
         assert "rejected corosync.conf" in str(refused.value)
         await cfg.reopen_log_files()

@@ -217,8 +217,10 @@ async def test_a_prefix_is_followed_and_nothing_else(shm_daemon: Daemon) -> None
 
 @every_way()
 async def test_a_cancelled_track_add_leaves_no_tracker(shm_daemon: Daemon) -> None:
-    """Cancelled while the daemon is stopped, so that its answer comes much later. Each tracker that remained
-    would report the key once."""
+    """We cancel while the daemon is stopped, so that its response arrives much later.
+
+    Each leaked tracker would report the key once.
+    """
     async with await Cmap.initialize() as cmap:
         with shm_daemon.frozen():
             for _ in range(3):
@@ -287,7 +289,7 @@ async def test_a_key_can_be_replaced_while_another_task_iterates(start_daemon):
 
 @every_way()
 async def test_the_names_of_keys_are_complete_whatever_their_number(shm_daemon: Daemon) -> None:
-    # Names are requested 32 at a time, so one more request follows, or a read past the last name.
+    # Names are requested 32 at a time. Test the counts on either side of that boundary.
     for count in (31, 32, 33):
         names = [f"example.{number:03}" for number in range(count)]
         async with await Cmap.initialize() as cmap:

@@ -43,7 +43,7 @@ from votequorum_ipc.wire import cpg as wire
 
 ME = CpgAddress(1, os.getpid())
 OTHER = CpgAddress(1, 4242)
-"""A process that the tests only pretend to be: corosync believes the pid in the request."""
+"""A made-up process. This works because corosync trusts the pid in the request."""
 
 WHOLE = wire.MAX_MSG_SIZE - 1024
 """The longest message that the C library sends in one request."""
@@ -51,7 +51,7 @@ WHOLE = wire.MAX_MSG_SIZE - 1024
 
 @contextlib.asynccontextmanager
 async def member(group: str = "group") -> AsyncIterator[Cpg]:
-    """A handle that has joined, and has read so."""
+    """Yield a handle that has joined the group, and has consumed the event that reports the join."""
     with fail_after(DEADLINE):
         async with await Cpg.initialize() as cpg:
             await cpg.join(group)
@@ -172,7 +172,7 @@ with CCpg() as c:
             if kind == "message" and message.endswith(b"?"):
                 assert c.mcast(message[::-1]) == CS_OK
 """
-"""A member that answers in C, with the same bytes in reverse."""
+"""A member that uses libcpg, and replies to each message with the same bytes in reverse."""
 
 
 @every_way()
@@ -214,7 +214,7 @@ async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(
             group.start(cpg.mcast, message)
         messages = []
         while len(messages) < 3:
-            # Each joining interrupts whichever message is on its way.
+            # Each join interrupts the message that is being sent.
             async with other_member():
                 event = await cpg.next_event()
                 joins += 1
@@ -394,7 +394,7 @@ async def test_processes_with_the_same_id_in_two_containers_are_members_with_dif
 
 @contextlib.contextmanager
 def unanswered(cpg):
-    """Joining and leaving are cancelled when the daemon has done them, but before its answer is here."""
+    """Let a join or leave be cancelled after the daemon has executed it, but before we see the response."""
     call = cpg._call
 
     async def without_answer(codec, *arguments, **options):

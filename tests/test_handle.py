@@ -31,7 +31,7 @@ from votequorum_ipc.ipc.backend import checkpoint, current, move_on_after, sleep
 
 @pytest.fixture
 def tracked(many_votes_daemon: Daemon) -> Recipe:
-    """A handle that asked for changes only, and the arguments of its callbacks' calls."""
+    """A handle that tracks changes only, and the arguments that its callbacks were called with."""
     return Recipe(_tracked)
 
 
@@ -54,7 +54,7 @@ async def _tracked() -> AsyncIterator[tuple[Votequorum, list[object]]]:
 
 
 async def change(handle: Votequorum, *numbers: int) -> None:
-    """Cause an event for each number, and wait until all have come; none is taken."""
+    """Trigger an event for each number, and wait until all of them have arrived, without consuming them."""
     before = handle.connection.queued_events()
     for number in numbers:
         await handle.setexpected(MANY_VOTES + number)

@@ -1,4 +1,4 @@
-"""For each common mistake there is an error of one line that says what to write instead."""
+"""Each common mistake gets a one-line error message that says what to write instead."""
 
 from __future__ import annotations
 

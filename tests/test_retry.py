@@ -1,6 +1,4 @@
-"""`retry` repeats a call while the daemon says so, with growing pauses, until a deadline, and only on
-request.
-"""
+"""`retry` retries after `TryAgain`, with backoff, until a deadline. Plain calls are not retried."""
 
 from __future__ import annotations
 
@@ -15,7 +13,7 @@ from votequorum_ipc.retry import FIRST_PAUSE, LONGEST_PAUSE
 
 
 class Busy:
-    """A call that raises `TryAgain` this many times, and the times when it was made."""
+    """A callable that raises `TryAgain` a given number of times, and records when it was called."""
 
     def __init__(self, times: int, then: Exception | None = None) -> None:
         self.times, self.then = times, then

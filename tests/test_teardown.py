@@ -1,4 +1,4 @@
-"""The end of a connection, from either side: every waiting task gets an error, and nothing is left behind."""
+"""When either side closes a connection, every waiting task gets an error, and nothing is leaked."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ async def test_a_daemon_that_stops_cleanly_removes_its_files_itself(mortal: Daem
 async def test_a_connection_to_a_hanging_daemon_leaves_the_same_as_the_c_library(
     mortal: Daemon,
 ) -> None:
-    """Over shared memory the files, which the daemon removes later; over sockets nothing."""
+    """With shared memory, the files remain until the daemon removes them. With sockets, nothing remains."""
     with mortal.namespace():
         theirs, ours = CVotequorum(), await Votequorum.initialize()
     with mortal.frozen():
@@ -150,7 +150,7 @@ async def test_a_cancelled_call_ends_as_cancelled_though_its_handle_is_finalized
     with mortal.namespace():
         handle = await Votequorum.initialize()
     with mortal.frozen():
-        # Another exception than the cancellation would leave the block.
+        # Any exception other than the cancellation would propagate out of the block.
         async with task_group() as group:
             for _ in range(3):
                 group.start(handle.getinfo)

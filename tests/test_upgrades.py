@@ -1,4 +1,4 @@
-"""Programs go on when an upgrade removes the package's files, and quorum goes and returns after that."""
+"""Programs keep running after an upgrade removes the package's files, even if quorum is lost and regained."""
 
 from __future__ import annotations
 
@@ -26,24 +26,24 @@ with watch_quorum(sys.argv[-1]) as watcher:
     for view in watcher:
         print(view.state.name, flush=True)
 """
-"""A service of somebody else's."""
+"""A third-party program that uses the library."""
 
 PROGRAMS = {
     "run": (["run"], ["sleep", "1000"], "quorum is unknown", "this node has quorum"),
     "monitor": (["monitor", "--exec", "true"], [], "quorum unknown", "Quorate:"),
     "watcher": ([], [], "UNKNOWN", "QUORATE"),
 }
-"""Arguments before and after the address, and what each says without and with corosync."""
+"""For each program: its arguments before and after the address, and its output without and with corosync."""
 
 
 class Program:
-    """A program that runs a copy of the package, until an upgrade removes that."""
+    """A program that runs from a copy of the package, which a simulated upgrade then removes."""
 
     def __init__(self, process: subprocess.Popen[str], package: Path) -> None:
         self.process, self._package = process, package
 
     def says(self, part: str) -> str:
-        """Wait for a line with this part, and return it."""
+        """Wait for a line that contains `part`, and return it."""
         assert self.process.stdout
         lines = []
         for line in self.process.stdout:

@@ -54,7 +54,7 @@ TASKS = "it needs tasks, and a program without an event loop has none"
 
 @dataclass(frozen=True)
 class Recipe:
-    """Opens a fixture's value inside the loop of the test."""
+    """A fixture value that has to be opened inside the test's event loop."""
 
     open: Callable[[], AbstractAsyncContextManager[Any]]
 
@@ -62,9 +62,9 @@ class Recipe:
 def every_way(
     *, without: Mapping[str, str] | None = None, uvloop: bool = False
 ) -> Callable[[Test], Callable[..., None]]:
-    """Run a test in each way to wait. `without` excludes some, each with the reason.
+    """Run a test under each backend.
 
-    `uvloop` adds a second asyncio loop.
+    `without` maps each backend to skip to the reason for skipping it. `uvloop` adds a run under uvloop.
     """
     left_out = {*(without or {}), *([] if uvloop else ["uvloop"])}
 
@@ -131,7 +131,7 @@ class _AsyncioGroup:
 
 @contextlib.asynccontextmanager
 async def task_group() -> AsyncIterator[TaskGroup]:
-    """A group of tasks in the running loop; the block ends when all have ended."""
+    """Open a task group in the running loop. The block exits when all of its tasks have finished."""
     if backend.current().name == "trio":
         async with trio.open_nursery() as nursery:
             yield _Nursery(nursery)
@@ -142,7 +142,7 @@ async def task_group() -> AsyncIterator[TaskGroup]:
 
 @contextlib.contextmanager
 def fail_after(seconds: float) -> Iterator[None]:
-    """Like `trio.fail_after`, in each way to wait."""
+    """Like `trio.fail_after`, but for any backend."""
     with backend.move_on_after(seconds) as scope:
         yield
     assert not scope.cancelled_caught, f"not done within {seconds:g} s"
@@ -153,6 +153,6 @@ async def settled() -> None:
     if backend.current().name == "trio":
         await trio.testing.wait_all_tasks_blocked()
     else:
-        # Each turn of asyncio's loop runs what is ready; tasks here wake one another a few times at most.
+        # Each loop iteration runs the tasks that are ready, and our tasks only wake each other a few times.
         for _ in range(20):
             await asyncio.sleep(0)

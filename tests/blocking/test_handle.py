@@ -1,4 +1,4 @@
-"""The clients for a program without an event loop: plain calls, timeouts, threads, and imports."""
+"""Tests for the blocking clients: plain calls, timeouts, threads and imports."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def test_threads_with_a_handle_each_do_not_disturb_one_another(daemon: Daemon) -
                 if vq.getinfo(1, timeout=30).node_id != 1:
                     wrong.append(1)
 
-    # A thread inherits the network namespace of this one, the daemon's.
+    # New threads inherit this thread's network namespace, which is the daemon's.
     threads = [threading.Thread(target=ask) for _ in range(4)]
     for thread in threads:
         thread.start()
@@ -203,7 +203,7 @@ def test_a_call_in_a_callback_has_its_own_timeout_and_not_that_of_dispatch(daemo
 
     with Votequorum.initialize(nodelist_notify=nodelist) as handle:
         handle.trackstart()
-        # The event comes before the answer to trackstart, so dispatch does not wait.
+        # The event arrives before the response to trackstart, so dispatch does not wait.
         handle.dispatch(DispatchFlags.ONE, timeout=0.1)
     assert answers == [1]
 

@@ -1,4 +1,4 @@
-"""The calls that are cancelled at each pause, under trio and asyncio, and what must hold afterwards."""
+"""The calls that we cancel at each checkpoint, under trio and asyncio, and the checks to run afterwards."""
 
 from __future__ import annotations
 
@@ -12,32 +12,33 @@ from votequorum_ipc import DispatchFlags, Quorum, Votequorum
 Call = Callable[[], Awaitable[Any]]
 
 MOST_PAUSES = 8
-"""No call here has more pauses than this, apart from shielded ones."""
+"""The maximum number of times that any of these calls is suspended, not counting shielded waits."""
 
 CALLS: dict[str, Callable[[Votequorum], Awaitable[Any]]] = {
     "getinfo": lambda handle: handle.getinfo(),
     "trackstart": lambda handle: handle.trackstart(),
     "qdevice_register": lambda handle: handle.qdevice_register("device"),
 }
-"""A call that only reads, one that brings events, and one that corosync may answer after later calls. All
-others wait as one of these does."""
+"""A read-only call, a call that triggers events, and a call whose response corosync may defer. Every other
+call waits in the same way as one of these.
+"""
 
 TAKES: dict[str, Callable[[Votequorum], Call]] = {
     "next_event": lambda handle: handle.next_event,
     "events": lambda handle: handle.events().__anext__,
     **{flags.name: lambda handle, flags=flags: lambda: handle.dispatch(flags) for flags in DispatchFlags},
 }
-"""Each way to take an event."""
+"""The different ways to receive an event."""
 
 
 class AtEveryPause(Protocol):
-    """Cancels a call at each of its pauses in turn; returns the pauses at which the call ended cancelled."""
+    """Cancels a call at each checkpoint in turn, and returns those where the cancellation took effect."""
 
     async def __call__(self, call: Call, after: Call) -> list[int]: ...
 
 
 async def connecting_and_leaving_leave_nothing(at_every_pause: AtEveryPause) -> list[int]:
-    """Connect and leave, cancelled at every pause; returns the result of `at_every_pause`."""
+    """Connect and disconnect, cancelling at each checkpoint. Return the result of `at_every_pause`."""
 
     async def connect() -> None:
         async with await Quorum.initialize():  # it also makes a call

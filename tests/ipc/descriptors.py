@@ -1,4 +1,4 @@
-"""How many descriptors a process has, and may have. Imports little, for programs that tests start."""
+"""Helpers to count and limit file descriptors. Tests import this in subprocesses, so it has few imports."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from pathlib import Path
 
 
 def descriptors_here() -> set[int]:
-    """The numbers of this process's descriptors, without the one used to list them."""
+    """Return this process's open file descriptors, except for the one that we use to list them."""
     numbers = {int(path.name) for path in Path("/proc/self/fd").iterdir()}
     return {number for number in numbers if Path(f"/proc/self/fd/{number}").exists()}
 
 
 @contextlib.contextmanager
 def room_for(descriptors: int) -> Iterator[None]:
-    """Within the block the process can open this many more descriptors."""
+    """Within the block, only allow the process to open this many more file descriptors."""
     used = descriptors_here()
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    # The limit applies to the number, and the lowest free number is used.
+    # The limit applies to the descriptor's number, and the kernel always picks the lowest free number.
     free = [number for number in range(max(used) + descriptors + 2) if number not in used]
     resource.setrlimit(resource.RLIMIT_NOFILE, (free[descriptors], limits[1]))
     try:

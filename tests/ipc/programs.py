@@ -1,4 +1,4 @@
-"""Programs that tests run as separate processes: `python -c`, and its result."""
+"""Helpers for running a program in a subprocess with `python -c`."""
 
 from __future__ import annotations
 
@@ -13,6 +13,6 @@ Result = subprocess.CompletedProcess[str]
 
 
 def run(daemon: Daemon, program: str, *options: str) -> Result:
-    """Run a program on the daemon's host; `options` are the interpreter's."""
+    """Run a program on the daemon's host. `options` are passed to the interpreter."""
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     return daemon.run([sys.executable, *options, "-c", program], env=environment)

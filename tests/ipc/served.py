@@ -1,4 +1,4 @@
-"""A service for tests of the client, in a separate thread, so that any loop can use it."""
+"""A service for testing the client. It runs in its own thread, so that it works with any backend."""
 
 from __future__ import annotations
 
@@ -34,8 +34,9 @@ def number_in(message: bytes) -> int:
 
 
 class Held(Service):
-    """Answers `AT_ONCE` at once, `LATER` on command, and `SILENT` never; every answer has the request's
-    number.
+    """A service that responds to `AT_ONCE` immediately, to `LATER` on demand, and never to `SILENT`.
+
+    Each response contains the number from its request.
     """
 
     name = "held"
@@ -54,7 +55,7 @@ class Held(Service):
         self.clients.remove(client)
 
     def process(self, client: ServerConnection, message: bytes) -> None:
-        """Answer, or hold."""
+        """Respond to the request, or hold it for later."""
         id_, number = message_id(message), number_in(message)
         self.came.append((id_, number))
         if id_ == LATER:
@@ -63,7 +64,7 @@ class Held(Service):
             client.respond(response(AT_ONCE, number))
 
     def answer(self) -> None:
-        """Answer the oldest waiting `LATER`."""
+        """Respond to the oldest pending `LATER` request."""
         client, number = self.held.pop(0)
         client.respond(response(LATER, number))
 

@@ -1,4 +1,4 @@
-"""What each way to wait provides: deadlines, shields, threads, and waiting for several connections."""
+"""Tests for each backend: deadlines, shielding, threads, and waiting on several connections."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def test_a_scope_ends_its_block_and_no_other() -> None:
     with move_on_after(FOREVER) as outer, move_on_after(0.01) as inner:
         await sleep(FOREVER)
     assert (outer.cancelled_caught, inner.cancelled_caught) == (False, True)
-    # The time is not 0: a loop's clock may be coarse, uvloop's by a millisecond.
+    # We only check that some time has passed, because a loop's clock may be coarse (1 ms for uvloop).
     assert current_time() - start > 0.005
     with move_on_after(0.01) as outer:
         with move_on_after(FOREVER) as inner:
@@ -137,7 +137,8 @@ def test_a_cancellation_from_outside_is_never_swallowed(way: str) -> None:
                 await task
             assert task.cancelled()
         assert passed == ["inside"]
-        # Cancelled and expired in the same turn of the loop. On a busy machine it may have expired before.
+        # The cancellation and the timeout must happen in the same loop iteration. On a busy machine, the
+        # timeout may have expired earlier.
         while task.done():
             task = asyncio.create_task(wait(False, 0.1))
             await settled()

@@ -1,7 +1,7 @@
-"""Under asyncio: each call, cancelled at each of its awaits, and just after it was woken there.
+"""Cancel each call under asyncio at each of its awaits, both while it waits and just after it is woken.
 
-asyncio throws a cancellation once, into whatever the task awaits. It does so even if the task was already
-woken, which trio never does. Either way the connection stays usable, and no other task waits in vain.
+asyncio throws a cancellation once, into whatever the task awaits. Unlike trio, it does so even if the task
+has already been woken. Either way, the connection must stay usable, and no other task may hang.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ ASYNCIO_ONLY = {
 
 
 class CancelAt:
-    """Awaits a call and cancels the current task at this pause; 0 is before the call begins."""
+    """Awaits a call, and cancels the current task the nth time it is suspended. 0 means before it starts."""
 
     def __init__(self, pause: int, call: Call, *, woken: bool) -> None:
         self._left = pause
         self._call = call
         self._woken = woken
-        """Cancel not before the pause, but when it is over and the task has not run yet."""
+        """If true, cancel after the task has been woken but before it runs, instead of before it waits."""
 
     def __await__(self) -> Generator[Any, Any, Any]:
         task = asyncio.current_task()
@@ -78,7 +78,7 @@ class CancelAt:
 
 
 async def cancelled_at(pause: int, call: Call, *, woken: bool) -> bool:
-    """Make a call and cancel it in that pause. Returns whether it was cancelled; drops a `CsError`."""
+    """Make a call, cancel it at the given await, and return whether it was cancelled. Ignore `CsError`."""
 
     async def main() -> None:
         with contextlib.suppress(CsError):
@@ -98,7 +98,7 @@ async def cancelled_at(pause: int, call: Call, *, woken: bool) -> bool:
 
 
 async def at_every_pause(call: Call, after: Call, *, woken: bool) -> list[int]:
-    """Cancel before the first step, at the first pause, and so on; return the pauses that ended cancelled."""
+    """Cancel the call at each await in turn, and return those where the cancellation took effect."""
     effective = []
     for pause in range(1 if woken else 0, MOST_PAUSES + 4):
         if await cancelled_at(pause, call, woken=woken):
@@ -164,7 +164,7 @@ async def test_connecting_and_leaving_cancelled_at_each_await_leave_nothing(
 async def test_taking_events_cancelled_at_each_await_loses_none(
     shm_daemon: Daemon, name: str, here: int, woken: bool
 ) -> None:
-    """`here` events have come before it begins; the others come meanwhile."""
+    """`here` events arrive before we start reading, and the rest arrive while we read."""
     taken: list[int] = []
     sent: list[int] = []
 
@@ -178,7 +178,7 @@ async def test_taking_events_cancelled_at_each_await_loses_none(
         await other.setvotes(1, 100)
         async with asyncio.timeout(DEADLINE):
             while (await other.getinfo()).node_expected_votes != 100:
-                pass  # its announcement must not come after trackstart
+                pass  # the event for this change must not arrive after trackstart
         await handle.trackstart(flags=TrackFlags.CHANGES_ONLY)
 
         async def send(count: int) -> None:
@@ -217,7 +217,7 @@ def elsewhere(request: pytest.FixtureRequest) -> Iterator[Elsewhere]:
 
 
 async def held(elsewhere: Elsewhere, connection: Connection, number: int) -> asyncio.Task[bytes]:
-    """A task that waits for an answer that the service holds back."""
+    """Start a task that waits for a response that the service is holding back."""
     task = asyncio.create_task(connection.request(request(LATER, number), response_size=32))
     await settled()
     eventually(lambda: any(each[1] == number for each in elsewhere.service.held))
@@ -247,7 +247,7 @@ async def test_if_the_task_woken_for_the_io_is_cancelled_before_it_runs_the_next
 
 
 class Crowd:
-    """Tasks on one connection: some are cancelled all the time, and the others must not notice."""
+    """Tasks that share a connection. Some are cancelled constantly, which must not affect the others."""
 
     def __init__(self, connection: Connection) -> None:
         self.answers = self.events = self.cancelled = 0

@@ -1,4 +1,4 @@
-"""Each call, cancelled at each of its checkpoints in turn: nothing is lost; the connection stays usable."""
+"""Cancel each call at each of its checkpoints, and check that nothing is lost and the connection works."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from votequorum_ipc.testing import simulated_cluster
 
 
 class CancelAt(trio.abc.Instrument):
-    """Cancels a scope when one task has paused this many times; 0 is before it begins."""
+    """Cancels a scope the nth time that a task is suspended. 0 means before the task starts."""
 
     def __init__(self, pause: int, scope: trio.CancelScope) -> None:
         self._left = pause
@@ -55,7 +55,7 @@ class CancelAt(trio.abc.Instrument):
 
 
 async def cancelled_at(pause: int, call: Call) -> bool:
-    """Make a call and cancel it in that pause. Returns whether it was cancelled; drops a `CsError`."""
+    """Cancel a call at the given checkpoint, and return whether that took effect. Ignore `CsError`."""
     with trio.CancelScope() as scope:
         instrument = CancelAt(pause, scope)
         trio.lowlevel.add_instrument(instrument)
@@ -68,9 +68,11 @@ async def cancelled_at(pause: int, call: Call) -> bool:
 
 
 async def at_every_pause(call: Call, after: Call) -> list[int]:
-    """Cancel before the first step, at the first pause, at the second, and so on, until the call has fewer
-    pauses; call `after` each time. Returns the pauses that ended cancelled: a pause is shielded if its
-    outcome is already known."""
+    """Cancel the call at each of its checkpoints in turn, and call `after` each time.
+
+    Return the checkpoints where the cancellation took effect. A checkpoint is shielded if the call's outcome
+    is already known.
+    """
     effective = []
     for pause in itertools.count():
         if await cancelled_at(pause, call):
@@ -133,7 +135,8 @@ async def test_keys_cancelled_at_each_checkpoint_frees_its_iterator(
         async def nothing_left_over() -> None:
             assert await cmap.keys(prefix) == ["runtime.votequorum.two_node"]
 
-        # Before the iteration starts, and before a read; a fast daemon answers before anything waits.
+        # We can cancel before the iteration starts, and before a read. There may be no other checkpoints,
+        # because a fast daemon responds before we have to wait.
         assert len(await at_every_pause(lambda: cmap.keys(prefix), nothing_left_over)) >= 2
 
 
@@ -144,7 +147,7 @@ async def test_connecting_and_leaving_cancelled_at_each_checkpoint_leave_nothing
 @pytest.mark.parametrize("name", TAKES)
 @pytest.mark.parametrize("here", [0, 1, 3])
 async def test_taking_events_cancelled_at_each_checkpoint_loses_none(name: str, here: int) -> None:
-    """`here` events have come before it begins; the others come meanwhile."""
+    """`here` events arrive before we start reading, and the rest arrive while we read."""
     taken: list[int] = []
 
     async def note(event: ExpectedVotesNotification) -> None:

@@ -35,12 +35,12 @@ async def test_a_time_of_day_that_jumps_changes_nothing(
 async def test_a_node_stays_quorate_when_the_milliseconds_of_its_uptime_no_longer_fit_into_32_bits(
     tmp_path: Path,
 ) -> None:
-    """That is after 49.7 days. corosync up to 3.1.8 then has a wrong number for the age of its token."""
+    """This happens after 49.7 days of uptime. corosync up to 3.1.8 then miscalculates the token's age."""
     moment = 2**32 / 1000
     ahead = int(moment - time.monotonic()) - 2
     with one_node(Config(), tmp_path, clock_ahead=ahead) as daemon, daemon.namespace():
         async with watch_quorum() as watcher:
             assert (await watcher.current()).state
-            # corosync renews its statistics every 1.5 seconds.
+            # corosync updates its statistics every 1.5 seconds.
             await eventually_async(lambda: time.monotonic() + ahead > moment + 2)
             assert (await watcher.current()).state

@@ -1,4 +1,4 @@
-"""The libqb client half alone, against services of a real corosync."""
+"""Tests for the low-level libqb client, against a real corosync daemon."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def connection(daemon: Daemon) -> Recipe:
 
 
 def set_flow_control(daemon: Daemon, level: int) -> None:
-    """Write a flow control level where clients look for it, as the daemon does when it wants no requests."""
+    """Set the flow control level in shared memory, as the daemon does when it can't accept requests."""
     [directory] = daemon.connections()
     for path in directory.iterdir():
         if path.name == "qb-request-votequorum-header":
@@ -93,7 +93,7 @@ async def test_a_message_over_the_size_is_too_big_and_not_sent(connection: Conne
 async def test_requests_are_sent_ahead_only_while_there_is_room_for_their_answers(
     connection: Connection, daemon: Daemon
 ) -> None:
-    # corosync drops an answer that finds no room, and its caller would wait forever.
+    # If there is no space for a response, corosync drops it, and the caller would wait forever.
     answers: list[int] = []
 
     async def ask(response_size: int | None) -> None:
@@ -174,8 +174,8 @@ async def test_flow_control_level_1_means_try_again_and_level_2_means_send(
 @pytest.mark.parametrize("noise", [1, 3, 4, 128, -1])
 @every_way()
 async def test_requests_are_sent_whatever_is_next_to_their_count(socket_daemon: Daemon, noise: int) -> None:
-    # A semaphore operation on the count would take the flow control level for waiters. It would take the
-    # count of responses for a command to wait or to abort.
+    # A semaphore operation on the request counter would misread the words next to it. It would treat the flow
+    # control level as the number of waiters, and the response counter could make it hang or abort.
     async with await connect("votequorum") as connection:
         [directory] = socket_daemon.connections()
         block = {"sent": 0, "flow_control": 2}
@@ -199,7 +199,7 @@ async def test_the_daemons_counts_stay_right_over_many_requests_and_events(
     files = {path.name: path.read_bytes() for path in directory.iterdir()}
     if daemon.config.transport == "socket":
         block = CONTROL_BLOCK.parse(files["qb-control-votequorum"])
-        # An answer may arrive before the daemon has counted it.
+        # A response may arrive before the daemon has counted it.
         assert [block.request.sent, block.request.flow_control] == [0, 0]
         assert block.response.sent in (0, 1)
         assert block.event.sent in (0, 1)
@@ -223,11 +223,11 @@ async def test_waiting_for_events_starts_no_thread_and_runs_nothing(
     async with await connect("votequorum") as busy, trio.open_nursery() as nursery:
         nursery.start_soon(connection.next_event)
         await trio.testing.wait_all_tasks_blocked()
-        # No deadline is set at which something would run by itself,
+        # No timer is pending.
         assert trio.lowlevel.current_statistics().seconds_to_next_deadline == math.inf
         instrument = Count()
         trio.lowlevel.add_instrument(instrument)
-        # and nothing runs while other clients use the same daemon.
+        # No task runs while other clients use the same daemon.
         for _ in range(100):
             await busy.request(GETINFO, response_size=GETINFO_SIZE)
         trio.lowlevel.remove_instrument(instrument)
@@ -263,7 +263,7 @@ async def test_a_connection_that_the_daemon_has_closed_is_noticed_before_anythin
 
 
 async def test_an_event_that_comes_as_its_waiter_is_cancelled_is_not_lost() -> None:
-    """Another task takes it from the daemon between the cancellation and its effect."""
+    """Another task receives the event after the waiter is cancelled, but before the waiter runs."""
     async with simulated_cluster(nodes=2) as cluster:
         handle = await cluster.connect(1)
         connection = handle.connection

@@ -1,4 +1,4 @@
-"""However the daemon ends, and whatever a client is doing: every waiting call gets `Library`."""
+"""However the daemon exits, and whatever the client is doing, every pending call must raise `Library`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ LIBRARY = int(CsErrorCode.LIBRARY)
 
 
 def crash(daemon: Daemon) -> None:
-    """Make the daemon crash by a defect of its own; it writes its black box and dies."""
+    """Simulate a crash. The daemon writes its black box and dies."""
     daemon.signal(signal.SIGSEGV)
     daemon.signal(signal.SIGCONT)
     eventually(lambda: not daemon.alive, otherwise="the daemon crashes")
@@ -43,7 +43,7 @@ def transport(request: pytest.FixtureRequest) -> Transport:
 
 
 class Clients:
-    """Three handles: one waits for events, one has 50 calls under way, one has events that no task took."""
+    """Three handles: one is waiting for events, one has 50 calls in flight, and one has unread events."""
 
     def __init__(self, idle: Votequorum, calling: Votequorum, tracking: Votequorum) -> None:
         self.idle, self.calling, self.tracking = idle, calling, tracking
@@ -90,8 +90,7 @@ async def test_idle_in_mid_call_or_with_queued_events_the_daemons_end_is_library
         async with trio.open_nursery() as nursery:
             daemon.signal(signal.SIGSTOP)
             await clients.wait(nursery)
-            # A daemon that is asked to stop, or crashes, does so only when it runs again, and may answer
-            # before.
+            # The daemon only shuts down or crashes once it is resumed, so it may still respond first.
             ENDS[end](daemon)
             await eventually_async(clients.told)
         assert clients.waits == [LIBRARY] * 3
@@ -117,7 +116,7 @@ async def test_a_handle_forgotten_after_its_daemon_died_removes_the_daemons_file
 
 
 async def test_the_files_of_a_killed_daemon_are_removed_before_its_parent_has_noticed() -> None:
-    """The daemon is a child of this process, which does not ask for its status yet."""
+    """The daemon is a zombie: it is a child of this process, and we haven't reaped it yet."""
     with simulated_cluster_in_process(nodes=1) as cluster:
         async with await Votequorum.initialize(address=cluster.address(1)) as handle:
             daemon = handle.connection.server_pid
@@ -138,7 +137,7 @@ async def test_a_call_to_a_frozen_daemon_ends_at_its_deadline(
                     with trio.move_on_after(0.02) as scope:
                         await handle.setexpected(3)
                     assert scope.cancelled_caught
-            # The late answers, which were refusals, are not taken as the answer to this call.
+            # The late error responses must not be mistaken for the response to this call.
             assert (await handle.getinfo()).node_id == 1
 
 

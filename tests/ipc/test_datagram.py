@@ -11,11 +11,11 @@ from votequorum_ipc import Votequorum
 from votequorum_ipc.testing import simulated_cluster
 
 ENDS = (b"-response", b"-event")
-"""The ends of the names of a client's sockets."""
+"""The suffixes of the client's socket names."""
 
 
 def refusal(address: bytes) -> type[OSError] | None:
-    """The error that a stranger gets who sends to an address; None if the kernel accepts the datagram."""
+    """Send to `address` from an unrelated socket. Return the error type, or None if the send succeeds."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as stranger:
         try:
             stranger.sendto(b"from a stranger", address)
@@ -31,7 +31,7 @@ async def test_a_strangers_datagram_is_refused_as_soon_as_a_socket_has_a_name(
     bind = socket.socket.bind
 
     class Besieged(socket.socket):
-        """A stranger sends to it as soon as it has a name."""
+        """A socket that an unrelated socket tries to send to as soon as it is bound."""
 
         def bind(self, address: Any) -> None:
             bind(self, address)

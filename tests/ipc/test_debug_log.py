@@ -1,4 +1,4 @@
-"""The debug log shows each message in words, if it was on at the connect."""
+"""The debug log describes each message, provided that it was enabled when the connection was opened."""
 
 from __future__ import annotations
 

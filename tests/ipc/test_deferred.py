@@ -1,8 +1,9 @@
-"""Answers that take a minute, in each way to wait, on a simulated clock.
+"""Tests for responses that take a minute to arrive, under each backend, with a simulated clock.
 
-A service may answer a request long after it came, as votequorum does while the cluster synchronises. Such an
-answer comes without an edge, so the client polls for it. The service is in another thread and does nothing by
-itself; the client's clock jumps to the next deadline whenever the client has to wait.
+A service may respond long after it received a request, as votequorum does while the cluster synchronizes.
+Such a response doesn't trigger an epoll event, so the client polls for it. The service runs in another
+thread, and only acts when the test tells it to. Whenever the client has to wait, its clock jumps to the next
+deadline.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ from votequorum_ipc.ipc.polling import new_poller
 from votequorum_ipc.wire import message_id
 
 MINUTE = 60.0
-"""In seconds; corosync takes as long if the network flaps."""
+"""The delay, in seconds. corosync can take this long if the network is flapping."""
 
 Main = Callable[[], Coroutine[Any, Any, None]]
 
 
 class Clock:
-    """A time that jumps, and an action for when it has passed a moment."""
+    """A simulated clock that can run an action once a given time has passed."""
 
     def __init__(self) -> None:
         self.now = 1000.0
@@ -49,7 +50,7 @@ class Clock:
 
 
 class JumpingSelector(selectors.DefaultSelector):
-    """Never waits for a deadline: its clock jumps there instead."""
+    """A selector that advances the clock to the deadline instead of waiting."""
 
     def __init__(self, clock: Clock) -> None:
         super().__init__()
@@ -63,7 +64,7 @@ class JumpingSelector(selectors.DefaultSelector):
 
 
 class JumpingLoop(asyncio.SelectorEventLoop):
-    """asyncio's loop on a clock that jumps."""
+    """An asyncio loop with a simulated clock."""
 
     def __init__(self) -> None:
         self._jumping = Clock()
@@ -74,7 +75,7 @@ class JumpingLoop(asyncio.SelectorEventLoop):
 
 
 class JumpingPoll:
-    """`select.poll` on a clock that jumps."""
+    """`select.poll` with a simulated clock."""
 
     def __init__(self, clock: Clock, *args: Any) -> None:
         self._clock = clock
@@ -110,7 +111,7 @@ WAYS = {"trio": run_trio, "asyncio": run_asyncio, "blocking": run_blocking}
 
 @pytest.fixture
 def elsewhere() -> Iterator[Elsewhere]:
-    """The service. Only over shared memory: over sockets an answer has an edge."""
+    """The service. It uses shared memory, because over sockets, every response triggers an epoll event."""
     with served_elsewhere("shm") as elsewhere:
         yield elsewhere
 
@@ -123,7 +124,7 @@ def answer(elsewhere: Elsewhere) -> None:
 def answered_after_a_minute(
     elsewhere: Elsewhere, way: str, monkeypatch: pytest.MonkeyPatch, byte_was_seen_read: Callable[[], bool]
 ) -> None:
-    """A call whose answer takes a minute, counted from when the client knows that its byte was read."""
+    """The response arrives a minute after the client sees that its notification byte has been read."""
     clock = Clock()
 
     async def ask(connection: Connection) -> None:

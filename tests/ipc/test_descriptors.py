@@ -1,4 +1,4 @@
-"""Descriptors run out, at each place that needs one: an error, and nothing left behind."""
+"""Running out of file descriptors at any point must raise an error and leak nothing."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def test_connecting_fails_cleanly_for_every_number_of_descriptors_that_is_
 
 
 async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
-    """Whether connecting under a limit fails, as it should. If not, it must work."""
+    """Connect under a limit. Return True if that fails cleanly, or False if it succeeds."""
     with nothing_left(), limit:
         try:
             async with await Votequorum.initialize() as handle:
@@ -60,7 +60,7 @@ def test_without_a_loop_connecting_fails_for_every_number_of_descriptors_that_is
 
 
 def refused_without_a_loop(descriptors: int) -> bool:
-    """Whether connecting with this many descriptors fails, as it should. If not, it must work."""
+    """Connect with this many free file descriptors, and return whether that failed cleanly."""
     with nothing_left(), room_for(descriptors):
         try:
             with blocking.Votequorum.initialize(timeout=DEADLINE) as handle:
@@ -107,7 +107,8 @@ async def main(address):
 
 {run}(main{argument})
 """
-"""The first calls of a process, without a descriptor to import what they need; then again with enough."""
+"""A program that makes its first calls with no file descriptors left for imports, then retries with enough.
+"""
 
 
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
@@ -139,7 +140,7 @@ async def test_the_embedded_daemon_without_descriptors_keeps_serving(transport: 
     async with simulated_cluster(1, transport=transport) as cluster:  # type: ignore[arg-type]
         served = await cluster.connect(1)
         for descriptors in range(1, 8):
-            # Client and daemon share one process here, and so its descriptors.
+            # The client and the daemon run in the same process here, so they share its file descriptors.
             with room_for(descriptors), trio.move_on_after(0.05), contextlib.suppress(CsError):
                 await cluster.connect(1)
             assert (await served.getinfo()).node_id == 1
@@ -175,7 +176,7 @@ async def test_every_descriptor_is_closed_on_exec(daemon: Daemon) -> None:
 async def test_a_watcher_without_descriptors_finds_no_daemon_and_never_shows_a_partial_state(
     daemon: Daemon,
 ) -> None:
-    """For every number of descriptors: either the daemon is lost, or every change is reported."""
+    """Whatever the file descriptor limit, we either report a lost connection or report every change."""
     losses = 0
     while True:
         async with await Votequorum.initialize() as other, watch_quorum() as watcher:
@@ -192,8 +193,8 @@ async def test_a_watcher_without_descriptors_finds_no_daemon_and_never_shows_a_p
                 while view.expected_votes != MANY_VOTES:
                     view = await anext(watcher)
             break
-    # Quorum and votequorum: the rest gives only names. Over shared memory each holds 8, and takes one more
-    # while it opens the last file.
+    # Only the quorum and votequorum connections are essential; the others just provide names. With shared
+    # memory, each holds 8 file descriptors, and needs one more while it opens the last file.
     assert losses == {"shm": 17, "socket": 10}[daemon.config.transport]
 
 

@@ -1,4 +1,4 @@
-"""A failed connection names the cause if it can be known, with the real corosync and real namespaces."""
+"""Connection errors name the cause, if it can be determined. These tests use real daemons and namespaces."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def ask(daemon: Daemon, *wrapper: str, arguments: str = "", before: str = "") ->
 
 
 def tells(said: object, *facts: str) -> bool:
-    """Whether a text has each of these facts, in whatever words it joins them."""
+    """Return whether the text contains all of the given strings."""
     return all(fact in str(said) for fact in facts)
 
 
@@ -105,7 +105,7 @@ def test_in_a_user_namespace_the_advice_names_the_user_that_corosync_sees(daemon
 
 
 def test_in_another_network_namespace_the_error_says_that_sockets_do_not_cross(real_corosync: None) -> None:
-    """Seen from a pid namespace, whose first process is in the network that the program has left."""
+    """The program runs in a pid namespace whose pid 1 is still in the original network namespace."""
     program = ASK.format(path=[ENVIRONMENT["PYTHONPATH"], *sys.path], arguments="", before="")
     leave = 'unshare --net "$@"; true'
     argv = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", leave, "sh"]

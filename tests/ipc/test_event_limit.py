@@ -1,5 +1,6 @@
-"""Events that are not taken: kept in order up to a limit. Beyond it the connection ends, after the kept
-events.
+"""Unread events are queued in order, up to a limit.
+
+Beyond the limit, the connection is closed, but the queued events are still delivered.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The bookkeeping of calls and events alone: the order of sending, the receivers, and an end's effects."""
+"""Unit tests for `Exchange`: the order of requests, who receives what, and what happens on failure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, exchange
 from votequorum_ipc.ipc.exchange import Exchange, PendingCall, Undo, Waiter
 
 OVERHEAD: Final = 48
-"""Bytes that an event takes in addition to its content."""
+"""The memory that an event uses in addition to its content, in bytes."""
 
 
 class Scripted:
@@ -129,7 +129,7 @@ class Subject(Exchange):
 
 
 def subject(room: int = 100, places: int = 10) -> Subject:
-    """An exchange whose daemon has room for answers of `room` bytes in total, and for this many calls."""
+    """Return an exchange with capacity for `room` bytes of responses, and for `places` calls in flight."""
     return Subject(Scripted(room, places))
 
 
@@ -152,7 +152,7 @@ def test_calls_are_answered_in_the_order_of_sending() -> None:
 
 def test_calls_are_sent_while_there_is_room_for_their_answers() -> None:
     it = subject(room=10)
-    for _ in range(3):  # released room
+    for _ in range(3):  # the capacity is released after each round
         for cost in (6, 4, 1):
             it.call(b"%d" % cost, cost)
         assert it.sends() == [b"6", b"4"]
@@ -229,7 +229,7 @@ def test_flow_control_refuses_calls_but_keeps_those_that_no_caller_could_repeat(
     assert it.sends() == []
     assert [type(call.error) for call in calls] == [TryAgain, TryAgain]
     assert (it.woken, posted.ready) == (calls, False)
-    it.wire.level = 2  # corosync synchronises: requests wait in the ring
+    it.wire.level = 2  # corosync is synchronizing, so requests wait in the ring
     assert it.sends() == [b"posted"]
 
 
@@ -260,7 +260,7 @@ SERVERS: Final = st.fixed_dictionaries(
         "cut": st.sampled_from([None, MessageError("cut")]),
     }
 )
-"""What a server has done by the time that a request was sent."""
+"""The things that a server may already have done by the time that sending a request returns."""
 
 
 @given(SERVERS, st.booleans())
@@ -334,7 +334,7 @@ def test_a_call_answered_at_the_moment_of_its_cancellation_is_undone() -> None:
     it.answers(b"1", b"2")
     it.abandon(call)
     assert it.sends() == [b"undo 1"]
-    it.wire.level = 1  # no caller waits for an undoing call, so it must not be refused
+    it.wire.level = 1  # no caller could retry an undo request, so it must not be rejected
     it.abandon(other)
     assert it.sends() == []
     it.wire.level = 0
@@ -421,7 +421,7 @@ def test_events_are_kept_up_to_the_limit_and_outlive_the_end(
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 2 * (10 + OVERHEAD))
     it = subject()
-    for _ in range(3):  # memory of events that were taken is free again
+    for _ in range(3):  # consumed events no longer count toward the limit
         it.reports(b"x" * 10, b"y" * 10)
         assert it.error is None
         it.take_event()
@@ -491,7 +491,7 @@ def test_an_exception_from_a_signal_handler_ends_the_connection_and_propagates()
 
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
-    """Sets the time; it starts half a second after the clock's start."""
+    """A function that sets the time. The clock starts at 0.5 seconds."""
     now = 0.5
     monkeypatch.setattr(time, "perf_counter", lambda: now)
 

@@ -1,6 +1,7 @@
-"""Which server a client trusts: the kernel decides, not the name that the server listens on.
+"""The client decides whether to trust a server by its credentials, not by the name of its socket.
 
-The impostors here are processes of another user, on corosync's own names, in a separate network namespace.
+The impostors in these tests run as another user, and listen on corosync's socket names in a separate network
+namespace.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ WHERE = "the abstract socket 'votequorum'"
 
 @pytest.fixture
 def host(real_corosync: None, tmp_path: Path) -> Iterator[Host]:
-    """A separate network, where corosync's names are free."""
+    """A separate network namespace, in which corosync's socket names are unused."""
     host = Host(tmp_path)
     yield host
     host.close()
@@ -48,7 +49,7 @@ def host(real_corosync: None, tmp_path: Path) -> Iterator[Host]:
 def occupied(
     request: pytest.FixtureRequest, real_corosync: None, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Host]:
-    """A host where `serve` has corosync's own names, as uid 65534."""
+    """A host where `serve` listens on corosync's socket names as uid 65534."""
     directory = tmp_path_factory.mktemp("impostor")
     with (
         contextlib.closing(Host(directory)) as host,
@@ -59,7 +60,7 @@ def occupied(
 
 @pytest.fixture
 def impostor(occupied: Host) -> Iterator[Host]:
-    """The same; the test runs in its network."""
+    """Like `occupied`, but the test runs in the host's network namespace."""
     with occupied.namespace():
         yield occupied
 
@@ -118,7 +119,7 @@ def test_the_command_says_who_answers_in_corosyncs_place(impostor: Host) -> None
 
 @pytest.fixture
 async def eager() -> AsyncIterator[tuple[socket.socket, Callable[[], Awaitable[Connection]]]]:
-    """A server's end whose messages the kernel sends without credentials, and how to connect to it."""
+    """Yield a server socket whose messages carry no credentials, and a function that connects to it."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with ours, theirs:
         yield theirs, lambda: connect("votequorum", address=ours, server_uids={os.getuid()})
@@ -153,9 +154,7 @@ async def test_credentials_are_enabled_before_the_server_can_send(monkeypatch: p
 
 @contextlib.contextmanager
 def as_nobody() -> Iterator[None]:
-    """The sockets made in this block, and the sockets that listen, belong to another user. Root sends on them
-    later.
-    """
+    """Create sockets and listen on them as another user. The tests later send on these sockets as root."""
     os.seteuid(NOBODY)
     try:
         yield
@@ -177,7 +176,7 @@ REFUSAL = CONNECTION_RESPONSE.encode(
 async def test_a_root_program_that_answers_for_another_users_listener_is_not_trusted(
     host: Host, arguments: dict[str, Any]
 ) -> None:
-    """For example a setuid program that another user has started with the accepted socket as its output."""
+    """For example, another user could start a setuid program with the accepted socket as its stdout."""
     with host.namespace(), trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         await listener.bind(abstract("votequorum"))
         with as_nobody():
@@ -230,8 +229,9 @@ for arguments in ({}, {"server_uids": {65534}}):
 
 @pytest.mark.parametrize("caller", [0, NOBODY])
 def test_a_user_that_is_not_mapped_in_a_user_namespace_is_not_identified(caller: int) -> None:
-    """There, 65534 is the host's root, or any other user. That the caller is also 65534 does not make them
-    the same.
+    """In such a namespace, 65534 could be the host's root or any other user.
+
+    Even if the caller is also 65534, that doesn't mean that they are the same user.
     """
     identity = "--map-root-user" if caller == 0 else "--user"
     if subprocess.run(["unshare", "--user", identity, "true"], capture_output=True, check=False).returncode:

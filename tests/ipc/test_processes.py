@@ -1,5 +1,6 @@
-"""Processes, threads and interpreter exit: a handle belongs to the thread that made it. Other threads and
-processes can neither use nor damage it.
+"""Tests for forking, threads and interpreter exit.
+
+A handle belongs to the thread that created it. Other threads and processes can neither use nor damage it.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from votequorum_ipc import (
 
 
 def in_child(check: Callable[[], None]) -> None:
-    """Fork; the child's `check` must not fail. Both continue, the child to its end."""
+    """Run `check` in a forked child, and fail if it raises an exception."""
     pid = os.fork()
     if pid == 0:
         try:
@@ -64,7 +65,7 @@ def in_thread(check: Callable[[], object]) -> None:
 
 
 def refused(handle: Votequorum, reason: str) -> None:
-    """Every use of the handle, each in a new trio run, is refused for that reason."""
+    """Check that every method of the handle raises an error with this reason, each in a new trio run."""
     calls: list[Callable[[], Awaitable[object]]] = [
         handle.getinfo,
         handle.next_event,
@@ -89,7 +90,7 @@ async def test_in_a_forked_child_calls_are_refused_and_the_parents_connection_is
     daemon: Daemon,
 ) -> None:
     def child() -> None:
-        # Nothing of the connection is left here, so the child cannot touch it.
+        # The child has released all of the connection's resources, so it cannot touch them.
         assert (holdings().descriptors, holdings().mappings) == before
         in_thread(lambda: refused(handle, "belongs to the parent process"))
         in_thread(lambda: trio.run(handle.finalize))
@@ -210,7 +211,7 @@ def test_a_handle_outlives_the_event_loop_it_was_made_in(daemon: Daemon) -> None
 
 
 class Knot:
-    """Refers to itself and to a handle: only the garbage collector can free it."""
+    """A reference cycle that holds a handle, so that only the garbage collector can free the handle."""
 
     def __init__(self, handle: object) -> None:
         self.handle = handle

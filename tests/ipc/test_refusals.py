@@ -1,4 +1,4 @@
-"""A refused connection says what to do about it."""
+"""When the server refuses a connection, the error message explains what to do."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ async def test_filesystem_sockets_are_reached_by_their_path(
 
 @every_way()
 async def test_an_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
-    # Every libqb server uses a known transport, so none is known here.
+    # Real libqb servers only use transports that we know, so we pretend not to know any.
     monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})
     with nothing_left(), pytest.raises(NotSupported, match="uses unknown transport"):
         await Votequorum.initialize()

@@ -1,4 +1,4 @@
-"""Other kinds of requests: several at once, those without an answer, and those that must be undone."""
+"""Tests for batched requests, requests without a response, and requests that must be undone."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def number_of(message: bytes) -> int:
 
 
 class Notes(Service):
-    """Answers all requests but `SILENT`, and records them. `MAKE` is answered when `answer` is called."""
+    """Records all requests, and responds to all except `SILENT`. `MAKE` is held until `answer` is called."""
 
     name = "notes"
 
@@ -50,7 +50,7 @@ class Notes(Service):
             client.respond(numbered(id_, number))
 
     def answer(self) -> None:
-        """Answer the oldest waiting `MAKE`."""
+        """Respond to the oldest pending `MAKE` request."""
         client, number = self.held.pop(0)
         client.respond(numbered(MAKE, number))
 
@@ -154,7 +154,7 @@ CPG_JOIN, CPG_MCAST, CPG_LOCAL_GET, CPG_DELIVER = 0, 2, 4, 5
 
 
 async def test_corosyncs_cpg_delivers_each_one_way_message(daemon: Daemon) -> None:
-    """cpg_mcast is corosync's only request without an answer (corosync's ipc_cpg.h)."""
+    """cpg_mcast is corosync's only request without a response (see ipc_cpg.h)."""
     group = struct.pack("=I4x128s", 4, b"test")
     async with await connect("cpg", max_msg_size=1 << 20) as connection:
         body = group + struct.pack("=I4xI4x", 1, 0)
@@ -177,7 +177,7 @@ async def test_corosyncs_cpg_delivers_each_one_way_message(daemon: Daemon) -> No
 async def test_one_way_messages_to_a_corosync_that_does_not_read_do_not_block_it_forever(
     shm_daemon: Daemon,
 ) -> None:
-    """corosync waits forever for the byte of each request that it has: no byte may be held back."""
+    """corosync blocks until it gets the notification byte for each request, so we must never delay one."""
     group = struct.pack("=I4x128s", 4, b"test")
     async with await connect("cpg", max_msg_size=1 << 20) as connection, await connect("votequorum") as other:
         body = group + struct.pack("=I4xI4x", 1, 0)

@@ -1,8 +1,8 @@
-"""A signal handler that raises, as for Ctrl-C, may end a blocking call anywhere; no other call suffers.
+"""A signal handler that raises, as on Ctrl-C, may abort a blocking call anywhere without harming other calls.
 
-Python runs signal handlers where a Python function begins and where a C function has returned. A
-profile function is called at the same places. It raises at the first of them, then at the second, and so on
-until the call completes.
+Python runs signal handlers when a Python function starts and when a C function returns. A profile function is
+called at the same points. Ours raises at the first point, then at the second, and so on until the call
+completes.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ UNKNOWN = 99
 
 
 class Raised(TimeoutError):
-    """Raised by the signal handler, as for an alarm. It is an OSError that no system call has raised."""
+    """The exception from our simulated alarm handler. It is an OSError, but not from a system call."""
 
 
 def _is_finalizing(frame: FrameType | None) -> bool:
@@ -78,7 +78,7 @@ def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterat
 
 
 def raises(call: Callable[[], object], place: int) -> bool:
-    """Whether the call was ended at that place."""
+    """Return whether the call was interrupted at the given point."""
     try:
         with signal_at(place):
             call()
@@ -111,7 +111,7 @@ def test_an_interrupted_call_leaves_no_answer_to_the_next_one(daemon: Daemon, ti
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:
                 was_raised = raises(lambda: vq.getinfo(timeout=timeout), place)
-                # corosync does not stall because of half a message.
+                # A half-sent message must not stall corosync.
                 assert other.getinfo(timeout=DEADLINE).node_id
                 with pytest.raises((NotExist, Library)):
                     vq.getinfo(UNKNOWN, timeout=DEADLINE)
@@ -151,7 +151,7 @@ def test_a_watcher_whose_question_was_interrupted_knows_quorum_when_it_is_asked_
             was_raised = raises(watcher.current, place)
             view = watcher.current()
             if isinstance(view.error, Library):
-                # The exception has ended the connection: unknown once, then asked again.
+                # The exception closed the connection. The watcher reports UNKNOWN once, then reconnects.
                 view = watcher.current()
             assert view.state is (QuorumState.NOT_QUORATE if place % 2 else QuorumState.QUORATE)
             if not was_raised:

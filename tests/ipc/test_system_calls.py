@@ -1,4 +1,4 @@
-"""Any system call may fail: the scenario succeeds or ends in a `CsError`, and leaves nothing behind.
+"""If any system call fails, the scenario must succeed or raise `CsError`, and must not leak anything.
 
 This runs a sample of the cases; `make system-calls` runs all of them.
 """

@@ -1,5 +1,4 @@
-"""Every waiting task is served, whether it does the I/O or is suspended, and even if another task reads
-meanwhile."""
+"""Every waiting task gets its result, whether it does the I/O or is suspended, even if another task polls."""
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ def response(id_: int) -> bytes:
 
 
 class Held(Service):
-    """Answers `AT_ONCE` at once, and `LATER` on command."""
+    """A service that responds to `AT_ONCE` immediately, and to `LATER` on demand."""
 
     name = "held"
 
@@ -54,7 +53,7 @@ class Held(Service):
             client.respond(response(AT_ONCE))
 
     def answer(self) -> None:
-        """Answer the oldest waiting request."""
+        """Respond to the oldest pending request."""
         self.held.pop(0).respond(response(LATER))
 
     def announce(self) -> None:
@@ -112,11 +111,12 @@ async def test_a_late_answer_whose_edge_another_task_took_is_still_found(
                 await connection.request(request(LATER), deferred=True)
                 answered.set()
 
-            nursery.start_soon(connection.next_event)  # does the I/O, and expects no answer
+            nursery.start_soon(connection.next_event)  # does the I/O, and expects no response
             await trio.testing.wait_all_tasks_blocked()
             nursery.start_soon(late)
             await trio.testing.wait_all_tasks_blocked()
-            # This loop blocks while the server takes the request's byte, so that its edge reaches this task.
+            # Block the event loop while the server reads the notification byte, so that this task consumes
+            # the epoll event.
             eventually(connection._transport.needs_polling)
             look(connection)
             await trio.testing.wait_all_tasks_blocked()
@@ -136,7 +136,7 @@ async def test_a_waiter_cancelled_as_the_connection_ends_touches_no_closed_descr
             nursery.start_soon(connection.next_event)
             await trio.testing.wait_all_tasks_blocked()
             nursery.cancel_scope.cancel()
-            # An event arrives at the moment of its cancellation.
+            # An event arrives just as the task is cancelled.
             service.announce()
             connection.queued_events()
             await connection.aclose()

@@ -1,4 +1,4 @@
-"""A ring keeps order and content through any wrap-around, and names what is wrong with a broken one."""
+"""A ring preserves messages and their order when it wraps around, and reports corruption precisely."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MESSAGE_SIZE = 8192
 
 @pytest.fixture
 def stem() -> Iterator[str]:
-    """A path where a test may make a ring."""
+    """A path at which a test may create a ring."""
     directory = tempfile.mkdtemp(prefix="qb-test-", dir="/dev/shm")
     yield f"{directory}/ring"
     shutil.rmtree(directory)
@@ -45,7 +45,7 @@ def ends(request: pytest.FixtureRequest, stem: str) -> Iterator[tuple[Ring, Ring
 
 
 def poke(stem: str, field: str, value: int) -> None:
-    """Write a word of the ring's header, as the other side could at any time."""
+    """Write a word of the ring's header, as the peer could at any time."""
     with Path(stem + "-header").open("r+b") as header:
         header.seek(offset_of(RING_HEADER, field))
         header.write(struct.pack("=I", value))
@@ -89,7 +89,7 @@ def test_messages_that_are_put_together_are_read_one_by_one_as_far_as_there_is_r
 ) -> None:
     writer, reader = ends
     messages = [os.urandom(size) for size in (0, 1, 2, 3, 4, 4000, 4093)]
-    for _ in range(5):  # around the ring's end
+    for _ in range(5):  # enough to wrap around
         assert writer.put([*messages, bytes(MESSAGE_SIZE)]) == len(messages)
         assert reader.read() is None
         writer.publish(len(messages))
@@ -179,7 +179,7 @@ def test_a_reader_stores_nothing_into_the_chunks_that_it_reads(ends: tuple[Ring,
 
 
 def test_a_chunk_is_released_only_after_it_was_copied(ends: tuple[Ring, Ring], stem: str) -> None:
-    """No x86 shows the other order, so this checks the place of the barrier."""
+    """x86 never reorders these accesses, so we check where the barrier is instead."""
     writer, reader = ends
     assert writer.write(b"message")
     given_back = []
@@ -284,7 +284,7 @@ def test_a_ring_outside_shared_memory_is_not_opened(path: str) -> None:
 
 
 def test_a_data_file_in_another_directory_than_the_header_is_not_opened(stem: str) -> None:
-    """It would be another connection's; requests would be written to it, and it would be removed."""
+    """The file would belong to another connection. We would write requests to it, and later remove it."""
     ring = Ring.create(stem, MESSAGE_SIZE)
     with tempfile.TemporaryDirectory(prefix="qb-test-", dir="/dev/shm") as elsewhere:
         foreign = shutil.copy(stem + "-data", elsewhere)

@@ -1,4 +1,4 @@
-"""Files named by the other side: none elsewhere is touched, none makes us wait, none must be removable."""
+"""A path from the peer can't make us touch files elsewhere, block, or fail if the file can't be removed."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ sys.stdin.read()
 
 
 def test_a_file_under_a_lease_is_not_waited_for(directory: Path) -> None:
-    """Without O_NONBLOCK, opening it takes /proc/sys/fs/lease-break-time, 45 seconds, and then succeeds."""
+    """Without O_NONBLOCK, open() would block for /proc/sys/fs/lease-break-time (45 seconds)."""
     path = directory / "file"
     path.write_bytes(bytes(4096))
     with subprocess.Popen(
@@ -80,7 +80,7 @@ def test_a_file_under_a_lease_is_not_waited_for(directory: Path) -> None:
 
 
 async def test_rings_in_several_directories_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The ring of another connection would be read and removed with this one's."""
+    """Otherwise, we would read another connection's ring, and remove it along with our own."""
     names, given = ServerShm.names, list[dict[str, str]]()
 
     def mixed(transport: ServerShm) -> dict[str, str]:
@@ -126,7 +126,7 @@ def test_a_file_that_cannot_be_removed_does_not_keep_others_from_being_removed(d
 def test_a_directory_that_has_become_a_link_is_not_removed_at_the_end(
     directory: Path, tmp_path: Path, transport: str
 ) -> None:
-    """A hostile server replaces a parent of its directory by a link, and dies."""
+    """A hostile server replaces a parent of its directory with a symbolic link, and then dies."""
     (directory / "way" / "qb").mkdir(parents=True)
     (tmp_path / "qb").mkdir()
     ring = Ring.create(f"{directory}/way/qb/qb-request-x", MAX_MSG_SIZE)

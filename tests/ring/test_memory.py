@@ -1,4 +1,4 @@
-"""A client's shared files: truncated, removed, or without room for them; never a SIGBUS."""
+"""The client must not get SIGBUS if its shared files are truncated or removed, or /dev/shm is full."""
 
 from __future__ import annotations
 

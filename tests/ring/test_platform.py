@@ -1,4 +1,4 @@
-"""On a platform that cannot work, both ends say so at once, and give no advice that does not help."""
+"""On an unsupported platform, the client and the server both fail immediately, without misleading advice."""
 
 from __future__ import annotations
 

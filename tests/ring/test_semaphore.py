@@ -1,7 +1,7 @@
-"""Counting in memory that the other end may write to: whatever it writes there, this process survives.
+"""Tests for counters in shared memory. This process must survive whatever the peer writes there.
 
-A failure of the C library's semaphores ends a process, or stops it forever with the interpreter lock held. So
-those cases run in separate processes.
+When the C library's semaphore functions fail, they kill the process, or hang while holding the GIL. So those
+cases run in subprocesses.
 """
 
 from __future__ import annotations
@@ -69,9 +69,7 @@ def test_a_semaphore_counts_whatever_the_other_end_writes_to_its_other_words(pat
 
 
 def test_counting_touches_the_value_and_nothing_else(memory: GuardedMemory, path: str) -> None:
-    """glibc's own operations also write the number of waiters; the kernel's do not, so noise there has no
-    effect.
-    """
+    """glibc's functions also write the number of waiters. The futex operation doesn't touch that word."""
     noise = os.urandom(SIZE)
     memory.content[0:SIZE] = noise
     place = value_offset()
@@ -100,7 +98,7 @@ def _sleeps_on_a_futex(pid: int) -> bool:
 def test_a_post_wakes_a_waiter_of_the_c_library_whatever_the_count_of_waiters_says(
     memory: GuardedMemory, path: str
 ) -> None:
-    """A C library that does not see the waiter, as musl's does not see glibc's, would not wake it."""
+    """A C library wouldn't wake a waiter that it can't see. For example, musl can't see glibc's waiters."""
     with subprocess.Popen([sys.executable, "-c", WAIT, path], stdout=subprocess.PIPE, text=True) as waiter:
         try:
             assert waiter.stdout
@@ -114,9 +112,7 @@ def test_a_post_wakes_a_waiter_of_the_c_library_whatever_the_count_of_waiters_sa
 
 
 def test_a_count_of_the_control_block_is_decremented_alone_and_below_zero(memory: GuardedMemory) -> None:
-    """As on a big-endian machine, where the two words of a pair are not a semaphore: `sent` comes first
-    everywhere.
-    """
+    """`sent` always comes first, so on big-endian machines, the two words don't form a semaphore."""
     place = offset_of(CONTROL_BLOCK, "response.sent")
     words = struct.Struct("=6i")
     memory.content[0 : words.size] = words.pack(1, 2, 1, 2, 1, 2)

@@ -1,4 +1,4 @@
-"""Exceptions from nurseries that the caller does not know about."""
+"""Tests for unwrapping the exception groups of internal nurseries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the library needs of Linux, on older systems too."""
+"""Tests for the Linux features that the library needs, including on older systems."""
 
 from types import SimpleNamespace
 

@@ -1,4 +1,4 @@
-"""Text from other programs and nodes reaches terminals and logs without its control characters."""
+"""Control characters from other programs and nodes must not reach terminals or logs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`python -m tests.ipc.syscalls`: every case, on the embedded daemon; exit code 1 with violations."""
+"""Run every case against the embedded daemon. Exit with status 1 if there are any violations."""
 
 from __future__ import annotations
 

@@ -1,9 +1,11 @@
-"""Which system calls fail in a sweep, and with which errors.
+"""The system calls that fail in a sweep, and their errors.
 
-A table of errors that section 2 of the man pages documents and a machine can produce. Two kinds are
-left out: errors that only a defect of the caller could cause (EBADF, EFAULT), and errors that come with the
-end of the other side (EPIPE, ECONNRESET). strace could not make that end real; other tests cover it. Every
-kind of call that the client makes is in a table here: `make system-calls` fails when it meets another one.
+The table lists the errors that section 2 of the man pages documents and that can occur in practice. We leave
+out errors that only a bug in the caller could cause (EBADF, EFAULT). We also leave out errors that mean that
+the peer has disconnected (EPIPE, ECONNRESET), because strace can't make the peer really disconnect; other
+tests cover those.
+
+`make system-calls` fails if the client makes a system call that isn't listed in this module.
 """
 
 from __future__ import annotations
@@ -45,14 +47,14 @@ FAULTS: Final[Mapping[str, tuple[str, ...]]] = {
     "rmdir": ("EACCES", "ENOENT", "ENOTEMPTY"),
     "kill": ("EPERM", "ESRCH"),
 }
-"""Errors by kind of call."""
+"""The errors to inject, for each system call."""
 
 NEVER_FAIL: Final = frozenset(
     {
         "brk",  # the allocator then maps memory instead
         "clock_gettime",
         "clock_nanosleep",
-        "close",  # a socket or a file in memory; and strace would leave the failed one open
+        "close",  # we only close sockets and in-memory files, and strace would leave them open
         "exit_group",
         "getegid",
         "geteuid",
@@ -64,7 +66,7 @@ NEVER_FAIL: Final = frozenset(
         "madvise",
         "mprotect",
         "munmap",
-        "read",  # an eventfd's, which never blocks
+        "read",  # from an eventfd, which never blocks
         "readv",  # the subject's input
         "rt_sigaction",
         "rt_sigprocmask",
@@ -75,4 +77,4 @@ NEVER_FAIL: Final = frozenset(
         "writev",  # the subject's output
     }
 )
-"""Calls that cannot fail here, or are not the library's."""
+"""System calls that cannot fail here, or that the library doesn't make itself."""

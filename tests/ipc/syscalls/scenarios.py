@@ -15,7 +15,7 @@ Scenario = Callable[[str | None], Awaitable[None]]
 
 
 async def calls(address: str | None) -> None:
-    """Connect, call, track, take the two events, get a descriptor to poll, stop, finalize."""
+    """Connect, make a call, start tracking, receive two events, call `fileno`, stop tracking and finalize."""
     async with await Votequorum.initialize(address=address) as handle:
         await handle.getinfo()
         await handle.trackstart()

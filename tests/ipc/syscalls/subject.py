@@ -39,7 +39,7 @@ def main() -> None:
 
 
 def _child(scenario: Scenario, address: str | None) -> NoReturn:
-    # A failure to start or end trio's own machinery is not an outcome of the scenario.
+    # A failure while trio itself is starting or stopping doesn't count as an outcome of the scenario.
     try:
         trio.run(_once, scenario, address)
     except BaseException as error:
@@ -66,7 +66,7 @@ async def _once(scenario: Scenario, address: str | None) -> None:
 
 
 def _names(error: BaseException) -> list[str]:
-    """The kinds of failure in an error; `CsError` stands for the whole family."""
+    """Return the names of the exception types in `error`, reporting any `CsError` subclass as `CsError`."""
     if isinstance(error, BaseExceptionGroup):
         return [name for each in error.exceptions for name in _names(each)]
     return ["CsError" if isinstance(error, CsError) else type(error).__name__]
@@ -77,7 +77,7 @@ def _say(**fields: Any) -> None:
 
 
 def _hear() -> str:
-    """The next line without its newline; empty at the end of input."""
+    """Return the next line of input without its newline, or an empty string at EOF."""
     line, character = b"", bytearray(1)
     while os.readv(0, [character]) and character != b"\n":
         line += character

@@ -1,8 +1,8 @@
-"""Runs cases and judges them.
+"""Runs the cases and checks their outcomes.
 
-Trace a scenario without faults to count its calls of each kind; those are the cases. Then run each
-case with strace attached to the subject's child. Look for leftovers from outside: in /proc while the child
-waits, and in /dev/shm after it has exited.
+First we trace a scenario without faults, and count how often it makes each system call. That gives us the
+cases. Then we run each case with strace attached to the subject's child. We check for leaks from outside the
+process: in /proc while the child waits, and in /dev/shm after it has exited.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from tests.real.waiting import eventually_async
 from .faults import FAULTS, NEVER_FAIL
 
 IN_TIME: Final = 20.0
-"""Seconds that a scenario may take; each needs a fraction of one, or a few retries."""
+"""The timeout for a scenario, in seconds. Most take a fraction of a second, but some need a few retries."""
 
 _CALL: Final = re.compile(r"(?<= )[a-z]\w*\(.*")
 
@@ -52,7 +52,7 @@ class Outcome:
     """The outcome of a run."""
 
     failures: tuple[str, ...]
-    """The kinds of exceptions raised; `CsError` stands for its whole family. Empty on success."""
+    """The exception types that were raised, if any. Subclasses of `CsError` are reported as `CsError`."""
     text: str
     descriptors: int
     mappings: int
@@ -64,7 +64,7 @@ class Subject:
     """The process that forks a child for each case."""
 
     def __init__(self, process: trio.Process, directory: Path) -> None:
-        """Not public: use `subject`."""
+        """For internal use; call `subject` instead."""
         self._process = process
         self._directory = directory
         self._heard = b""
@@ -86,7 +86,7 @@ class Subject:
         await self._say(scenario)
         pid = int((await self._hear())["pid"])
         before = _holdings(pid)
-        # Process ids repeat: a killed daemon may have left files of an earlier process.
+        # Pids get reused, so a killed daemon may have left files for an earlier process with this pid.
         strangers = _shared(pid)
         async with _traced(pid, file, options):
             await self._say("go")
@@ -131,7 +131,7 @@ def _shared(pid: int) -> set[Path]:
 
 @contextlib.asynccontextmanager
 async def subject(address: str | None = None, command: Sequence[str] = ()) -> AsyncIterator[Subject]:
-    """A subject that connects to `address`. `command` is put before its own, as with `Host.command([])`."""
+    """Start a subject that connects to `address`. `command` is a prefix, such as `Host.command([])`."""
     argv = [
         *command,
         sys.executable,
@@ -175,7 +175,7 @@ async def _traced(pid: int, file: Path, options: Sequence[str]) -> AsyncIterator
 
 
 def _holdings(pid: int) -> tuple[int, int]:
-    """A process's descriptors, and its mappings of shared files."""
+    """Return how many file descriptors and shared-memory mappings a process has."""
     maps = Path(f"/proc/{pid}/maps").read_text().splitlines()
     return len(list(Path(f"/proc/{pid}/fd").iterdir())), sum("/dev/shm/qb-" in line for line in maps)
 
@@ -192,7 +192,7 @@ def cases(scenario: str, trace: Sequence[str]) -> list[Case]:
 
 
 def unlisted(trace: Sequence[str]) -> list[str]:
-    """The kinds of call in a trace that are missing from the tables of `faults`, and so in no case."""
+    """Return the system calls in a trace that `faults` doesn't list, and that therefore have no cases."""
     return sorted(_counted(trace).keys() - FAULTS.keys() - NEVER_FAIL)
 
 
@@ -201,7 +201,7 @@ def _counted(trace: Sequence[str]) -> Counter[str]:
 
 
 def verdict(case: Case, outcome: Outcome) -> str | None:
-    """What is wrong with an outcome; None if nothing is."""
+    """Return a description of what is wrong with an outcome, or None if it is acceptable."""
     if any(failure != "CsError" for failure in outcome.failures):
         return f"{case}: {', '.join(outcome.failures)}: {outcome.text}"
     if outcome.descriptors or outcome.mappings:
