@@ -2,7 +2,8 @@
 
 Each file in `recorded/` is a compressed `votequorum-ipc trace` recording from a single real node. Tests check
 that the embedded daemon responds as corosync did. To record the files again, run
-`python -m protocol_specs.conversations` as root. You need corosync; Pacemaker is skipped if it is missing.
+`python -m protocol_specs.conversations` as root. corosync must be installed. Pacemaker is optional: if it
+isn't installed, the existing Pacemaker recording is kept.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ class Frame:
     """One recorded message, or a structure in shared memory."""
 
     message: str
-    """What the frame contains.
+    """The name of the message or structure in this frame.
 
     This is usually the title of a layout, such as "getinfo response". It can also be `REFUSAL`, or a key of
     `STRUCTURES`.
@@ -79,7 +79,7 @@ def origin(service: str) -> Origin:
 
 
 def find(service: str, message: str, case: str) -> Frame:
-    """Return one frame, or raise `KeyError`."""
+    """Return the frame with the given `message` and `case`. Raises `KeyError` if there is no such frame."""
     for frame in load(service):
         if (frame.message, frame.case) == (message, case):
             return frame
@@ -89,8 +89,8 @@ def find(service: str, message: str, case: str) -> Frame:
 def save(service: str, origin: Origin, frames: Iterable[Frame]) -> None:
     """Write a service's frames to its TOML file in `vectors/`."""
     parts = [
-        f"# The {service} frames that protocol_specs/record.py recorded from corosync and its C clients.",
-        "# Lines of `bytes` that contain only zeros are omitted; `size` includes them.",
+        f"# The {service} frames, captured from corosync and its C clients by protocol_specs/record.py.",
+        "# `bytes` is a hex dump. Lines that contain only zeros are omitted, but still count toward `size`.",
         "",
         "[recorded_with]",
         *(f"{key} = {_quoted(value)}" for key, value in asdict(origin).items()),
@@ -103,14 +103,18 @@ def save(service: str, origin: Origin, frames: Iterable[Frame]) -> None:
 
 
 def hex_lines(data: bytes) -> list[str]:
-    """Return a hex dump of `data`, without the lines that are all zero."""
+    """Return a hex dump of `data`, omitting lines that contain only zeros."""
     starts = range(0, len(data), _ROW)
     rows = [(start, data[start : start + _ROW]) for start in starts]
     return [f"{start:04x}  {row.hex(' ')}" for start, row in rows if any(row)]
 
 
 def from_hex_lines(size: int, lines: Sequence[str]) -> bytes:
-    """Convert the result of `hex_lines` back to bytes. Raise `ValueError` if a line does not fit."""
+    """Convert the result of `hex_lines` back to bytes.
+
+    Raises:
+        ValueError: If a line is malformed, or extends past `size` bytes.
+    """
     data = bytearray(size)
     for line in lines:
         offset, _, row = line.partition(" ")

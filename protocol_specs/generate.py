@@ -12,8 +12,8 @@ There are four kinds of markers:
   errno                              a table of the error code that a C client reports for each errno
 
 Offsets and types come from the `construct` definitions, and the dumps come from the recorded frames. The
-"meaning" column is written by hand, and this program preserves it. For a new field, the program puts "?" in
-that column and reports an error until you replace it with a description.
+"meaning" column is not generated: you edit it in the document, and this program preserves it. For a new
+field, the program puts "?" in that column and reports an error until you replace it with a description.
 
 With `--check`, the program reports outdated documents but does not change them.
 """
@@ -200,7 +200,7 @@ def written(text: str) -> str:
 
 
 def missing() -> list[str]:
-    """Return a problem report for each table or hex dump that is missing from the specification."""
+    """Return an error message for each table or hex dump that is missing from the specification."""
     text = "\n".join(path(name).read_text() for name in DOCUMENTS)
     problems = []
     for service, layouts in SERVICES.items():
@@ -216,7 +216,7 @@ def missing() -> list[str]:
 
 
 def without_meaning(text: str) -> list[str]:
-    """Return a problem report for each field that still has "?" in its "meaning" column."""
+    """Return an error message for each field that still has "?" in its "meaning" column."""
     problems = []
     for _, _, subject, table, _ in _BLOCK.findall(text):
         for line in table.splitlines():

@@ -1,7 +1,7 @@
-"""Record the frames in `vectors/`: `python -m protocol_specs.record [SERVICE...]`.
+"""Record frames and save them in `vectors/`: `python -m protocol_specs.record [SERVICE...]`.
 
-You need root and corosync to run this. Most frames are recorded on single-node clusters. To record membership
-changes, we also start a three-node cluster and partition it.
+This program must run as root, and corosync must be installed. Most frames are recorded on single-node
+clusters. To record membership changes, we also start a three-node cluster and partition it.
 
 We read the messages from shared memory (see `tape`). The handshake goes over a socket instead, so we capture
 it by putting a relay between the client and the daemon.
@@ -88,7 +88,7 @@ class Relay(threading.Thread):
             self._forward(client)
 
     def _forward(self, client: socket.socket) -> None:
-        """Forward notification bytes in both directions until either end closes."""
+        """Forward notification bytes in both directions until either side closes the connection."""
         other = {client: self._server, self._server: client}
         while True:
             for ready in select.select(list(other), [], [])[0]:
@@ -188,7 +188,7 @@ def _versions() -> Origin:
 
 
 class Machines:
-    """Starts the daemons for the scenarios on demand."""
+    """Starts daemons as the scenarios need them."""
 
     def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
         self._directory = directory

@@ -1,8 +1,8 @@
 """Scenarios in which the C clients send and receive every message at least once.
 
-Each function drives one client through a series of steps. A step has a case name, a caption for the
-specification, the C call, and the number of events to wait for. Scenarios that need a membership change run
-on a three-node cluster.
+Each function drives one client through a series of steps. A step consists of a short label for its frames, a
+caption for the specification, the C call, and the number of events to wait for. Scenarios that need a
+membership change run on a three-node cluster.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ _CONTEXT: Final = 0x1122334455667788
 
 
 def votequorum_one_node(daemon: Daemon) -> list[Frame]:
-    """Call every libvotequorum function. The only node and its quorum device have one vote each."""
+    """Call every libvotequorum function.
+
+    The cluster consists of a single node and a quorum device, with one vote each.
+    """
     opening = ("opening", "The client connects.", _VQ + "votequorum_initialize")
     with taped(daemon, "votequorum", CVotequorum, opening) as (c, tape):
         _information(c, tape)
@@ -48,9 +51,8 @@ def _information(c: CVotequorum, tape: Tape) -> None:
     tape.step(
         "this node", "The client queries the local node by passing node id 0.", call, lambda: c.getinfo(0)
     )
-    tape.step(
-        "by its id", "The client queries the local node by its own node id.", call, lambda: c.getinfo(1)
-    )
+    context = "The client queries the local node again, this time with the explicit node id 1."
+    tape.step("by its id", context, call, lambda: c.getinfo(1))
     context = (
         "Node 99 does not exist, so the request fails with `CS_ERR_NOT_EXIST` (12). The body of the "
         "response is uninitialized."
@@ -72,8 +74,8 @@ def _tracking(c: CVotequorum, tape: Tape) -> None:
     context = "The client has not started tracking, so the request fails with `CS_ERR_NOT_EXIST` (12)."
     tape.step("trackstop too early", context, stop, c.trackstop)
     context = (
-        "The client starts tracking. Before the daemon responds, it sends a node list and a quorum "
-        "notification. The node has only one of the two expected votes, so it is not quorate."
+        "The client starts tracking. Before the daemon responds, it sends a node list notification and a "
+        "quorum notification. The node has only one of the two expected votes, so it is not quorate."
     )
     tape.step("trackstart", context, start, lambda: c.trackstart(_CONTEXT, 2), events=2)
     context = (
@@ -82,13 +84,16 @@ def _tracking(c: CVotequorum, tape: Tape) -> None:
     )
     tape.step("second trackstart", context, start, lambda: c.trackstart(8, 2), events=2)
     context = (
-        "The client sets the expected votes to 4. Because it is tracking, it also receives a notification."
+        "The client sets the expected votes to 4. It has enabled tracking, so it is also notified of the "
+        "change."
     )
     call = _VQ + "votequorum_setexpected"
     tape.step("four votes", context, call, lambda: c.setexpected(4), events=1)
-    context = "The client gives the node 3 of the 4 expected votes, which makes the node quorate."
+    context = (
+        "The client sets the node's votes to 3. The cluster expects 4 votes, so the node is now quorate."
+    )
     call = _VQ + "votequorum_setvotes"
-    tape.step("quorum gained by votes", context, call, lambda: c.setvotes(1, 3), events=1)
+    tape.step("becoming quorate", context, call, lambda: c.setvotes(1, 3), events=1)
 
 
 def _device(c: CVotequorum, tape: Tape, daemon: Daemon) -> None:
@@ -186,7 +191,7 @@ def _healed(whole: Cluster) -> Callable[[], None]:
 
 
 def refusal(daemon: Daemon) -> list[Frame]:
-    """Send an unknown request directly through libqb."""
+    """Use libqb directly to send a request whose id the daemon doesn't know."""
     message = QDEVICE_GET_EXTRA_INFO.encode(nodeid=1)
     opening = ("opening", "The client connects.", "libqb's qb_ipcc_connect")
     with taped(daemon, "votequorum", QbClient, opening) as (c, tape):
@@ -262,7 +267,7 @@ def _quorum_model(whole: Cluster, model: int, call: str) -> list[Frame]:
             "still sends the current state."
         )
         tape.step(f"{name}, again", context, start, lambda: c.trackstart(2), events=events)
-        context = "Node 3 has become unreachable, which leaves nodes 1 and 2."
+        context = "Node 3 has become unreachable, so only nodes 1 and 2 remain."
         tape.step(f"{name}, two nodes left", context, tracking, _without_3(whole), events=events)
         context = "Node 3 has rejoined the cluster."
         tape.step(f"{name}, three again", context, tracking, _healed(whole), events=events)
@@ -404,7 +409,7 @@ _QB: Final = "libqb's qb_ipcc_send and qb_ipcc_recv"
 
 
 def cfg(daemon: Daemon) -> list[Frame]:
-    """Record link and address queries, a reload, and vetoed shutdowns."""
+    """Query links and addresses, reload the configuration, and request shutdowns that get vetoed."""
     opening = ("opening", "The client connects.", _CFG + "corosync_cfg_initialize")
     with taped(daemon, "cfg", CCfg, opening) as (c, tape):
         _nodes(c, tape)
@@ -513,8 +518,8 @@ def cpg(daemon: Daemon) -> list[Frame]:
     opening = ("opening", "The client connects.", _CPG + "cpg_model_initialize")
     with taped(daemon, "cpg", CCpg, opening) as (c, tape):
         context = (
-            "The client joins a group with `flags` set to 1, so it also receives the cluster's membership "
-            "after joining."
+            "The client joins a group. It sets `flags` to 1 to request an initial notification of the "
+            "cluster's membership."
         )
         tape.step("join", context, _CPG + "cpg_join", lambda: c.join(b"example"), events=2)
         context = "The client multicasts a message. As a member of the group, it also receives the message."
@@ -542,8 +547,8 @@ def _groups(c: CCpg, tape: Tape) -> None:
     handle, found = ctypes.c_uint64(), ctypes.create_string_buffer(140)
     begin = lambda: c.call("iteration_initialize", 3, None, ctypes.byref(handle))  # noqa: E731
     context = (
-        "The client starts to list the members of all groups. This type of iteration does not use the "
-        "request's `group_name` field, so libcpg leaves it uninitialized."
+        "The client starts iterating over the members of all groups. This type of iteration does not use "
+        "the request's `group_name` field, so libcpg leaves it uninitialized."
     )
     tape.step("all members", context, _CPG + "cpg_iteration_initialize", begin)
     call = _CPG + "cpg_iteration_next"
@@ -568,7 +573,7 @@ def _fragments(daemon: Daemon) -> list[Frame]:
     opening = ("opening", "The client connects.", "libqb's qb_ipcc_connect")
     with taped(daemon, "cpg", lambda: QbClient("cpg"), opening) as (c, tape), daemon.namespace():
         join = cpg_wire.JOIN.encode(group_name="example", pid=4242, flags=0)
-        context = "The client joins a group and gives 4242 as its process id."
+        context = "The client joins a group, claiming that its process id is 4242."
         tape.step("another process", context, _QB, lambda: c.exchange(join), events=1)
         for type_, case, message in ((1, "first", b"Hello, "), (3, "last", b"world")):
             fragment = cpg_wire.PARTIAL_MCAST.encode(

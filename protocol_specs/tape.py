@@ -45,9 +45,10 @@ class Tape:
         events: int = 0,
         refused: bool = False,
     ) -> Any:
-        """Call `act`, wait for at least `events` events, and store the resulting messages as frames.
+        """Call `act`, and store the resulting messages as frames.
 
-        Set `refused` if you expect the daemon to reject the request as unknown and send a bare header.
+        `events` is the minimum number of events to wait for. Set `refused` if you expect the daemon not to
+        recognize the request, in which case it responds with only a header.
         """
         result = act()
         captured: dict[str, list[bytes]] = {direction: [] for direction in self._rings}
@@ -61,7 +62,8 @@ class Tape:
         for direction, messages in captured.items():
             names = [self._message(direction, data, refused) for data in messages]
             for number, (name, data) in enumerate(zip(names, messages, strict=True)):
-                # If a step produces the same message several times, we number all but the last.
+                # A step can produce the same message several times. The last occurrence gets the plain
+                # `case` label, and we add a numbered suffix to the earlier ones to keep the labels unique.
                 later = names[number + 1 :].count(name)
                 numbered = f"{case}, {later} before that" if later else case
                 self.frames.append(Frame(name, numbered, context, client, "shm", data))
