@@ -12,10 +12,10 @@ ResponseT = TypeVar("ResponseT")
 
 
 class Call(Generic[ResponseT]):
-    """One call to a service.
+    """An encoded request, together with the layout of the expected response.
 
-    A type checker can verify that `fields` matches the `request` layout. It infers the type of the call's
-    result from `response`.
+    Type checkers can verify `fields` against the `request` layout, and infer the type of the call's result
+    from `response`.
 
     Raises:
         InvalidParam: If a value does not fit its field.

@@ -27,7 +27,7 @@ INTERFACES = FastStruct(
     "interface_name" / c.Array(MAX_INTERFACES, CharArray(INTERFACE_NAME_MAX_LEN)),
     "interface_status" / c.Array(MAX_INTERFACES, CharArray(INTERFACE_STATUS_MAX_LEN)),
 )
-"""The two arrays of `struct res_lib_cfg_ringstatusget`: 10,240 bytes."""
+"""The two arrays in `struct res_lib_cfg_ringstatusget` (10,240 bytes in total)."""
 
 RINGSTATUSGET = MESSAGES.request("ringstatusget", 0)
 RINGSTATUSGET_RESPONSE = MESSAGES.response(
@@ -46,7 +46,7 @@ KILLNODE = MESSAGES.request(
     "reason" / CharArray(REASON_LENGTH),
     c.Padding(6),
 )
-"""The reason is a `cs_name_t`, which has no padding between its length and its string."""
+"""The reason is a `cs_name_t`, in which the string follows the length with no padding."""
 KILLNODE_RESPONSE = MESSAGES.response("killnode", 8)
 
 TRYSHUTDOWN = MESSAGES.request("tryshutdown", 3, *padded("flags" / c.Int32un))
@@ -104,7 +104,7 @@ NODESTATUSGET_RESPONSE = MESSAGES.response(
     c_name="res_lib_cfg_nodestatusget_v1",
     since="3.1.1",
 )
-"""`link_status` is an array of `MAX_LINKS` `LINK_STATUS` structs."""
+"""`link_status` is an array of `LINK_STATUS` structs. It always has `MAX_LINKS` entries."""
 NODESTATUSGET_ERROR = MESSAGES.response(
     "nodestatusget error",
     16,

@@ -34,7 +34,7 @@ GET_RESPONSE = MESSAGES.response(
     *padded("type" / c.Int8un),
     "value" / RestOfMessage(most=VALUE_MAXLEN),
 )
-"""`value` is empty when the request's `value_len` was 0."""
+"""If the client set `value_len` to 0 in its request, `value` is empty."""
 
 ADJUST_INT = MESSAGES.request("adjust_int", 3, "key_name" / _KEY, *padded("step" / c.Int32sn))
 ADJUST_INT_RESPONSE = MESSAGES.response("adjust_int", 3)

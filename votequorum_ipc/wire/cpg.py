@@ -92,8 +92,8 @@ MEMBERSHIP_RESPONSE = MESSAGES.response(
     "member_list" / c.Bytes(PROCESSOR_COUNT_MAX * ADDRESS.sizeof()),
     c_name="res_lib_cpg_membership_get",
 )
-"""`member_list` is an array of `PROCESSOR_COUNT_MAX` `ADDRESS` structs. Only the first `member_count` are
-valid, and their `reason` is uninitialized."""
+"""`member_list` is an array of `ADDRESS` structs. It always has `PROCESSOR_COUNT_MAX` entries, but only the
+first `member_count` are valid, and their `reason` is uninitialized."""
 
 LOCAL_GET = MESSAGES.request("local_get", 4)
 LOCAL_GET_RESPONSE = MESSAGES.response("local_get", 7, *padded("local_nodeid" / c.Int32un))
@@ -142,7 +142,7 @@ PARTIAL_MCAST = MESSAGES.request(
     *padded("type" / c.Int32un),
     "message" / BytesOf("fraglen", most=MAX_MSG_SIZE),
 )
-"""A fragment. `msglen` is the length of the whole message."""
+"""Sends one fragment of a large message. `msglen` is the length of the whole message."""
 PARTIAL_MCAST_RESPONSE = MESSAGES.response("partial_mcast", 18, c_name="res_lib_cpg_partial_send")
 
 CONFCHG_CALLBACK = MESSAGES.event(

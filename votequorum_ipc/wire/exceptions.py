@@ -18,7 +18,7 @@ def field_name(path: str) -> str:
 
 
 class ParseError(MessageError, c.ConstructError):  # type: ignore[misc]
-    """The bytes of a field are malformed."""
+    """A field could not be parsed."""
 
     def __init__(self, reason: str, path: str = "") -> None:
         super().__init__(reason, field=field_name(path))
@@ -27,7 +27,7 @@ class ParseError(MessageError, c.ConstructError):  # type: ignore[misc]
 
 
 class TruncatedError(ParseError, c.StreamError):  # type: ignore[misc]
-    """The input ends before the message does."""
+    """The input is too short to hold the whole message."""
 
 
 class BuildError(InvalidParam, c.ConstructError):  # type: ignore[misc]

@@ -1,9 +1,12 @@
 """A `construct.Struct` that converts adjacent plain fields with a single `struct` call.
 
-construct makes several Python calls per field, which would take longer than the round trip to corosync.
-`FastStruct` replaces each run of plain fields with one `PlainRun`, and leaves every other field to construct.
-A field only counts as plain if this module knows its exact class. If converting a run fails, we convert its
-fields again one at a time, so that the caller gets construct's usual error.
+The `construct` library makes several Python calls per field. For a whole message, that takes longer than the
+round trip to corosync. `FastStruct` avoids most of these calls by merging consecutive "plain" fields into one
+`PlainRun`. A plain field is a fixed-size field of a type that we handle ourselves, such as an integer,
+padding or a `CharArray`. All other fields, including subclasses of these types, are left to `construct`.
+
+If a `PlainRun` fails, we retry its fields one at a time, so that the caller gets the same error as with an
+ordinary `Struct`.
 
 tests/wire/test_fast_struct.py compares `FastStruct` with `construct.Struct` on random definitions.
 """
@@ -112,7 +115,7 @@ class PlainRun(c.Construct):  # type: ignore[misc]
         return values
 
     def pack(self, fields: Mapping[str, Any]) -> bytes:
-        """Return the bytes for a mapping that has a value for each of `names`."""
+        """Encode `fields`, which must have a value for every name in `names`."""
         values = []
         for name in self.names:
             values.append(fields[name])
@@ -180,7 +183,7 @@ def _record_path(error: Any, field: c.Construct, path: str) -> None:
 
 
 def nested_context(definition: c.Struct, parent: Context, stream: IO[bytes]) -> Context:
-    """Return the context that construct gives to the fields of a `Struct`."""
+    """Return the context that `construct` would pass to the fields of a `Struct`."""
     context: Context = c.Container(
         _=parent,
         _params=parent["_params"],
@@ -203,7 +206,7 @@ def root_context(*, parsing: bool) -> Context:
 
 
 def group_plain_fields(fields: Iterable[c.Construct]) -> list[c.Construct]:
-    """Replace each run of plain fields with a `PlainRun`."""
+    """Merge consecutive fields into a `PlainRun` wherever a single `struct` call can convert them."""
     steps: list[c.Construct] = []
     for is_plain, group in itertools.groupby(fields, lambda field: _plain_format(field) is not None):
         if is_plain:
@@ -214,7 +217,10 @@ def group_plain_fields(fields: Iterable[c.Construct]) -> list[c.Construct]:
 
 
 def runs_user_code(step: c.Construct) -> bool:
-    """Return whether a step may call adapters, lambdas or `this` expressions. These need a full context."""
+    """Return whether a step may call adapters, lambdas or `this` expressions.
+
+    Such a step needs a full context, like the one that `nested_context` returns.
+    """
     if isinstance(step, PlainRun):
         return False
     return step.parsed is not None or type(unnamed(step)) not in _COUNTED_FIELDS

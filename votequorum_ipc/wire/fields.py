@@ -1,6 +1,6 @@
 """Field types for the C idioms in corosync's messages.
 
-A message can use any field type from the `construct` library. This module adds two kinds that the library
+A message can use any field type from the `construct` library. This module adds two kinds that `construct`
 lacks: C strings that may be followed by uninitialized bytes, and lists whose length is checked against a
 limit before memory is allocated. Both also work in a plain `construct.Struct`.
 """
@@ -145,15 +145,15 @@ class CharArray(FixedField):
 
 
 class MarName(FixedField):
-    """`mar_name_t` (corosync/mar_gen.h): a uint16 length and an array of 256 bytes; 264 bytes in total.
+    """`mar_name_t` (corosync/mar_gen.h): a uint16 length, 6 bytes of padding, and a 256-byte array.
 
-    We read at most `length` bytes, and stop at the first NUL. corosync itself uses both conventions: the
-    daemon only checks that `length` is not 0 and then looks for the NUL, whereas `cmap_iter_next` in the C
-    library relies on `length`.
+    corosync is inconsistent about where the string ends. The daemon only checks that `length` is not 0 and
+    then looks for a NUL, whereas `cmap_iter_next` in the C library relies on `length`. We stop after `length`
+    bytes or at the first NUL, whichever comes first.
     """
 
     LENGTH = 256
-    """The size of the array."""
+    """The size of the array that holds the string, in bytes."""
     LONGEST = LENGTH - 1
     """The maximum length of the string, in bytes."""
     LENGTH_TYPE = c.Int16un
@@ -166,7 +166,7 @@ class MarName(FixedField):
     def from_bytes(self, raw: bytes, path: str) -> str:
         length, array = self._struct.unpack(raw)
         if length > self.LENGTH:
-            raise ParseError(f"length {length} exceeds the array of {self.LENGTH} bytes", path)
+            raise ParseError(f"length {length} exceeds the array size ({self.LENGTH} bytes)", path)
         text: bytes = array[:length]
         if self.NUL_TERMINATED:
             text = text.partition(b"\0")[0]
@@ -178,7 +178,7 @@ class MarName(FixedField):
 
 
 class MarCpgName(MarName):
-    """`mar_cpg_name_t` (corosync/ipc_cpg.h): a uint32 length and an array of 128 bytes; 136 bytes in total.
+    """`mar_cpg_name_t` (corosync/ipc_cpg.h): a uint32 length, 4 bytes of padding, and a 128-byte array.
 
     The length field alone determines where the string ends. Many C programs include the trailing NUL in the
     length, so the NUL becomes part of the name.

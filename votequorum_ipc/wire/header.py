@@ -11,7 +11,7 @@ from ..errors import MessageError
 from .fields import padded, struct_format
 
 CS_OK: Final = 1
-"""The `error` of a successful response from corosync."""
+"""The value that corosync puts in a response's `error` field when the request succeeded."""
 
 REQUEST_HEADER: Final = (*padded("id" / c.Int32sn), *padded("size" / c.Int32sn))
 """`struct qb_ipc_request_header`: 16 bytes. `size` includes the header."""

@@ -1,7 +1,8 @@
 """`Layout` defines one message, and `ServiceMessages` collects all the messages of a service.
 
-A definition is a construct `Struct` that reads like the C header, padding included. It encodes and decodes
-the message at run time, and the specification's tables and the fuzzing strategies are derived from it.
+Each message is defined by a `construct.Struct` that mirrors the C struct, including its padding. We use this
+definition to encode and decode the message at run time. We also use it to generate the tables in the
+specification and the strategies for fuzzing.
 """
 
 from __future__ import annotations
@@ -47,7 +48,10 @@ class Kind(enum.Enum):
 
 @dataclasses.dataclass(eq=False, repr=False)
 class Layout:
-    """The definition of one message. `ServiceMessages` creates layouts."""
+    """The definition of one message.
+
+    To create a layout, call the `request`, `response` or `event` method of a `ServiceMessages` object.
+    """
 
     name: str
     """The name of the call or event, such as "getinfo"."""
@@ -65,7 +69,7 @@ class Layout:
     the end of the message.
     """
     since: str = ""
-    """The first corosync release that has the message, or "" if all releases have it."""
+    """The first corosync release that supports this message, or "" if all releases support it."""
     is_answered: bool = True
     """Whether the service responds to this request."""
     is_failure: bool = False
@@ -78,7 +82,7 @@ class Layout:
     defaults: dict[str, int] = dataclasses.field(init=False)
     """Default values for `encode`."""
     least_size: int = dataclasses.field(init=False)
-    """The minimum size of the message in bytes, which excludes any variable-length fields."""
+    """The minimum size of the message in bytes, not counting variable-length fields."""
     fixed_size: int | None = dataclasses.field(init=False)
     """The size of the message in bytes, or None if the size depends on the data."""
 
@@ -124,14 +128,14 @@ class Layout:
 
     @property
     def codec(self) -> Layout:
-        """An alias for this layout, which does its own encoding and decoding."""
+        """The layout itself. `layout.codec.encode(...)` is the same as `layout.encode(...)`."""
         return self
 
     def encode(self, /, **fields: Any) -> bytes:
-        """Return the bytes of a message.
+        """Encode a message.
 
         `id`, `size` and any count fields are filled in, and `error` defaults to CS_OK. Padding is set to
-        zero. As in a C initializer, a value that is shorter than its `Bytes(n)` field is extended with zeros.
+        zero. As in a C initializer, a value that is shorter than its `Bytes(n)` field is padded with zeros.
 
         Raises:
             InvalidParam: If a value does not fit its field. The message names the field.
@@ -161,9 +165,10 @@ class Layout:
         return data
 
     def decode(self, data: bytes) -> Any:
-        """Return the fields of a message as a named tuple, without `id`, `size` and any count fields.
+        """Decode a message, and return its fields as a named tuple.
 
-        The body of an error response is uninitialized, so check `reply_error` first.
+        The tuple doesn't include `id`, `size` or any count fields. The body of an error response is
+        uninitialized, so check `reply_error` first.
 
         Raises:
             MessageError: If `data` is not exactly one message of this type. The exception's `field` attribute
@@ -254,7 +259,7 @@ class Layout:
         return InvalidParam(f"{where}: {reason_of(error)}")
 
     def _is_from_field(self, error: Exception) -> bool:
-        """Return whether an exception came from a field, and not from something like a signal handler."""
+        """Return whether an exception was raised by a field, as opposed to, say, a signal handler."""
         return isinstance(error, c.ConstructError) or self._has_path(error)
 
     def _has_path(self, error: Exception) -> bool:
@@ -355,7 +360,7 @@ class ServiceMessages:
             id_: The `id` in the header.
             fields: The fields after the header.
             c_name: The name of the C struct; by default `req_lib_SERVICE_NAME`.
-            since: The first release that has the message.
+            since: The first release of the server that supports this message.
             is_answered: Whether the server sends a response.
         """
         c_name = c_name or f"req_lib_{self.name}_{name}"

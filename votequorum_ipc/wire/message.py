@@ -41,11 +41,11 @@ def read_header(stream: IO[bytes], path: str) -> tuple[bytes, int, int]:
 
 
 def read_body(stream: IO[bytes], size: int, max_size: int | None, path: str) -> bytes:
-    """Read the rest of a message whose header has been read."""
+    """Read the rest of a message whose header has already been read."""
     if size < _HEADER_SIZE:
-        raise ParseError(f"expected at least {_HEADER_SIZE}, got {size}", f"{path} -> size")
+        raise ParseError(f"expected at least {_HEADER_SIZE} bytes, got {size}", f"{path} -> size")
     if max_size is not None and size > max_size:
-        raise ParseError(f"expected at most {max_size}, got {size}", f"{path} -> size")
+        raise ParseError(f"expected at most {max_size} bytes, got {size}", f"{path} -> size")
     body = stream.read(size - _HEADER_SIZE)
     if _HEADER_SIZE + len(body) < size:
         raise TruncatedError(f"header says {size} bytes, got {_HEADER_SIZE + len(body)}", f"{path} -> size")
@@ -79,8 +79,9 @@ class MessageStruct(FastStruct):
         min_size: The combined size of the fixed-size fields.
         max_size: The size when every list is at its limit, or None if there is no known limit.
         is_fixed_size: Whether the size is independent of the data.
-        only_run: A `PlainRun` that covers the whole body, or None if the body is not that simple. `Layout`
-            uses it as a fast path that avoids creating a stream and a context.
+        only_run: A `PlainRun` that covers the whole body, or None if the body has count fields or fields
+            that a `PlainRun` can't handle. `Layout` uses this run as a fast path that avoids creating a
+            stream and a context.
     """
 
     def __init__(self, id_: int, defaults: Mapping[str, Any], *subcons: c.Construct) -> None:

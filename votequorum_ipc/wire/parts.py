@@ -1,8 +1,8 @@
 """Lists the fields of a message with their offsets and types, and formats annotated hex dumps.
 
-`parts` needs only the message's declaration, and the specification's tables are generated from it. `pieces`
-also takes an encoded message, so it can report the value and exact position of each field. The hex dumps are
-generated from `pieces`. Both functions give nested fields names like "ring_id.seq".
+`parts` needs only the message's declaration. We use this function to generate the specification's tables.
+`pieces` also takes an encoded message, so it can report the value and exact position of each field. The hex
+dumps are generated from `pieces`. Both functions use dotted names such as "ring_id.seq" for nested fields.
 """
 
 from __future__ import annotations
@@ -202,7 +202,11 @@ class Piece(NamedTuple):
 
 
 def pieces(declaration: c.Struct, data: bytes) -> Iterator[Piece]:
-    """Yield the fields of a message in order. Raises `construct.ConstructError` if it does not parse."""
+    """Yield the fields of a message in order.
+
+    Raises:
+        construct.ConstructError: If the message can't be parsed.
+    """
     return _struct_pieces(declaration, io.BytesIO(data), root_context(parsing=True), "")
 
 
@@ -229,7 +233,10 @@ def _struct_pieces(
 
 
 def _expand(piece: Piece, stream: io.BytesIO, context: Context) -> Iterator[Piece]:
-    """Yield the members of a compound field, or the field itself. `stream` is at the start of the field."""
+    """Yield the members of a field, or the field itself if it has no members.
+
+    `stream` must be positioned at the start of the field.
+    """
     field = piece.field
     if isinstance(field, MarName):
         length, padding, text = _struct_pieces(field.subcon, stream, context, f"{piece.name}.")
@@ -282,7 +289,11 @@ def dump(declaration: c.Struct, data: bytes) -> Iterator[str]:
 
 
 def _hex_lines(data: bytes, start: int, label: str) -> Iterator[str]:
-    """Yield lines of up to 16 bytes. After the first line, consecutive lines of zeros are collapsed."""
+    """Yield a hex dump of `data`, with 16 bytes per line.
+
+    The first line is always shown in full. After that, each run of all-zero lines is replaced by a summary
+    such as "… 32 zeros".
+    """
 
     def is_collapsed(offset: int) -> bool:
         return offset > 0 and not any(data[offset : offset + _BYTES_PER_LINE])

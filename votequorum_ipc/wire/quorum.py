@@ -1,8 +1,8 @@
 """The messages of the `quorum` service, from corosync's include/corosync/ipc_quorum.h.
 
-In C, each event ends with a flexible array member that starts before the struct's 4 bytes of trailing
-padding. corosync computes `size` by adding the length of the array to `sizeof` the struct, so on the wire
-those 4 bytes come after the last list.
+In C, each event ends with a flexible array member that holds one or more lists of node ids. This array starts
+before the struct's 4 bytes of trailing padding. corosync computes `size` by adding the size of the array to
+the size of the whole struct, so on the wire the padding comes after the array.
 """
 
 import construct as c

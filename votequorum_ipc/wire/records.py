@@ -12,7 +12,8 @@ from typing import Any
 def record_type(title: str, fields: tuple[str, ...]) -> Any:
     """Return the named tuple class for a message.
 
-    pickle cannot look the class up in any module, so unpickling an instance calls this function instead.
+    The class isn't an attribute of any module, so `pickle` can't find it by name. Instead, unpickling an
+    instance calls this function to get the class.
     """
     name = re.sub(r"\W|^(?=\d)", "_", title)
     record = namedtuple(name, fields, rename=True)  # type: ignore[misc]

@@ -1,7 +1,7 @@
-"""libqb's own definitions: the connection handshake, and the structures in shared memory.
+"""The handshake messages and shared-memory structures that libqb defines.
 
 Sources: libqb's lib/ipc_int.h (connection request and response), lib/ringbuffer_int.h (the header of a ring),
-lib/ringbuffer.c (chunks), lib/ipc_socket.c (the control block). Sizes are those of 64-bit Linux.
+lib/ringbuffer.c (chunks), lib/ipc_socket.c (the control block). All sizes are for 64-bit Linux.
 """
 
 import construct as c
@@ -79,7 +79,7 @@ The pointers are in 4-byte words. `flow_control` is the user data, which only th
 """
 
 CHUNK_HEADER = c.Struct("size" / c.Int32un, "magic" / c.Int32un)
-"""The two words before the data of a chunk: its size in bytes, and its state."""
+"""The two-word header of a chunk. `size` is the length of the data in bytes, and `magic` is the state."""
 
 CHUNK_ALLOCATED = 0xA110CED0
 CHUNK_COMMITTED = 0xA1A1A1A1

@@ -1,4 +1,4 @@
-"""Conversion between strings and corosync's byte strings.
+"""Convert between `str` and the byte strings in corosync's messages.
 
 Strings are UTF-8. Invalid bytes become surrogate escapes, as in file names, so every byte string round-trips.
 """
