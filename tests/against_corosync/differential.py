@@ -1,31 +1,33 @@
-"""One scenario in the model and in corosync-vqsim, and where they differ.
+"""Runs a scenario in both the model and corosync-vqsim, and reports any differences.
 
-vqsim's commands as inputs of the model, and where vqsim is not corosync:
+We translate vqsim's commands for the model as follows:
 
-up P:N      the network puts N into partition P, then N starts. Nodes start one at a time: vqsim sends one
-            synchronisation per node, and several at once would overlap.
-down N      `kill`: a node of vqsim never leaves cleanly.
-split, join `partition`; and as vqsim then gives every partition a new ring, `reform` where the members stay
-            the same.
-qdevice on  a `QdeviceRegister` if the node has none, then polls at half the device's timeout; the first
-            one after a whole timeout. vqsim polls with the ring of its last decision. After a failed poll it
-            stops until `qdevice off`. So a device never survives a new ring, and its node waits for the whole
-            sync timeout.
-qdevice off one poll without the vote, then silence.
-both        end with a synchronisation on the current ring, which real corosync never does.
+- `up P:N` puts node N into partition P and then starts it. Nodes start one at a time, because vqsim sends one
+  synchronization per node, and concurrent synchronizations would overlap.
+- `down N` becomes `kill`, because a vqsim node never leaves cleanly.
+- `split` and `join` become `partition`. vqsim then gives every partition a new ring, so we also call `reform`
+  for partitions whose members didn't change.
+- `qdevice on` sends `QdeviceRegister` if the node has no device yet. The first poll comes after a full device
+  timeout, and later polls come at half that interval. vqsim polls with the ring id of its last decision.
+  After a failed poll, it stops polling until `qdevice off`. A device therefore never survives a new ring, and
+  its node waits for the whole sync timeout.
+- `qdevice off` sends one poll without the vote, and then stops polling.
 
-In corosync 3.1.7 expected votes tracking stores nothing (it writes to a closed file), so here a node forgets
-it when it starts.
+Both `qdevice` commands end with a synchronization on the current ring, which corosync itself never does.
 
-The final state of each step is compared: quorate and members of every node. A report that comes during the
-next step, but is about the ring before, belongs to the previous step.
+In corosync 3.1.7, expected votes tracking stores nothing, because it writes to a closed file. Our nodes
+therefore forget the tracked value when they start.
 
-vqsim has no barrier: a node decides on a new ring before it has heard the others, and again as it hears them,
-in an order that depends on the scheduler. In a few scenarios with wait_for_all, two_node or a tie breaker
-this changes the final state: the node judges its own message, sent while it was quorate, as that of a quorate
-node. So where vqsim and the model disagree, `WithoutBarrier` runs the same nodes in vqsim's way. The scenario
-passes if some order of events explains vqsim's reports at every step. Such scenarios are counted separately.
-`on_real` plays scenarios of this kind on real clusters: all 28 agree with the model.
+After each step, we compare the quorum state and the members of every node. If a report arrives during the
+next step but describes the previous ring, it belongs to the previous step.
+
+vqsim has no barrier. A node decides on a new ring before it has heard from the others, and decides again as
+their messages arrive, in an order that depends on the scheduler. In a few scenarios with wait_for_all,
+two_node or a tie breaker, this changes the final state: the node receives a message that it sent while it was
+still quorate, and treats the sender as a quorate node. If vqsim and the model disagree, we therefore use
+`WithoutBarrier` to run the same nodes on vqsim's schedule. The scenario passes if some order of events
+explains vqsim's reports at every step. Such scenarios are counted separately. `on_real` runs them on real
+clusters, and all 28 agree with the model.
 """
 
 from __future__ import annotations
@@ -69,19 +71,22 @@ from .without_barrier import WithoutBarrier
 
 DEVICE_NAME = "VQsim_qdevice"
 _MARGIN = 1.5
-"""Real time waits this many times as long as a timer."""
+"""In real time, we wait for a timer's duration multiplied by this factor."""
 
 View = dict[int, tuple[bool, frozenset[int]]]
-"""Quorate and members of each node that is up."""
+"""Maps each running node to its quorum state and its members."""
 
 
 class TooSlow(Exception):
-    """The machine was too slow for the scenario's timers: the run proves nothing."""
+    """The machine was too slow for the scenario's timers, so the run is inconclusive."""
 
 
 @dataclass
 class _Device:
-    """vqsim's device of one node: `started` until it is switched off, `polling` until a poll fails."""
+    """vqsim's device on one node.
+
+    `started` is true until the device is switched off, and `polling` is true until a poll fails.
+    """
 
     conn: Conn
     started: bool = False
@@ -93,20 +98,20 @@ AnyCluster = TypeVar("AnyCluster", bound=Cluster)
 
 @dataclass
 class ModelRun(Generic[AnyCluster]):
-    """A scenario in the model, with the devices that are built into vqsim."""
+    """Runs a scenario in the model, and emulates vqsim's built-in quorum devices."""
 
     cluster: AnyCluster
     where: dict[int, int] = field(default_factory=dict)
     devices: dict[int, _Device] = field(default_factory=dict)
 
     def view(self) -> View:
-        """The current report of every node."""
+        """Return the current state of every node."""
         return {
             nodeid: (node.quorate, frozenset(node.quorum.view)) for nodeid, node in self.cluster.nodes.items()
         }
 
     def step(self, step: Step) -> None:
-        """Take one step, until no membership change waits for a device."""
+        """Perform one step, and wait until no membership change is blocked on a device."""
         match step:
             case Up(nodeid, partition):
                 self.where[nodeid] = partition
@@ -148,7 +153,7 @@ class ModelRun(Generic[AnyCluster]):
         if device is not None and not on:
             device.started = device.polling = False
             self._poll(nodeid, device, cast_vote=False)
-        # vqsim, and never corosync, synchronises once more on the same rings.
+        # Unlike corosync, vqsim synchronizes again on the same rings.
         for membership in self.cluster._memberships():
             self.cluster._synchronize(membership)
         self._finish_synchronising()
@@ -176,21 +181,21 @@ class ModelRun(Generic[AnyCluster]):
 
 
 def answer(outputs: Outputs) -> Response:
-    """The one response among outputs."""
+    """Return the only response in `outputs`."""
     (response,) = [output for _, output in outputs if isinstance(output, Response)]
     return response
 
 
 @dataclass
 class VqsimRun:
-    """The same scenario in vqsim."""
+    """Runs a scenario in vqsim."""
 
     vqsim: Vqsim
     is_timed: bool
     _quiet_since: float = field(default_factory=time.monotonic)
 
     def step(self, step: Step) -> None:
-        """Take one step, until every node has decided."""
+        """Perform one step, and wait until every node has made its quorum decision."""
         match step:
             case Up(nodeid, partition):
                 self.vqsim.up(nodeid, partition)
@@ -210,12 +215,15 @@ class VqsimRun:
         self._check_pace()
 
     def _check_pace(self) -> None:
-        """In the model, steps without a wait take no time: here they must stay well inside the window."""
+        """Raise `TooSlow` if the last_man_standing window is about to expire.
+
+        In the model, only a `Wait` step takes time, so the other steps must finish well within the window.
+        """
         if self.is_timed and time.monotonic() - self._quiet_since > WINDOW * 0.8 / 1000:
             raise TooSlow
 
     def view(self) -> View:
-        """The last report of every node."""
+        """Return the latest report from every node."""
         return {nodeid: (report.quorate, report.members) for nodeid, report in self.vqsim.last.items()}
 
 
@@ -229,17 +237,17 @@ class Verdict(enum.Enum):
 
 @dataclass(frozen=True)
 class Outcome:
-    """A verdict; for a difference also the whole story."""
+    """A verdict, plus a full description of the run if the two sides differed."""
 
     verdict: Verdict
     story: str = ""
 
 
 def compare(scenario: Scenario) -> Outcome:
-    """Run a scenario on both sides.
+    """Run a scenario in both the model and vqsim.
 
-    vqsim runs in real time: a run that was too slow for its timers proves nothing and is repeated, and a
-    difference counts only if it appears again.
+    vqsim runs in real time, so we repeat any run that was too slow for its timers. A difference only counts
+    if we can reproduce it.
     """
     expected = model_views(scenario)
     outcome = Outcome(Verdict.DIFFERS, f"{scenario}: every attempt was too slow for the timers")
@@ -256,7 +264,7 @@ def compare(scenario: Scenario) -> Outcome:
 
 
 def model_views(scenario: Scenario) -> list[View]:
-    """The report of every node of the model after each step."""
+    """Return the state of the model's nodes after each step."""
     run = ModelRun(Cluster(scenario.config))
     views = []
     for step in scenario.steps:
@@ -266,9 +274,11 @@ def model_views(scenario: Scenario) -> list[View]:
 
 
 _EFFORTS = ((0, 0), (0, 0), (20, 6), (20, 6), (40, 30), (40, 30))
-"""For each attempt: orders to try for a step and a state, and states to keep after a step.
+"""The search limits for each attempt.
 
-Trying takes seconds. On a busy machine, vqsim's nodes may take another order the next time.
+The first number is how many orders to try for each step and state. The second is how many states to keep
+after a step. The search takes seconds, and on a busy machine vqsim's nodes may run in a different order on
+the next attempt.
 """
 
 
@@ -284,7 +294,7 @@ def _judge(scenario: Scenario, expected: list[View], orders: int, kept: int) -> 
 
 
 def _explained(scenario: Scenario, seen: list[View], orders: int, kept: int) -> int:
-    """The number of vqsim's steps that some order of its nodes explains, each continuing the one before."""
+    """Return how many consecutive steps of the vqsim run can be explained by some ordering of its nodes."""
     chance = random.Random(0)
     states = [ModelRun(WithoutBarrier(scenario.config))]
     for number, step in enumerate(scenario.steps):
@@ -313,7 +323,7 @@ def _any_order(chance: random.Random, nodeids: list[int]) -> list[list[int]]:
 
 
 def vqsim_views(scenario: Scenario, vqsim: Vqsim, expected: list[View]) -> list[View]:
-    """The report of every node of vqsim after each step. `expected` only saves waiting."""
+    """Return the state of vqsim's nodes after each step. `expected` is only used to stop waiting early."""
     run = VqsimRun(vqsim, scenario.config.last_man_standing)
     views: list[View] = []
     for number, step in enumerate(scenario.steps):
@@ -333,7 +343,10 @@ def vqsim_views(scenario: Scenario, vqsim: Vqsim, expected: list[View]) -> list[
 
 
 def _correct(view: View, vqsim: Vqsim, rings: dict[int, int], known: int) -> None:
-    """Accept late reports: those after the `known` ones that are still about the previous ring."""
+    """Update `view` with reports that arrived late but still describe the previous ring.
+
+    The first `known` reports have already been handled.
+    """
     for report in vqsim.reports[known:]:
         nodeid = report.nodeid
         if nodeid in vqsim.where and rings.get(nodeid) == report.ring_seq != vqsim.ring_seq(nodeid):

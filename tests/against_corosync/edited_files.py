@@ -1,7 +1,7 @@
-"""Valid corosync.conf files, and what people do to them.
+"""Valid corosync.conf files, and typical edits to them.
 
-An `Edit` is a value: its name, and two numbers that say where and what. So a failing example is short, and
-the same numbers give the same file.
+An `Edit` consists of a name and two numbers, which select the position and the content. This keeps failing
+examples short and reproducible.
 """
 
 from __future__ import annotations
@@ -187,7 +187,7 @@ uidgid {
 }
 """,
 )
-"""About the addresses and names of `real_reader`."""
+"""Valid files that use the addresses and host names from `real_reader`."""
 
 
 def _listed(text: str) -> list[str]:
@@ -227,7 +227,7 @@ _LINES: Final = _listed(
     logging { | system { | resources { | # a note |   # a note: { | x | a: b | service: x
     """
 )
-"""What people add, to any section."""
+"""Lines that an edit can add to any section."""
 
 Lines = list[str]
 
@@ -242,7 +242,7 @@ def _add_line(lines: Lines, at: int, what: int) -> Lines:
 
 
 def _add_section(lines: Lines, at: int, what: int) -> Lines:
-    """Some section of the file once more."""
+    """Duplicate one of the file's sections."""
     starts = [number for number, line in enumerate(lines) if line.rstrip().endswith("{")]
     if not starts:
         return lines
@@ -307,7 +307,7 @@ Edit = tuple[str, int, int]
 
 
 def edited(file: int, edits: list[Edit], saved: str = "plain") -> bytes:
-    """A file after these edits, as an editor saves it."""
+    """Apply the edits to a file, and return the bytes that an editor would save."""
     lines = FILES[file].splitlines()
     for name, at, what in edits:
         if lines:

@@ -1,10 +1,10 @@
-"""Runs many scenarios in the model and in corosync-vqsim, and counts the differences.
+"""Run many scenarios in the model and in corosync-vqsim, and count the differences.
 
-  python -m tests.against_corosync.model_check [--scenarios N] [--seed S] [--jobs J]
+    python -m tests.against_corosync.model_check [--scenarios N] [--seed S] [--jobs J]
 
 Half of the scenarios use no timer, a quarter use last_man_standing and wait for its window, and a quarter use
-a quorum device. Prints each scenario that differs, and then exits with 1. vqsim mostly waits, so several run
-at once.
+a quorum device. If any scenarios differ, the program prints them and exits with status 1. vqsim is idle most
+of the time, so several instances run concurrently.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ MIX = (
 
 
 def generate(count: int, number: int) -> list[Scenario]:
-    """`count` scenarios, the same for the same seed."""
+    """Return `count` scenarios. The same seed always gives the same scenarios."""
     return [scenario for part in _parts(count, number) for scenario in part]
 
 

@@ -1,12 +1,12 @@
-"""What real corosyncs decided by themselves, read from their logs, and a model that does the same.
+"""Reads the timing-dependent decisions of real daemons from their logs, and replays them in the model.
 
-Two things in a cluster depend on timing alone: which intermediate rings form between two memberships, and who
-speaks first in each. With wait_for_all both decide who is quorate. A debug log shows both. `rings_in` reads
-the rings that a node completed, each with the order in which its members' messages arrived; totem makes this
-order the same for all members. `Following` is the model with exactly these rings and this order, so nothing
-is left to guess: its nodes must report what the real nodes report.
+Two things in a cluster depend only on timing: which intermediate rings form between two memberships, and
+which node sends first in each ring. With wait_for_all, both affect which nodes are quorate. Both are visible
+in the debug log. `rings_in` extracts the rings that a node completed, along with the order in which the
+members' messages arrived. Totem guarantees that all members see the same order. `Following` is a model that
+uses exactly these rings and this order, so its nodes must report the same state as the real nodes.
 
-The log of corosync 3.1.7 shows a ring like this, among many other lines:
+In the log of corosync 3.1.7, a ring looks like this, with many other lines in between:
 
     [QUORUM] Sync members[2]: 1 2                            the members of the next ring
     [VOTEQ ] Sending nodelist callback. ring_id = 1.12       its id, in hexadecimal; then the messages
@@ -32,17 +32,17 @@ _LINE = re.compile(
 
 
 class Ring(NamedTuple):
-    """A completed ring, in which its members decided."""
+    """A ring that finished synchronizing, so its members made a quorum decision."""
 
     seq: int
-    """Higher than that of every earlier ring of its members."""
+    """The sequence number, which is higher than in any earlier ring with one of these members."""
     members: tuple[int, ...]
     speakers: tuple[int, ...]
-    """The members in the order in which they were first heard."""
+    """The members, in the order in which their first messages arrived."""
 
 
 def rings_in(log: str) -> Iterator[Ring]:
-    """The rings that a node completed, from its debug log, without those that a later ring interrupted."""
+    """Yield the completed rings in a node's debug log. Rings that were interrupted are skipped."""
     members: tuple[int, ...] = ()
     seq = 0
     speakers: list[int] = []
@@ -60,7 +60,7 @@ def rings_in(log: str) -> Iterator[Ring]:
 
 
 def in_order(logs: Iterable[str]) -> list[Ring]:
-    """The rings of all nodes, each once, in an order in which they may have happened."""
+    """Return the distinct rings from all logs, in a possible chronological order."""
     return sorted({ring for log in logs for ring in rings_in(log)})
 
 

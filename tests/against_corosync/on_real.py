@@ -1,19 +1,22 @@
-"""Scenarios with wait_for_all in which vqsim and the model disagree, played on real clusters of three nodes.
+"""Find wait_for_all scenarios in which vqsim and the model disagree, and run them on real clusters.
 
     python -m tests.against_corosync.on_real [--scenarios N] [--played N] [--seed S] [--record FILE]
 
-vqsim has no barrier: a node may decide on a new ring before it has heard the others, and with wait_for_all
-this changes the final state. Real nodes wait. So each scenario that ends differently in vqsim is played on
-real daemons, with the same cuts of their network. Their logs show what timing decided: which rings formed,
-and who spoke first in each (`observed`). The model follows these rings. After each step its nodes must report
-what the real ones report: quorate or not, quorum, votes and flags. Exits with 1 if a scenario differs.
+vqsim has no barrier, so a node may decide on a new ring before it has heard from the others. With
+wait_for_all, this changes the final state. Real nodes wait for each other. We therefore run each such
+scenario on three real daemons, with the same network partitions. Their logs show which rings formed, and
+which node sent first in each ring (see `observed`). The model replays these rings. After each step, its nodes
+must report the same quorum state, quorum, votes and flags as the real nodes. The program exits with status 1
+if a scenario differs.
 
-28 scenarios of seed 499 were played on corosync 3.1.7, and all agreed. In 5 the end depends on who speaks
-first. That is not random: members begin three places before the lowest, one for each service that
-synchronises before votequorum. So it is 2 in a ring of 1 and 2, and 1 in a ring of three. In 3, one of them
-among those 5, it depends on whether a node that changes sides is alone in between. `--record` saves the
-scenarios played, and `test_on_real` lets the model follow them again in milliseconds. A scenario takes 20
-seconds.
+We ran 28 scenarios from seed 499 on corosync 3.1.7, and all of them agreed with the model. In 5 scenarios,
+the result depends on which node sends first. That order is not random: it starts three positions before the
+lowest node id, one for each service that synchronizes before votequorum. For example, node 2 sends first in a
+ring of nodes 1 and 2, and node 1 sends first in a ring of three. In 3 scenarios (including one of those 5),
+the result depends on whether a node is briefly isolated while it moves between partitions.
+
+Each scenario takes 20 seconds. `--record` saves the scenarios, so that `test_on_real` can replay them in the
+model in milliseconds.
 """
 
 from __future__ import annotations
@@ -49,12 +52,12 @@ OPTIONS: dict[str, tuple[dict[str, Any], dict[str, str | int]]] = {
     "tie breaker": ({"auto_tie_breaker": TieBreaker.LOWEST}, {"auto_tie_breaker": 1}),
     "two_node": ({"two_node": True}, {"two_node": 1}),
 }
-"""Options to combine with wait_for_all, in the model's words and in corosync's."""
+"""Options to combine with wait_for_all, as model settings and as corosync settings."""
 
 NODES = (1, 2, 3)
 
 Said = dict[int, tuple[int, ...]]
-"""The report of each node that is up: whether it is quorate, then `_ASKED`."""
+"""The state of each running node: whether it is quorate, followed by the fields in `_ASKED`."""
 
 _ASKED = ("flags", "quorum", "total_votes", "highest_expected")
 
@@ -65,7 +68,7 @@ def config_of(options: str) -> ClusterConfig:
 
 
 def draw(chance: random.Random) -> tuple[str, Scenario]:
-    """Three nodes start together; then they change sides, crash and start."""
+    """Return a random scenario in which three nodes start together, and then move, crash and restart."""
     options = chance.choice(list(OPTIONS))
     steps: list[Step] = [Up(nodeid, 0) for nodeid in NODES]
     up = set(NODES)
@@ -83,7 +86,7 @@ def draw(chance: random.Random) -> tuple[str, Scenario]:
 
 
 def groups_of(where: dict[int, int]) -> list[tuple[int, ...]]:
-    """The nodes by their side; nodes that are down are alone."""
+    """Group the nodes by partition. Each stopped node is in a group of its own."""
     sides: dict[int, list[int]] = {}
     for nodeid in NODES:
         sides.setdefault(where.get(nodeid, -nodeid), []).append(nodeid)
@@ -91,7 +94,7 @@ def groups_of(where: dict[int, int]) -> list[tuple[int, ...]]:
 
 
 def move(where: dict[int, int], step: Step) -> None:
-    """Update the sides of the running nodes for a step."""
+    """Apply a step to `where`, which maps each running node to its partition."""
     match step:
         case Up(nodeid, partition):
             where[nodeid] = partition
@@ -102,7 +105,7 @@ def move(where: dict[int, int], step: Step) -> None:
 
 
 def take(model: Following, step: Step, rings: Sequence[Ring]) -> None:
-    """Let the model take a step, with the rings that it led to on real nodes."""
+    """Perform a step in the model, using the rings that the real nodes formed."""
     if isinstance(step, Down):
         model.kill(step.nodeid)
     if isinstance(step, Up):
@@ -123,7 +126,7 @@ def _said(quorate: bool, info: Any) -> tuple[int, ...]:
 
 @dataclass
 class Played:
-    """A scenario on real nodes: for each step the rings that they formed, and their reports."""
+    """A recording of a scenario on real nodes, with the rings and the nodes' reports for each step."""
 
     options: str
     steps: tuple[Step, ...] = ()
@@ -136,7 +139,7 @@ class Played:
 
 
 def from_json(written: dict[str, Any]) -> Played:
-    """The opposite of `Played.as_json`."""
+    """The inverse of `Played.as_json`."""
     return Played(
         options=written["options"],
         steps=tuple(getattr(scenarios, name)(*map(_tupled, values)) for name, *values in written["steps"]),
@@ -150,7 +153,7 @@ def _tupled(value: Any) -> Any:
 
 
 class Stage:
-    """A real cluster whose nodes are down, and the model that follows it."""
+    """A real cluster, initially stopped, and a model that mirrors it."""
 
     def __init__(self, real: RealCluster, options: str) -> None:
         self.real = real
@@ -161,7 +164,10 @@ class Stage:
         self._followed: set[Ring] = set()
 
     def play(self, steps: Sequence[Step]) -> str:
-        """Take the steps. Returns where the model and the real nodes differ, or ""."""
+        """Perform the steps.
+
+        Return a description of how the model and the real nodes differ, or "" if they agree.
+        """
         for number, step in enumerate(steps, 1):
             self._do(step)
             try:
@@ -218,7 +224,7 @@ def part(scenario: Scenario) -> bool:
 
 
 def play(options: str, scenario: Scenario) -> tuple[str, Played]:
-    """Play a scenario on a new cluster; returns the difference, or "", and the record."""
+    """Run a scenario on a new cluster. Return the difference ("" if there is none) and the recording."""
     with tempfile.TemporaryDirectory() as directory:
         config = Config(
             nodes=tuple(map(Node, NODES)), quorum={"wait_for_all": 1, **OPTIONS[options][1]}, debug=True

@@ -1,8 +1,8 @@
 """A real corosync-qnetd, and clients that speak corosync-qdevice's protocol to it.
 
-Nodes here are only connections: each reports the members of its ring as corosync-qdevice does, and remembers
-the vote that it was given last. So a decision takes milliseconds and no cluster. The protocol is that of
-qdevices/msg.c and tlv.c of corosync-qdevice 3.0.3.
+Each node is just a connection. It reports the members of its ring as corosync-qdevice does, and remembers the
+last vote that it received. A decision therefore takes only milliseconds, and we don't need a cluster. The
+protocol is defined in qdevices/msg.c and tlv.c in corosync-qdevice 3.0.3.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def option(kind: int, value: bytes) -> bytes:
 
 
 class Client:
-    """A node's corosync-qdevice."""
+    """Emulates corosync-qdevice on one node."""
 
     def __init__(
         self, port: int, nodeid: int, nodes: Sequence[int], algorithm: str, tie_breaker: str, keep: bool
@@ -60,13 +60,13 @@ class Client:
         self._send(NODE_LIST, option(LIST_TYPE, b"\0"), *self._infos(nodes))
 
     def joins(self, members: tuple[int, ...], ring: int) -> None:
-        """votequorum reports a new membership."""
+        """Report a new membership to qnetd."""
         self.members = members
         self._ring = option(RING, struct.pack(">IQ", min(members), ring))
         self._send(NODE_LIST, option(LIST_TYPE, b"\2"), self._ring, *self._infos(members))
 
     def decided(self, quorate: bool) -> None:
-        """votequorum reports its decision."""
+        """Report votequorum's quorum decision to qnetd."""
         infos = self._infos(self.members, state=option(16, b"\1"))
         self._send(NODE_LIST, option(LIST_TYPE, b"\3"), option(QUORATE, bytes([quorate])), *infos)
 
@@ -75,7 +75,7 @@ class Client:
         self._connection.close()
 
     def echoed(self) -> bool:
-        """Ask for an echo and take everything that comes before it. Returns whether there was anything."""
+        """Send an echo request, and process all messages up to the reply. Return whether there were any."""
         self._send(ECHO_REQUEST)
         found = False
         while (message := self._read())[0] != ECHO_REPLY:
@@ -149,7 +149,10 @@ class Qnetd:
         return False
 
     def votes_in(self, groups: Iterable[tuple[int, ...]]) -> set[int]:
-        """The nodes that have its vote when the nodes form these rings. Rings that stay hear nothing new."""
+        """Form these rings, and return the nodes that get qnetd's vote.
+
+        Unchanged rings are not reported again.
+        """
         groups = list(groups)
         for gone in self._clients.keys() - {nodeid for group in groups for nodeid in group}:
             self._clients.pop(gone).close()
@@ -166,7 +169,7 @@ class Qnetd:
             self._ring += 4
             for nodeid in group:
                 self._clients[nodeid].joins(group, self._ring)
-                # a node that is still to answer an earlier message of qnetd's may miss its vote
+                # A node can miss its vote if it hasn't yet replied to an earlier message from qnetd.
                 self._settle()
         for group in changed:
             for nodeid in group:
@@ -175,7 +178,7 @@ class Qnetd:
         return {nodeid for nodeid, client in self._clients.items() if client.vote == ACK}
 
     def _settle(self) -> None:
-        """Read until two rounds of echoes in a row bring nothing else: what is under way has arrived then."""
+        """Drain in-flight messages, by reading until two consecutive rounds of echoes yield nothing else."""
         quiet = 0
         while quiet < 2:
             news = [client.echoed() for client in self._clients.values()]

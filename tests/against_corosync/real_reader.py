@@ -1,4 +1,4 @@
-"""What a real corosync makes of a file: it is started with it, on a host that has the file's addresses."""
+"""Find out how corosync interprets a file, by starting it on a host that has the file's addresses."""
 
 from __future__ import annotations
 
@@ -18,31 +18,31 @@ ADDRESSES = (
     *(f"10.77.{link}.{node}" for link in range(3) for node in range(1, 7)),
     *(f"fd00:77::{node}" for node in range(1, 7)),
 )
-"""What the host has. Files are about these."""
+"""The host's addresses. The test files refer to these."""
 
 NAMES = {f"host{node}": f"10.77.0.{node}" for node in range(1, 7)}
-"""What the host's /etc/hosts has."""
+"""The entries in the host's /etc/hosts."""
 
 
 @dataclass(frozen=True)
 class Reading:
-    """What corosync made of a file."""
+    """How corosync interpreted a file."""
 
     refusal: str = ""
-    """Its log, where it does not start."""
+    """corosync's log, if it refused to start."""
     nodeid: int = 0
-    """The node that it took itself for."""
+    """The id that corosync chose for the local node."""
     keys: Mapping[str, int | float | str | bytes | None] = field(default_factory=dict)
-    """Its cmap."""
+    """The contents of cmap."""
     info: Mapping[str, int | bytes] = field(default_factory=dict)
     """votequorum's getinfo for the node itself; empty without a provider."""
 
 
 class RealReader(Daemon):
-    """Starts corosync with one file after another."""
+    """Starts corosync repeatedly, with a different file each time."""
 
     def read(self, content: bytes) -> Reading:
-        """Start corosync with a file, see what it does, and kill it."""
+        """Start corosync with a file, collect the result, and kill the daemon."""
         file = self.directory / "corosync.conf"
         file.write_bytes(content)
         self.log.unlink(missing_ok=True)
@@ -54,7 +54,7 @@ class RealReader(Daemon):
         return reading
 
     def _reading(self) -> Reading | None:
-        """None while it is not known."""
+        """Return the result, or None if it isn't available yet."""
         if not self.alive:
             return Reading(refusal=self.log_text() or "it died without a word")
         if self.handshake("cmap") != 0 or self.handshake("quorum") != 0:
@@ -69,7 +69,7 @@ class RealReader(Daemon):
 
 @contextlib.contextmanager
 def real_reader(directory: Path) -> Iterator[RealReader]:
-    """A reader on a host of its own, with everything that files may refer to."""
+    """Create a reader on a new host that has all the addresses and names that the files use."""
     host = Host(directory)
     try:
         hosts = directory / "hosts"

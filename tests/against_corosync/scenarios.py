@@ -1,6 +1,6 @@
-"""Scenarios: a configuration, then the events of its nodes, in the words of corosync-vqsim.
+"""Scenarios, which consist of a configuration and a series of corosync-vqsim commands.
 
-Strategies draw each step from what is possible after the steps before it, so that no step is an error.
+The strategies only draw steps that are valid after the preceding steps.
 """
 
 from __future__ import annotations
@@ -15,11 +15,13 @@ from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieB
 
 PARTITIONS = 3
 WINDOW = 600
-"""Milliseconds of last_man_standing_window: long beside a step without a wait, but short to wait for.
+"""The last_man_standing_window, in milliseconds.
+
+It is much longer than an ordinary step, but short enough to keep the tests fast.
 """
 DEVICE_TIMEOUT = 300
 DEVICE_SYNC_TIMEOUT = 400
-"""Milliseconds. vqsim polls twice in a timeout, so that a membership change outlasts at least one poll."""
+"""In milliseconds. vqsim polls twice per timeout, so a membership change lasts for at least one poll."""
 
 
 @dataclass(frozen=True)
@@ -76,7 +78,10 @@ def nodes(draw: st.DrawFn) -> tuple[NodeConfig, ...]:
 
 @st.composite
 def configs(draw: st.DrawFn, *, device: bool | None = None, timed: bool | None = None) -> ClusterConfig:
-    """Any configuration, including refused ones; `device` and `timed` require or exclude a device and LMS."""
+    """Draw any configuration, including those that votequorum rejects.
+
+    Set `device` to require or exclude a quorum device, and `timed` to do the same for last_man_standing.
+    """
     members = draw(nodes())
     has_device = draw(st.booleans()) if device is None else device
     return ClusterConfig(
@@ -112,9 +117,10 @@ _devices = st.builds(
 
 @st.composite
 def scenarios(draw: st.DrawFn, *, device: bool = False, timed: bool = False, longest: int = 12) -> Scenario:
-    """An accepted configuration, and steps that are possible one after the other.
+    """Draw a valid configuration and a valid sequence of steps.
 
-    Most begin with all nodes up. With `timed`, a `Wait` follows half of the losses.
+    Most scenarios begin with all nodes up. If `timed` is set, half of the steps other than `Up` are followed
+    by a `Wait`.
     """
     config = draw(configs(device=device, timed=timed).map(_make_acceptable))
     world = World()
@@ -131,7 +137,7 @@ def scenarios(draw: st.DrawFn, *, device: bool = False, timed: bool = False, lon
 
 
 def _make_acceptable(config: ClusterConfig) -> ClusterConfig:
-    """Remove what votequorum would refuse, or disable at once, so that the rest is tested."""
+    """Remove options that votequorum would reject or immediately disable, so that the others get tested."""
     if config.device is not None:
         config = _make_acceptable_to_a_device(config, config.device)
     if config.last_man_standing:
@@ -159,10 +165,10 @@ def _make_acceptable_to_a_device(config: ClusterConfig, device: DeviceConfig) ->
 
 @dataclass
 class World:
-    """Where nodes are, and how many rings each partition has had.
+    """Tracks the partition of each node, and how many rings each partition has had.
 
-    vqsim counts rings by partition. A node that moved to a partition with the same count would keep its ring
-    id, and its device would never notice the move; `can_move` excludes this.
+    vqsim counts rings per partition. If a node moved to a partition with the same count, it would keep its
+    ring id, and its device would never notice the move. `can_move` rules out such moves.
     """
 
     where: dict[int, int] = field(default_factory=dict)

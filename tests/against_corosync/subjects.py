@@ -1,7 +1,7 @@
-"""A real corosync and the embedded daemon side by side, so that one test can compare them.
+"""Runs a real corosync daemon and the embedded daemon side by side, so that a test can compare them.
 
-Each is a node on a host. `printed` gives the output of a corosync program there in comparable form: without
-the date and the ring's sequence, which depends on how often a cluster has met.
+Each daemon runs on its own host. `printed` runs one of corosync's programs on a host and normalizes the
+output. It removes the date and the ring sequence number, which depends on how many memberships have formed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Argv = Sequence[str]
 each_transport = pytest.mark.parametrize(
     "transport", ["shm", pytest.param("socket", marks=pytest.mark.thorough)]
 )
-"""For comparisons that need a real daemon for each transport, though the answers are the same over both."""
+"""For comparisons that need a real daemon for each transport, even though the responses are the same."""
 
 
 @dataclass(frozen=True)
@@ -50,16 +50,16 @@ async def printed(host: Host, argv: Argv, uid: int = 0, gid: int = 0) -> Printed
 
 
 def comparable(raw: bytes) -> str:
-    """A program's output without what differs between runs."""
+    """Return a program's output, with the parts that vary between runs masked."""
     text = re.sub(r"(?m)^(Date: +).*$", r"\1(now)", raw.decode())
     text = re.sub(r"(?m)^(Ring ID: +[0-9a-f]+)\.[0-9a-f]+$", r"\1.(some)", text)
-    # knet measures over time how much it can send at once.
+    # knet discovers the MTU gradually.
     text = re.sub(r"mtu: \d+", "mtu: (some)", text)
     return re.sub(r"(?m)(join_count \(u32\) = )\d+$", r"\1(some)", text)
 
 
 def as_model(config: Config) -> ClusterConfig:
-    """The configuration of a real daemon, for the model."""
+    """Convert the configuration of a real daemon to the model's configuration."""
     options = quorum_settings(
         {
             f"quorum.{name}": str(value) if name == "auto_tie_breaker_node" else value
@@ -97,7 +97,10 @@ async def served(
     access: AccessRule | None = None,
     latency: Latency | None = None,
 ) -> AsyncIterator[Simulation]:
-    """The embedded daemon, with these nodes up, or all; node 1 has the well-known names."""
+    """Serve the embedded daemon, with all nodes running or only those in `up`.
+
+    Node 1 listens on corosync's standard socket names.
+    """
 
     def address(nodeid: int) -> str | None:
         return None if nodeid == 1 else f"@node{nodeid}-{{service}}"

@@ -139,7 +139,7 @@ def test_flags_without_a_name_are_kept_in_the_value_and_nowhere_else(flags: type
     for number in UNKNOWN_FLAGS:
         assert flags(number) == number
         assert flags(number) | flags(1) == number | 1
-    # Combinations of known bits may be remembered: their number is limited.
+    # Combinations of known bits may be cached, because there are only a few of them.
     assert len(flags._value2member_map_) - remembered <= len(flags)
 
 

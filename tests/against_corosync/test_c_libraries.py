@@ -1,7 +1,8 @@
-"""corosync's own C libraries, unmodified, get the same from the embedded daemon as from a real corosync.
+"""corosync's unmodified C libraries get the same results from the embedded daemon as from corosync.
 
-A script makes the same calls on both and records each answer, including error numbers and events. A ring's
-sequence is recorded as its growth, since clusters differ in how often they have met.
+A script makes the same calls on both daemons and records each response, including error codes and events. We
+record only the increase in the ring sequence number, because its absolute value depends on how many
+memberships have formed.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ def in_host(host: Host, script: Script) -> Answers:
 async def both(
     start_daemon: StartDaemon, host: Host, config: Config, transport: Transport, script: Script
 ) -> tuple[Answers, Answers]:
-    """A script's answers from the embedded daemon and from a real one."""
+    """Return a script's results from the embedded daemon and from a real daemon."""
     real = start_daemon(config)
     theirs = await trio.to_thread.run_sync(in_host, real.host, script)
     async with served(as_model(config), transport, up=(1,)):
@@ -51,7 +52,7 @@ async def both(
 
 
 def taken(handle: CVotequorum | CQuorum, number: int) -> list[tuple[Any, ...]]:
-    """The next events, exactly this many; those of a change arrive soon, not at once."""
+    """Wait for exactly `number` events, and return them."""
     events: list[tuple[Any, ...]] = []
 
     def enough() -> bool:
@@ -63,7 +64,7 @@ def taken(handle: CVotequorum | CQuorum, number: int) -> list[tuple[Any, ...]]:
 
 
 def until_expected(vq: CVotequorum, expected_votes: int) -> Answers:
-    """getinfo and the events, once an event reports these votes: then the whole cluster has the change."""
+    """Wait until the whole cluster has the new expected votes. Return getinfo and the events."""
     events: list[tuple[Any, ...]] = []
 
     def said() -> bool:
@@ -83,7 +84,7 @@ def _without_sequence(event: tuple[Any, ...]) -> tuple[Any, ...]:
     elif kind == "quorum" and isinstance(values[0], tuple):
         values[0] = values[0][0]
     elif kind == "quorum" and len(values) == 3 and isinstance(values[2], tuple) and values[1] > 1:
-        # Model 0 has only the sequence.
+        # Model 0 reports only the sequence number.
         values[1] = "sequence"
     return (kind, *values)
 
@@ -122,7 +123,7 @@ def a_device() -> Answers:
 
 
 def settled(vq: CVotequorum, condition: Callable[[dict[str, Any]], object]) -> object:
-    """getinfo, once the whole cluster has the change."""
+    """Wait until getinfo satisfies `condition`, and return its result."""
     eventually(lambda: condition(vq.getinfo()[1]), otherwise=lambda: f"settled: {vq.getinfo()}")
     return vq.getinfo()
 
@@ -179,7 +180,7 @@ async def test_the_same_calls_get_the_same_answers(
 
 
 def connected(number: int) -> Answers:
-    """Check that this many handles on each service all work at once."""
+    """Check that `number` handles per service can be used concurrently."""
     handles = [make() for _ in range(number) for make in (CVotequorum, CQuorum, CMap)]
     answers = [handle.error for handle in handles]
     answers += [handle.getinfo()[0] for handle in handles if isinstance(handle, CVotequorum)]

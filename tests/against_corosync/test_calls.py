@@ -56,7 +56,7 @@ def both(daemon: Daemon) -> Recipe:
 
 @pytest.fixture
 def both_of_many_votes(many_votes_daemon: Daemon) -> Recipe:
-    """The same on a daemon whose expected votes can be changed."""
+    """Like `both`, but on a daemon whose expected votes can be changed."""
     return Recipe(_both)
 
 

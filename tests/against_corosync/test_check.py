@@ -1,4 +1,4 @@
-"""corosync's own code confirms every story that the check finds for these configurations."""
+"""corosync's own code confirms every counterexample that the check finds for these configurations."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None, int | None]] = {
 
 @pytest.fixture(scope="module", autouse=True)
 def vqsim_available() -> None:
-    """Skip if vqsim cannot run, or fail if it must."""
+    """Skip the test if vqsim is unavailable, or fail if vqsim is required."""
     if reason := why_unavailable():
         cannot(f"corosync-vqsim: {reason}")
 
@@ -48,7 +48,7 @@ def test_corosyncs_own_code_confirms_the_stories(name: str, capsys: pytest.Captu
     told = [(one.name, story) for one in report.bad for story in one.stories]
     assert told
     for what, story in told:
-        # in vqsim other nodes may speak first, and nodes decide before they have heard all others
+        # vqsim may deliver messages in a different order, and its nodes decide before all have arrived.
         if not depends_on_message_order(config, story):
             assert confirm(config, what, story)
             assert capsys.readouterr() == (f"{what}: confirmed by corosync-vqsim\n", "")

@@ -1,4 +1,4 @@
-"""A sample of the stories, all split brains, on real corosyncs in network namespaces."""
+"""Reproduce a sample of the split-brain counterexamples on real daemons in network namespaces."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from votequorum_ipc.types import RingId
 pytestmark = [pytest.mark.timeout(180)]
 
 WINDOW = 3000
-"""Milliseconds of a last_man_standing window: enough to cut the network and to notice it."""
+"""The last_man_standing window in milliseconds. It is long enough to create and detect a partition."""
 
 DEVICE = "device"
 
 
 @dataclass(frozen=True)
 class Case:
-    """A configuration, the same for a real cluster, and the votes of its device."""
+    """A configuration for the model, its equivalent for a real cluster, and the device's votes."""
 
     config: ClusterConfig
     quorum: dict[str, str | int] = field(default_factory=dict)
@@ -59,7 +59,7 @@ CASES = {
 
 @dataclass
 class Stage:
-    """A real cluster that plays a story."""
+    """A real cluster on which we replay a counterexample."""
 
     real: Cluster
     devices: ExitStack
@@ -68,7 +68,7 @@ class Stage:
     handles: dict[int, Votequorum] = field(default_factory=dict)
 
     def follow(self, step: StoryStep) -> None:
-        """Carry out a step on the real cluster, and wait until corosync agrees with the story."""
+        """Perform a step on the real cluster, and wait until corosync reaches the predicted state."""
         match step.event:
             case Network(groups):
                 self.real.partition(*groups)
@@ -91,7 +91,7 @@ class Stage:
     def _is_as_told(self, step: StoryStep) -> bool:
         if not isinstance(step.event, Votes):
             for nodeid in (nodeid for side in step.sides for nodeid in side.voted_for):
-                # until the device polls for its new ring, a node waits
+                # A node waits until the device polls with the new ring id.
                 with suppress(CsError):
                     self._vote(nodeid)
         statuses = self.real.statuses()
@@ -129,7 +129,7 @@ class Stage:
 
 
 SLOW = "lms of corosync-qnetd"
-"""In its story corosync waits half a minute for a device."""
+"""In this case's counterexample, corosync waits 30 seconds for a device."""
 
 
 @pytest.fixture(
@@ -159,7 +159,7 @@ def test_a_split_brain_that_the_check_finds_is_real(case: Case, stage: Stage) ->
     report = check(case.config, device=case.device, bounds=Bounds(faults=case.faults))
     (verdict,) = [one for one in report.verdicts if one.name == "split brain"]
     first, *steps = collapse_starts(verdict.stories[0])
-    # corosync decides who speaks first in a ring, and whether a moving node is alone on the way
+    # corosync chooses the message order in a ring, and whether a moving node is briefly isolated.
     stage.sides_only = depends_on_message_order(case.config, verdict.stories[0]) or any(
         map(moves, (first, *steps), steps)
     )

@@ -1,7 +1,7 @@
-"""cmap's writes and statistics, and every call of cfg: the embedded daemon answers as corosync does.
+"""The embedded daemon responds like corosync to cmap writes, cmap statistics and all cfg calls.
 
-Strategy: a story is a list of calls. It is played to a real one-node corosync and to the embedded daemon. The
-results or errors of all calls, and all events, are compared in order.
+Each scenario (a `Story`) is a list of calls. We run it against a single-node corosync cluster and against the
+embedded daemon, and compare all results, errors and events in order.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ class Session:
     votequorum: Votequorum
 
     async def set_raw(self, key: str, type_: int, raw: bytes) -> int:
-        """A set request that the client would not send; returns the error's number."""
+        """Send a set request that our client would reject, and return the error code."""
         answer = await self.cmap.connection.request(
             wire.SET.encode(key_name=key, type=type_, value=raw), response_size=64
         )
         return int(wire.SET_RESPONSE.decode(answer).error)
 
     async def seen(self) -> list[Any]:
-        """Every event since the last call of this, once an answer shows that no more are on their way."""
+        """Return the events since the previous call, after a round trip shows that no more are in flight."""
         found = []
         for handle in (self.cmap, self.stats, self.cfg, self.other):
             found.extend(delivered(handle))
@@ -187,7 +187,7 @@ WRITABLE_NAMES = (
 
 
 WRITABLE_SINCE = {"totem.rrp_mode": (3, 1, 10)}
-"""Keys that only older versions of corosync refuse to change. The embedded daemon does as 3.1.7."""
+"""Keys that are read-only in older versions of corosync. The embedded daemon behaves like 3.1.7."""
 
 
 def attempt(call: str, name: str) -> Callable[[Session], Awaitable[Any]]:
@@ -256,7 +256,7 @@ STATISTICS: Story = [
 
 
 async def typed_names(session: Session) -> list[tuple[str, ValueType]]:
-    """All statistics with their types; those of connections once each, without process and pointer."""
+    """Return the names and types of all statistics, with pids and pointers removed from connection keys."""
     found = set()
     for key in await session.stats.keys():
         kind = (await session.stats.get_typed(key)).type
@@ -305,7 +305,7 @@ async def status(session: Session, nodeid: int) -> Any:
 
 
 async def refused_shutdown(session: Session, flags: ShutdownFlags) -> Any:
-    """A shutdown that the other client refuses: the requester's answer, and the other client's events."""
+    """Request a shutdown that the other client refuses. Return the response and the other client's events."""
     asked: list[Any] = []
 
     async def refuse() -> None:
@@ -322,7 +322,7 @@ async def refused_shutdown(session: Session, flags: ShutdownFlags) -> Any:
 
 
 async def unanswered_shutdown(session: Session) -> Any:
-    """A shutdown that the other client does not answer; meanwhile a second one is requested."""
+    """Request a shutdown that the other client ignores, and a second shutdown while the first is pending."""
     found: list[Any] = []
 
     async def ask(cfg: Cfg) -> None:
@@ -364,7 +364,7 @@ async def test_a_story_has_the_same_outcome_as_in_corosync(
 
 @contextlib.asynccontextmanager
 async def timekeeping(config: Config) -> AsyncIterator[None]:
-    """The embedded daemon, with time passing as the clock does."""
+    """Run the embedded daemon in real time."""
     async with (
         served(as_model(config), config.transport, up=[1]) as simulation,
         trio.open_nursery() as nursery,

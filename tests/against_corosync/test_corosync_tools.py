@@ -1,4 +1,4 @@
-"""corosync's own programs, unmodified, print the same for the embedded daemon as for a real corosync."""
+"""corosync's unmodified programs print the same output for the embedded daemon as for corosync."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ READS: tuple[Argv, ...] = (
     [CMAPCTL, "-m", "stats", "stats.knet.node1.link0.connected"],
     [CMAPCTL, "-m", "stats", "-g", "stats.srp.no_such_key"],
 )
-"""Commands that change nothing, including errors."""
+"""Read-only commands, including some that fail."""
 
 MEMBERSHIP: tuple[Argv, ...] = (
     [QUORUMTOOL],
@@ -83,7 +83,7 @@ MEMBERSHIP: tuple[Argv, ...] = (
     [CFGTOOL, "-s"],
     [CFGTOOL, "-n"],
 )
-"""Those of them whose output depends on which nodes meet."""
+"""The read-only commands whose output depends on the membership."""
 
 WRITES: tuple[Argv, ...] = (
     [QUORUMTOOL, "-n", "1", "-v", "2"],
@@ -94,7 +94,7 @@ WRITES: tuple[Argv, ...] = (
     [QUORUMTOOL, "-e", "4"],
     [QUORUMTOOL, "-f"],
 )
-"""Changes, in an order in which some are refused."""
+"""Commands that change the state. In this order, some of them are rejected."""
 
 KEYS: tuple[Argv, ...] = (
     [CMAPCTL, "-s", "example.one", "u8", "255"],
@@ -117,13 +117,13 @@ KEYS: tuple[Argv, ...] = (
     [CMAPCTL, "-m", "stats", "-s", "stats.clear.nothing", "u8", "1"],
     [CMAPCTL, "-m", "stats", "-d", "stats.srp.mcast_tx"],
 )
-"""Writes to cmap and a reload, with refused writes and what remains."""
+"""Commands that write to cmap, reload the configuration, and read the result. Some writes are rejected."""
 
 PAIR = (Node(1), Node(2, address="127.0.0.2", name="beta", votes=2))
 
 
 async def compare(real: Daemon, ours: Host, *commands: Argv) -> None:
-    """The commands, one after another, print the same for both."""
+    """Run the commands in order against both daemons, and check that the output is the same."""
     seen: dict[Host, Printed] = {}
     async with trio.open_nursery() as nursery:
         for host in (ours, real.host):
@@ -132,7 +132,7 @@ async def compare(real: Daemon, ours: Host, *commands: Argv) -> None:
 
 
 async def _print(host: Host, commands: Sequence[Argv], seen: dict[Host, Printed]) -> None:
-    """Run all commands in one shell, with a heading above what each prints and its exit code below."""
+    """Run all commands in one shell. Print a heading before each command, and its exit code afterwards."""
     lines = [
         f"echo {heading}; echo {heading} >&2; {shlex.join(argv)}; echo exit code $?"
         for argv in commands
@@ -142,7 +142,7 @@ async def _print(host: Host, commands: Sequence[Argv], seen: dict[Host, Printed]
 
 
 async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
-    """The same for commands that can be repeated: a real cluster gets time to finish its work."""
+    """Like `compare`, but retry until the real cluster has settled. The commands must be repeatable."""
     deadline = trio.current_time() + DEADLINE
     while True:
         try:
@@ -254,7 +254,7 @@ async def test_three_nodes_look_the_same_together_cut_and_healed(
 
 
 async def _monitored(real: Cluster, simulation: Simulation, host: Host) -> None:
-    """Cut both while `corosync-quorumtool -m` runs; compare the first block that it prints, and the last."""
+    """Partition both clusters while `corosync-quorumtool -m` runs, and compare its first and last blocks."""
     monitors = [_Monitor(host), _Monitor(real[1].host)]
     try:
         for monitor in monitors:
@@ -277,7 +277,7 @@ class _Monitor:
 
     def __init__(self, host: Host) -> None:
         self._log = host.directory / "monitor"
-        # The output goes to a file: into a pipe it would write only large blocks.
+        # The output goes to a file. With a pipe, the program would only write in large blocks.
         command = ["stdbuf", "-oL", QUORUMTOOL, "-m"]
         with self._log.open("wb") as log:
             self._process = subprocess.Popen(host.command(command), stdout=log, stdin=subprocess.DEVNULL)

@@ -1,8 +1,8 @@
-"""cpg: the embedded daemon does with groups what corosync does.
+"""The embedded daemon handles cpg groups like corosync.
 
-Strategy: as in `test_cmap_and_cfg`, a story is played to a real corosync and to the embedded daemon, and all
-answers and events are compared. The story's clients claim different process ids, so that they can be members
-of one group; corosync believes them. Our own client and corosync's programs are tried besides.
+As in `test_cmap_and_cfg`, we run each scenario against corosync and the embedded daemon, and compare all
+responses and events. The clients claim different process ids, which corosync trusts, so that they can join
+the same group. There are also tests with our own client and with corosync's programs.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ Transport = Literal["shm", "socket"]
 
 
 class Actor:
-    """A client that says that it is another process."""
+    """A client that uses a fake process id."""
 
     def __init__(self, connection: Connection, pid: int) -> None:
         self.connection = connection
         self.pid = pid
 
     async def ask(self, request: Any, **fields: Any) -> Any:
-        """The answer: its fields, or its error alone if it has one."""
+        """Send a request. Return the fields of the response, or just the error code if the request failed."""
         if "pid" in request.fields:
             fields.setdefault("pid", self.pid)
         if "guarantee" in request.fields:
@@ -54,7 +54,7 @@ class Actor:
             return reply_error(raw)
         answer = RESPONSES[message_id(raw)].decode(raw)._asdict()
         if "member_list" in answer:
-            # Behind the members, and in place of their reasons, is whatever was on corosync's stack.
+            # The unused entries and the `reason` fields contain uninitialized data.
             members = wire.ADDRESS[answer["member_count"]].parse(answer["member_list"])
             answer["member_list"] = [(member.nodeid, member.pid) for member in members]
         return answer

@@ -1,7 +1,7 @@
 """Membership changes of a real three-node cluster arrive on every node, complete and in order.
 
-Only under trio: each test changes a cluster, which takes seconds. `test_events` covers events on one node in
-each way to wait.
+These tests run only under trio, because each one changes a cluster, which takes seconds. `test_events` covers
+events on a single node with every backend.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ class Told:
             self.events.append(event)
 
     def membership(self) -> tuple[RingId, tuple[int, ...]] | None:
-        """The current membership; None until the quorum notification that ends the change to it."""
+        """Return the current membership, or None if its quorum notification hasn't arrived yet."""
         if len(self.events) < 2 or not isinstance(self.events[-1], QuorumNotification):
             return None
         last = [event for event in self.events if isinstance(event, NodelistNotification)][-1]
@@ -94,7 +94,10 @@ class Told:
 
 
 async def until_told(told: dict[int, Told], nodeids: tuple[int, ...]) -> RingId:
-    """Wait until these nodes report one membership, with exactly them. A busy cluster may take detours."""
+    """Wait until these nodes report a membership that consists of exactly these nodes.
+
+    A busy cluster may form other memberships first.
+    """
 
     def agreed() -> set[tuple[RingId, tuple[int, ...]] | None] | None:
         memberships = {told[nodeid].membership() for nodeid in nodeids}

@@ -31,7 +31,7 @@ def as_observed(ring: Ring) -> Ring:
 
 
 def unheard(ring: Ring) -> Ring:
-    """Leave the order of a ring's members to the model."""
+    """Return the ring without its message order, so that the model chooses the order."""
     return ring._replace(speakers=())
 
 
@@ -52,7 +52,7 @@ def test_the_model_reports_what_real_nodes_reported(played: Played, change: Chan
 
 
 def usual(members: tuple[int, ...]) -> tuple[int, ...]:
-    """The order that the model takes by itself."""
+    """Return the model's default message order."""
     first = usually_speaks_first(members)
     return members[first:] + members[:first]
 
@@ -65,7 +65,7 @@ def test_members_of_recorded_rings_speak_in_the_usual_order() -> None:
 
 @pytest.mark.thorough
 def test_members_of_a_ring_of_five_speak_in_the_usual_order(start_cluster: StartCluster) -> None:
-    """Not in `make test`: rings that form on a busy machine may begin elsewhere."""
+    """Excluded from `make test`, because on a busy machine a different node may send first."""
     nodeids = (1, 2, 3, 4, 5)
     real = start_cluster(Config(nodes=tuple(map(Node, nodeids)), debug=True))
 
@@ -75,7 +75,7 @@ def test_members_of_a_ring_of_five_speak_in_the_usual_order(start_cluster: Start
         return [ring.speakers for ring in last if ring.members == nodeids]
 
     orders = eventually(lambda: (found := heard())[4:] and found, otherwise=real.describe)
-    # A node that is late to begin may have missed the first messages of others.
+    # A node that starts late may have missed the first messages from the others.
     [(order, _)] = collections.Counter(orders).most_common(1)
     assert order == usual(nodeids)
 

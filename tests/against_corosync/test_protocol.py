@@ -1,4 +1,4 @@
-"""What the specification says about the daemon's behaviour, beyond the recorded frames."""
+"""Checks the daemon behavior that the specification describes but the recorded frames don't show."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ DISCONNECT = -3
 
 
 def handshake(daemon: Daemon, request: bytes, service: str = "votequorum") -> tuple[socket.socket, Any]:
-    """A setup socket and the decoded response; None if the server closed the socket instead."""
+    """Return a setup socket and the decoded response.
+
+    The response is None if the server closed the socket.
+    """
     connection = daemon.connect(service, timeout=10)
     connection.sendall(request)
     size = CONNECTION_RESPONSE.fixed_size or 0
@@ -51,7 +54,7 @@ def handshake(daemon: Daemon, request: bytes, service: str = "votequorum") -> tu
 
 
 class Bare:
-    """A connection over shared memory that does nothing by itself."""
+    """A shared-memory connection on which the test performs every step explicitly."""
 
     def __init__(self, daemon: Daemon, service: str = "votequorum") -> None:
         request = CONNECTION_REQUEST.encode(max_msg_size=8192)
@@ -71,7 +74,7 @@ class Bare:
         return eventually(self.response.read, otherwise="an answer came") or b""
 
     def answer_or_end(self) -> bytes | None:
-        """The answer; None if the daemon ends the connection instead."""
+        """Return the response, or None if the daemon closes the connection instead."""
         answer: bytes | None = None
 
         def settled() -> bool:
@@ -165,7 +168,7 @@ def test_a_response_comes_without_a_byte_and_an_event_with_one(shm_daemon: Daemo
         bare.answer()
         bare.send(wire.TRACKSTART.encode(context=1, track_flags=2))
         bare.answer()
-        # The daemon takes the next request only after it has sent everything that the last one caused.
+        # The daemon only reads the next request after it has sent all messages for the previous one.
         bare.send(GETINFO)
         bare.answer()
         assert bare.event.queued() == 2
@@ -388,7 +391,7 @@ def test_quorum_is_kept_in_8_bits(start_daemon: StartDaemon) -> None:
     with opened(start_daemon(Config())) as (client, _):
         assert client.setvotes(1, 600) == CS_OK
         eventually(lambda: client.getinfo()[1]["total_votes"] == 600, otherwise="the votes are 600")
-        # This node's votes change at once; its quorum changes when the cluster has been informed.
+        # The node's votes change immediately, but its quorum only changes when the multicast is delivered.
         quorum = (600 // 2 + 1) % 256
         eventually(lambda: client.getinfo()[1]["quorum"] == quorum, otherwise=f"the quorum is {quorum}")
 

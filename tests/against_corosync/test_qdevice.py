@@ -1,4 +1,4 @@
-"""Quorum devices with a real corosync: whose vote counts, when it is lost, and for which ring it is."""
+"""Tests quorum devices against corosync: whose vote counts, when it expires, and which ring it applies to."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ TIMEOUT = 1.5
 """quorum.device.timeout of the daemon whose device falls silent, in seconds."""
 
 PATIENCE = 15.0
-"""Both timeouts of the pair, longer than its nodes take to notice that they cannot hear each other."""
+"""Both device timeouts for the two-node cluster. This is longer than the nodes need to detect a partition."""
 
 
 def device(timeout: float) -> Device:
@@ -67,7 +67,7 @@ def device(timeout: float) -> Device:
 
 
 TICKS = 0.02
-"""Seconds that corosync may seem early: its timers and its log have the resolution of a kernel tick."""
+"""How early corosync may appear to act, in seconds. Its timers and log have a resolution of one tick."""
 
 SLACK = 3.0
 """Seconds by which a busy machine may delay corosync's timed actions."""
@@ -108,18 +108,18 @@ from votequorum_ipc import qdevice
 qdevice.Lease = partial(qdevice.Lease, silence=1.0)
 sys.path.insert(0, {str(EXAMPLES)!r})
 """
-"""Others take a lease after a second."""
+"""A prelude that lets another node take over a lease after one second."""
 
 
 def lease_program(name: str) -> str:
-    """The program of the guide, or an example."""
+    """Return the source of the program in the guide, or of an example."""
     if name != "the guide":
         return SOON + (EXAMPLES / name).read_text().replace("from __future__ import annotations\n", "")
     return SOON + re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[0]
 
 
 def on_both_bridges(switch: Host) -> None:
-    """Let the switch's own host be reached from both sides, from when they are apart."""
+    """Keep the switch's host reachable from both sides of a partition."""
     for bridge in ("bridge0", "bridge1"):
         switch.run(["ip", "link", "set", bridge, "address", "02:00:00:00:00:01"], check=True)
     switch.run(["ip", "address", "add", f"{ARBITRATOR}/24", "dev", "bridge0"], check=True)
@@ -174,7 +174,7 @@ async def test_when_the_holders_program_is_killed_the_two_sides_are_never_both_q
             for number in (signal.SIGTERM, signal.SIGKILL):
                 programs[holder].send_signal(number)
                 other = await first_quorate(nodes, 3 - holder)
-                # The vote of the killed program has expired before.
+                # By now, the killed program's vote has expired.
                 assert InfoFlags.QUORATE not in (await nodes[holder].info()).flags
                 programs[holder] = start(holder)
                 holder = other
@@ -251,14 +251,14 @@ async def test_master_wins_is_on_while_a_device_asks_for_it_and_off_afterwards(p
 
 
 async def test_with_master_wins_any_part_with_the_vote_continues(start_cluster: StartCluster) -> None:
-    """Without it, one node and the device have two votes of four, and quorum is three."""
+    """Without master_wins, one node and the device have two of four votes, and quorum is three."""
     three = start_cluster(Config(nodes=three_nodes(), device=Device(model="votequorum-ipc", votes=1)))
     async with watch(*three) as (one, two, _), devices(three[1], vote=lambda _: yes, master_wins=True):
         await one.until_flags(CAST | MASTER_WINS)
         three.partition([1], [2, 3])
         assert await one.settled(1)
         assert (await one.info()).total_votes < (await one.info()).quorum
-        # Two votes of four: without the device even the larger part stops.
+        # Without the device, even the larger partition has only two of four votes, so it loses quorum.
         assert not await two.settled(2, 3)
 
 
@@ -335,7 +335,7 @@ async def test_cancelling_withdraws_the_vote_unless_the_device_shall_stay_regist
         async with devices(single, vote=lambda _: yes, leave_registered=True):
             await one.until_flags(CAST)
         assert (await one.info()).flags & (REGISTERED | CAST) == REGISTERED | CAST
-        # A successor takes over, and the vote was there all the time.
+        # A new device takes over without any gap in the vote.
         async with devices(single, vote=lambda _: yes):
             assert CAST in (await one.info()).flags
     assert log_times(single, "lost contact") == []
@@ -345,8 +345,10 @@ async def test_cancelling_withdraws_the_vote_unless_the_device_shall_stay_regist
 
 
 async def test_a_membership_change_during_a_decision_casts_no_old_answer(pair: Cluster) -> None:
-    """The decision about the old ring is under way until the new ring is there; the decision about that is
-    held too."""
+    """The decision for the old ring is still pending when the new ring forms.
+
+    We block the new decision too.
+    """
     asked: list[View] = []
     cancelled: list[RingId] = []
     ballots: list[Ballot] = []
@@ -372,7 +374,7 @@ async def test_a_membership_change_during_a_decision_casts_no_old_answer(pair: C
         old, new = asked[2].ring_id, asked[-1].ring_id
         assert cancelled[0] == old != new
         assert (ballots[-1].vote, ballots[-1].reason, ballots[-1].ring_id) == (None, CHANGED, old)
-        # The daemon still waits for an answer about its new ring: it did not take the old one for it.
+        # The daemon is still waiting for a poll for the new ring, so it didn't use the old decision.
         with trio.move_on_after(3 * TICKS) as waiting:
             await one.quorate()
         assert waiting.cancelled_caught
@@ -403,7 +405,7 @@ async def test_corosync_itself_refuses_a_vote_for_a_ring_that_is_just_gone(pair:
 
 
 async def test_the_vote_is_cast_at_once_after_a_membership_change(pair: Cluster) -> None:
-    """From corosync's line that it waits for the device, to its answer to the poll."""
+    """Measure the time from corosync's "waiting for quorum device" log line to its response to the poll."""
     begun = "waiting for quorum device device poll"
     skip = len(log_times(pair[1], begun))
     accepted: list[tuple[RingId | None, float]] = []
@@ -423,12 +425,12 @@ async def test_the_vote_is_cast_at_once_after_a_membership_change(pair: Cluster)
         await eventually_async(lambda: accepted[-1][1] >= log_times(pair[1], begun)[-1] - TICKS)
     starts = log_times(pair[1], begun)[skip:]
     took = [min(when for _, when in accepted if when >= start - TICKS) - start for start in starts]
-    # Each line was answered by the ballot that the new ring called for.
+    # Each log line was followed by a ballot for the new ring.
     assert len(took) >= 4
 
 
 async def test_a_device_that_starts_while_the_nodes_wait_for_its_predecessor_answers(pair: Cluster) -> None:
-    """Until then cmap does not answer, and the device must not wait for it."""
+    """cmap doesn't respond until the device has polled, so the device must not wait for cmap."""
     begun, given_up = "waiting for quorum device device poll", "lost contact with quorum device device"
     before, lost = len(log_times(pair[1], begun)), len(log_times(pair[1], given_up))
     with voting(pair[1]) as process:
@@ -439,7 +441,7 @@ async def test_a_device_that_starts_while_the_nodes_wait_for_its_predecessor_ans
         await eventually_async(lambda: len(log_times(pair[1], begun)) > before)
         async with devices(pair[1], vote=lambda _: yes):
             assert await one.settled(1)
-            # corosync logs this when it continues because the device's time is up.
+            # corosync logs this message when it gives up waiting for the device.
             assert len(log_times(pair[1], given_up)) == lost
 
 
@@ -502,7 +504,7 @@ async def test_another_name_and_foreign_changes_are_errors(single: Daemon) -> No
 async def test_after_a_split_an_unused_device_name_is_remembered_until_a_device_of_that_name_ends(
     pair: Cluster,
 ) -> None:
-    # Other tests of this cluster may have left the name that they all use.
+    # Other tests on this cluster may have left their shared device name registered.
     async with watch(*pair) as (one, two):
         async with device_on(pair[1], "device"):
             await until_name(two, "device")
@@ -531,7 +533,7 @@ async def test_after_a_split_an_unused_device_name_is_remembered_until_a_device_
 
 @contextlib.asynccontextmanager
 async def device_on(node: Daemon, name: str) -> AsyncIterator[QuorumDevice]:
-    """A device that never votes and lives as long as the block."""
+    """Register a device that never votes, for the duration of the block."""
     device = QuorumDevice(name)
     with node.namespace():
         await device.__aenter__()
@@ -549,7 +551,7 @@ async def until_name(node: Watch, name: str) -> None:
 
 
 async def cast_in_time(device: QuorumDevice) -> None:
-    """Vote until a vote is in time; on a busy machine one may be late."""
+    """Retry the vote until it meets its deadline. On a busy machine, a vote can be late."""
     while True:
         try:
             return await device.cast(True)

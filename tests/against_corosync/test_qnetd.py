@@ -1,4 +1,4 @@
-"""corosync-qnetd votes as the check says that it does."""
+"""corosync-qnetd votes as the check predicts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TIES = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST, "2": 2}
 
 
 def any_rings(chance: random.Random, nodes: int) -> Groups:
-    """Some of the nodes, in some rings."""
+    """Return a random subset of the nodes, split into random rings."""
     up = [nodeid for nodeid in range(1, nodes + 1) if chance.random() < 0.85]
     parts: dict[int, list[int]] = {}
     for nodeid in up:
@@ -29,7 +29,7 @@ DIFFERENCE = pytest.mark.xfail(
     strict=False,
     reason="corosync-qnetd may prefer the half that forms first, or refuse only some of the nodes that join",
 )
-"""Found by longer runs. The check knows neither."""
+"""Longer runs found these two cases, which the check does not model."""
 
 
 @pytest.mark.parametrize("steps", [25, pytest.param(400, marks=[pytest.mark.thorough, DIFFERENCE])])

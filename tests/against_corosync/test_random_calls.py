@@ -1,8 +1,8 @@
-"""The same random calls get the same answers and events from a real corosync and from the embedded daemon.
+"""The same random calls get the same responses and events from corosync and from the embedded daemon.
 
-The effect of a call reaches the whole cluster a moment after its answer. So after each call the test waits
-until the real nodes report the same state as ours and have sent the same events. A lasting difference fails
-the test.
+A call only takes effect on the whole cluster shortly after its response. After each call, the test therefore
+waits until the real nodes report the same state as ours and have sent the same events. The test fails if a
+difference persists.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Subject:
     vq: Votequorum
     quorum: Quorum
     ring_id: RingId
-    """It stays the same: nodes neither join nor leave."""
+    """The ring id never changes, because no nodes join or leave."""
     events: list[Any] = field(default_factory=list)
 
     @classmethod
@@ -210,7 +210,7 @@ async def test_three_nodes_answer_like_corosync(
     start_cluster: StartCluster, host: Host, device: Device | None
 ) -> None:
     nodes = (Node(1), Node(2), Node(3, votes=2))
-    # With plain UDP the nodes may meet one after another, and then expect other numbers of votes.
+    # With plain UDP, the nodes may join one at a time, which changes their expected votes.
     real = start_cluster(Config(nodes=nodes, device=device, knet=True, totem=PATIENT_TOTEM))
     async with served(as_model(real[1].config), "shm") as simulation:
         theirs = [await subject_of(node) for node in real]

@@ -1,7 +1,7 @@
-"""Our reader and a real corosync give the same answer to files as people write, change and save them.
+"""Our parser and corosync interpret realistically edited files in the same way.
 
-A quick run is seeded. `pytest tests/against_corosync/test_reader.py --thorough` tries a thousand more, others
-each time.
+The default run uses a fixed seed. `pytest tests/against_corosync/test_reader.py --thorough` tries a thousand
+more files, which are different each time.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ LEFT_TO_THE_MACHINE = {
     "Can't open logfile": "write access to these log files",
     "are now bound to localhost": "addresses are configured on an interface",
 }
-"""corosync's reasons, and what the reader says instead."""
+"""Maps corosync's machine-dependent errors to the notes that our parser gives instead."""
 
 edits = st.lists(st.tuples(st.sampled_from([*EDITS]), st.integers(0, 59), st.integers(0, 199)), max_size=3)
 files = st.builds(
@@ -72,7 +72,7 @@ def test_many_changed_files_are_read_alike(corosync: RealReader, content: bytes)
 
 
 def check(content: bytes, corosync: RealReader) -> None:
-    """Compare the two answers to a file."""
+    """Compare how corosync and our parser interpret a file."""
     real, ours = corosync.read(content), read(content)
     if isinstance(ours, ConfigurationError):
         assert real.refusal, f"corosync starts, and the reader says: {ours}"
@@ -80,7 +80,8 @@ def check(content: bytes, corosync: RealReader) -> None:
     elif real.refusal:
         assert depends_on_the_machine(real.refusal, ours), real.refusal
     else:
-        # corosync writes its own address to the one, and has no other for a node that can never join.
+        # corosync overwrites `bindnetaddr` with its own address, and sets no `nodeid` for a node that can
+        # never join.
         unsure = (".bindnetaddr", ".nodeid") if ours.absent or names_decide(ours) else (".bindnetaddr",)
         written = {name: value for name, value in ours.keys.items() if not name.endswith(unsure)}
         assert written == {name: real.keys.get(name) for name in written}
@@ -90,11 +91,12 @@ def check(content: bytes, corosync: RealReader) -> None:
 
 
 def says_the_same(reason: str, log: str) -> bool:
-    """Whether corosync's log has our reason, or another that comes of names which do not resolve here."""
-    # A node calls its own address "bindnet address". The log was decoded like this.
+    """Return whether corosync logged our error message, or an error caused by an unresolvable name."""
+    # corosync calls the local node's address the "bindnet address". We also decode our message in the same
+    # way as the log.
     said, ours = log.replace("bindnet", "node"), reason.replace("bindnet", "node")
     ours = ours.encode(errors="surrogateescape").decode(errors="replace")
-    # Some files keep the log to themselves.
+    # Some files disable or redirect the log.
     return ours in said or "error" not in said or UNRESOLVED.search(said) is not None
 
 
@@ -104,7 +106,7 @@ def names_decide(conf: CorosyncConf) -> bool:
 
 
 def read(content: bytes) -> CorosyncConf | ConfigurationError:
-    """The reader's answer."""
+    """Return the parsed file, or the parser's error."""
     try:
         return parse_corosync_conf(content)
     except ConfigurationError as error:
@@ -112,7 +114,7 @@ def read(content: bytes) -> CorosyncConf | ConfigurationError:
 
 
 def depends_on_the_machine(refusal: str, conf: CorosyncConf) -> bool:
-    """Whether another machine may start with the file, and the reader says so."""
+    """Return whether the file might work on another machine, and our parser reports this."""
     left_out = " ".join(conf.not_looked_at)
     of_this_node = {part for warning in conf.warnings for part in re.split("[:;] ", warning)}
     return any(reason in refusal for reason in of_this_node) or any(

@@ -147,7 +147,7 @@ async def test_without_a_provider_quorum_is_free_and_there_is_no_votequorum(
 
 
 def without_sequence(event: Any) -> str:
-    """An event without the sequence, which depends on how often a cluster has met."""
+    """Format an event without its ring sequence number, which depends on how many memberships have formed."""
     return re.sub(r"(seq=)[1-9]\d*", r"\1some", repr(event))
 
 

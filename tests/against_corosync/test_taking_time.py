@@ -1,4 +1,4 @@
-"""What takes time in corosync takes time in the embedded daemon with a latency: the same tests on both."""
+"""With a latency configured, the embedded daemon has the same delays as corosync. Each test runs on both."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CONFIG = Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=Device(vot
 async def daemon(
     request: pytest.FixtureRequest, start_daemon: StartDaemon, host: object
 ) -> AsyncIterator[Daemon | None]:
-    """Each kind of daemon, at the well-known names; None is the embedded one."""
+    """Serve each kind of daemon on the standard socket names. Yields None for the embedded daemon."""
     if request.param == "corosync":
         real = start_daemon(CONFIG)
         with real.namespace():
@@ -46,7 +46,7 @@ def name_in(answer: bytes | CsError) -> str:
 
 
 async def together(*requests: bytes) -> list[bytes]:
-    """Requests that the daemon finds in its ring together: it answers them before it delivers a multicast."""
+    """Send requests as one batch, so that the daemon handles them all before it delivers any multicast."""
     async with await connect("votequorum") as connection:
         answers = await connection.request_all(requests, response_size=_ANSWER_SIZE)
     assert all(isinstance(answer, bytes) for answer in answers)
@@ -62,7 +62,7 @@ async def until_called(handle: Votequorum, name: str) -> None:
 
 GETINFO = wire.GETINFO.encode(nodeid=0)
 _ANSWER_SIZE = 512
-"""Bytes: larger than any answer here."""
+"""A size in bytes that is larger than any response in these tests."""
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ async def test_a_devices_old_name_is_still_there_just_after_the_call(
 
 
 async def test_of_two_simultaneous_registrations_one_gets_try_again(daemon: Daemon | None) -> None:
-    """The one that must wait for the cluster is answered last."""
+    """The registration that has to wait for the cluster gets its response last."""
     answers = await together(*(wire.QDEVICE_REGISTER.encode(name=name) for name in ("one", "two")))
     errors = [wire.STATUS_RESPONSE.decode(answer).error for answer in answers]
     assert errors == [CsErrorCode.TRY_AGAIN, CsErrorCode.OK]

@@ -39,7 +39,7 @@ DEVICE = DeviceConfig(votes=1, timeout=DEVICE_TIMEOUT, sync_timeout=DEVICE_SYNC_
 
 @pytest.fixture(scope="module", autouse=True)
 def vqsim_available() -> None:
-    """Skip if vqsim cannot run, or fail if it must."""
+    """Skip the test if vqsim is unavailable, or fail if vqsim is required."""
     if reason := why_unavailable():
         cannot(f"corosync-vqsim: {reason}")
 
@@ -151,7 +151,7 @@ def test_the_same_configurations_are_refused(config: ClusterConfig) -> None:
 
 
 def check(scenario: Scenario, good: set[Verdict] | None = None) -> None:
-    """Fail with the whole story unless both sides agree."""
+    """Fail with a full description of the run unless the model and vqsim agree."""
     outcome = compare(scenario)
     allowed = good or {Verdict.AGREES, Verdict.AGREES_WITHOUT_BARRIER}
     assert outcome.verdict in allowed, outcome.story or outcome.verdict.value

@@ -1,7 +1,7 @@
-"""The model's nodes on vqsim's schedule, which has no barrier between hearing the others and deciding.
+"""Runs the model's nodes on vqsim's schedule, in which a node can decide before it has heard from the others.
 
-It separates differences between the model and corosync from differences between corosync and its simulator:
-only the order of events differs from the model's; the code that handles an event is the same.
+This lets us tell bugs in the model from differences between corosync and vqsim. Only the order of events
+differs from the normal model; the event handlers are the same.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ _TELLING = (
     "highest_node_id",
     "ev_barrier",
 )
-"""The parts of a node's state that decide about its future."""
+"""The attributes of a node that affect its future behavior."""
 
 
 class WithoutBarrier(Cluster):
-    """The model's nodes in an order in which vqsim may run them.
+    """Runs the model's nodes in one of the orders that vqsim can produce.
 
-    Nodes decide in groups: those of a group at once, before they hear each other, and after they have heard
-    the groups before. `order` chooses the groups. A node that starts learns of its partition before it has
-    finished with its own ring, so it decides a second time.
+    Nodes make their quorum decisions in groups, which `order` selects. The nodes in a group decide
+    simultaneously: they have heard from the earlier groups, but not from each other. A starting node learns
+    about its partition before it has finished with its own ring, so it decides twice.
     """
 
     def __init__(self, config: ClusterConfig) -> None:

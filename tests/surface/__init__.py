@@ -1,7 +1,7 @@
-"""The released surface: what programs can rely on, and that it stays.
+"""Tracks the public interface, so that a release never breaks programs that rely on it.
 
-`released.txt` has every item of the releases so far. `python -m tests.surface` adds those of this checkout,
-once, at a release.
+`released.txt` lists every item that has been released. Run `python -m tests.surface` once per release to add
+the items from the current checkout.
 """
 
 from __future__ import annotations
@@ -23,6 +23,6 @@ def released() -> dict[str, str]:
 
 
 def present() -> dict[str, str]:
-    """Every item of this checkout. Released names count wherever they can be imported."""
+    """Return every item in this checkout. A released name counts as present if it can still be imported."""
     names = [name.removeprefix("await ") for name in released()]
     return signatures("\n".join(surface(name for name in names if _PYTHON_NAME.fullmatch(name))))

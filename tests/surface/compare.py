@@ -1,6 +1,6 @@
-"""What was removed or narrowed between two surfaces.
+"""Finds items that were removed or restricted between two versions of the public interface.
 
-New items, and parameters that a call may leave out, break nothing.
+New items and new optional parameters are compatible changes.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ def signatures(text: str) -> dict[str, str]:
 
 
 def breaks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
-    """What worked with the old surface and does not with the new one."""
+    """Yield each incompatible change between `old` and `new`."""
     for name, parameters in old.items():
         if name not in new:
             yield f"removed: {name}{parameters}"
@@ -30,7 +30,7 @@ def breaks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
 
 
 def narrowed(old: str, new: str) -> Iterator[str]:
-    """Why a call that fitted the old parameters may not fit the new ones."""
+    """Yield the reasons why a call that matched the old parameters may not match the new ones."""
     if not new:
         yield "it cannot be called now"
         return
@@ -48,7 +48,7 @@ def narrowed(old: str, new: str) -> Iterator[str]:
 
 
 def arguments(parameters: str) -> ast.arguments:
-    """Parameters as Python reads them."""
+    """Parse a parameter list."""
     [definition] = ast.parse(f"def f{parameters}: ...").body
     assert isinstance(definition, ast.FunctionDef)
     return definition.args

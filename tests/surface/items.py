@@ -1,7 +1,8 @@
-"""What programs can rely on, an item for each.
+"""Lists the items of the public interface.
 
-Names come from the `__all__` of every public module, options from click. Everything that only shows at
-work (JSON keys, exit codes, metrics, variables of commands) comes from commands on a simulated cluster.
+Names come from the `__all__` of every public module, and options come from click. To find the items that only
+appear at run time (JSON keys, exit codes, metrics and the environment variables passed to commands), we run
+commands against a simulated cluster.
 """
 
 from __future__ import annotations
@@ -43,13 +44,13 @@ DOCUMENTED: Final = (
     "wire.layout.request",
     "wire.layout.response",
 )
-"""Public names of other modules: the documents tell to import them."""
+"""Names from other modules that are public because the documentation imports them."""
 
 ASKED: Final = (
     *("status", "links", "health", "setvotes 2 2", "setexpected 5", "qdevice status"),
     *("cmap get quorum.provider", "cmap list quorum.provider"),
 )
-"""Commands whose JSON is looked at."""
+"""The commands whose JSON output we inspect."""
 
 CONFIGURATION: Final = """
 totem {
@@ -69,14 +70,17 @@ quorum {
   provider: corosync_votequorum
 }
 """
-"""What `check` is tried with."""
+"""The configuration file that we pass to `check`."""
 
 
 # --- names ---
 
 
 def names(more: Iterable[str]) -> Iterator[str]:
-    """Every public name and those of `more` that exist, with their parameters, and the members of classes."""
+    """Yield the public names with their parameters, and the members of classes.
+
+    Names in `more` are included if they exist.
+    """
     for path, value in public(more):
         if inspect.isclass(value):
             yield from members(path, value)
@@ -109,7 +113,7 @@ def public_modules() -> Iterator[str]:
 
 
 def members(path: str, value: type) -> Iterator[str]:
-    """A class: how it is made, what catches it or what its numbers are, and its attributes."""
+    """Yield a class's constructor, its exception bases or enum values, and its attributes."""
     make = inspect.getattr_static(value, "__init__")
     is_made_elsewhere = issubclass(value, enum.Enum) or (make.__doc__ or "").startswith("Not public")
     yield path if is_made_elsewhere else described(path, value)
@@ -121,7 +125,7 @@ def members(path: str, value: type) -> Iterator[str]:
         if not name.startswith("_"):
             yield described(f"{path}.{name}", inspect.getattr_static(value, name, None))
     for name, annotation in fields(value).items():
-        # "tuple[int, ...]" and "tuple[str, ...]" are used in the same way, and a mapping in another.
+        # Record only the container type. Callers use all tuples alike, but a mapping differently.
         yield f"{path}.{name} is a {annotation.partition('[')[0]}"
 
 
@@ -138,7 +142,7 @@ def fields(cls: type) -> dict[str, str]:
 
 
 def attributes(cls: type) -> set[str]:
-    """What this package defines on a class and its bases, with the attributes that `__init__` sets."""
+    """Return the attributes that this package defines on a class or its bases, or sets in `__init__`."""
     found: set[str] = set()
     for base in cls.__mro__:
         if base.__module__.startswith(PACKAGE):
@@ -150,7 +154,10 @@ def attributes(cls: type) -> set[str]:
 
 
 def described(path: str, value: Any) -> str:
-    """A name with its parameters: those with a default have "=...", and "await" stands before a coroutine."""
+    """Format a name with its parameters.
+
+    Defaults are shown as "=...", and coroutines are prefixed by "await".
+    """
     function = inspect.unwrap(getattr(value, "__func__", value))
     if not callable(function) or getattr(function, "__module__", "").startswith("typing"):
         return path
@@ -179,7 +186,7 @@ def variables() -> Iterator[str]:
 
 
 def options(command: click.Command, words: str = COMMAND) -> Iterator[str]:
-    """Subcommands, arguments and options, which of them are needed, and the choices of a value."""
+    """Yield the subcommands, arguments and options, including their choices and whether they are required."""
     yield words
     for number, parameter in enumerate(command.params):
         is_option = isinstance(parameter, click.Option)
@@ -209,25 +216,25 @@ class Background:
             )
 
     def type(self, line: str) -> None:
-        """Give it a line of input."""
+        """Write a line to the command's stdin."""
         assert self._process.stdin
         print(line, file=self._process.stdin, flush=True)
 
     def lines(self, until: str = "", seconds: float = 30) -> list[str]:
-        """Its output, once that has a text in it, or after some seconds."""
+        """Wait until the output contains `until` or the timeout expires, and return the output's lines."""
         end = time.monotonic() + seconds
         while until not in (text := self._output.read_text()) and time.monotonic() < end:
             time.sleep(0.05)
         return text.splitlines()
 
     def close(self) -> None:
-        """End it."""
+        """Terminate the command."""
         self._process.terminate()
         self._process.communicate()
 
 
 def at_work() -> Iterator[str]:
-    """What commands print and return, on a simulated cluster that loses quorum and ends."""
+    """Yield the output keys and exit codes of commands while a simulated cluster loses quorum and stops."""
     prefix = f"surface-{os.getpid()}"
     there = ("--address", f"@{prefix}-{{service}}")
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
@@ -268,12 +275,12 @@ def at_work() -> Iterator[str]:
 
 
 def run(*words: str) -> Any:
-    """The result of a command that ends by itself."""
+    """Run a command to completion, and return its result."""
     return CliRunner().invoke(app, words)
 
 
 def exit_codes(state: str, there: tuple[str, ...]) -> Iterator[str]:
-    """How `status` and others end in a state of the cluster."""
+    """Yield the exit codes of `status` and similar commands for one state of the cluster."""
     for name in ("status", "links", "health"):
         if name in app.list_commands(click.Context(app)):
             yield f"{COMMAND} {name}, {state}: exit {run(name, *there).exit_code}"
@@ -286,7 +293,7 @@ def metrics(text: str) -> Iterator[str]:
 
 
 def keys_of(words: str, lines: list[str]) -> Iterator[str]:
-    """The keys of JSON on some lines, those of an event below its name."""
+    """Yield the keys in lines of JSON output. An event's keys are listed under the name of the event."""
     for line in lines:
         if line.startswith(("{", "[")):
             value = json.loads(line)

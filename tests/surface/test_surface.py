@@ -1,4 +1,4 @@
-"""What a program could use in a release works in this checkout."""
+"""Everything in the released public interface still works in this checkout."""
 
 from __future__ import annotations
 
