@@ -20,7 +20,7 @@ The model reproduces these quirks of corosync:
 - A node whose id exceeds all known ids is listed before the last node, not after it.
 - A quorum device is listed with state 0, and outlives the connection that registered it.
 - A device's votes count toward the expected votes from startup, even if the device is not registered.
-- With expected_votes_tracking, the configured expected_votes are ignored.
+- With expected_votes_tracking, the expected_votes option is ignored.
 - last_man_standing checks whether the node with the lowest id is present, even if the tie breaker is a
   different node.
 - The quorum service's trackstop succeeds without a preceding trackstart.
@@ -29,12 +29,13 @@ The model reproduces these quirks of corosync:
 
 It does not reproduce these bugs in corosync 3.1.7:
 
-- Sums of votes wrap at 32 bits, so setexpected accepts 4294967295.
+- Vote arithmetic overflows at 32 bits. Because of the overflow, setexpected accepts 4294967295, although that
+  many expected votes should put quorum out of reach.
 - expected_votes_tracking writes to a closed file descriptor, so the value is lost or ends up in an unrelated
   file. The model keeps the value in `Disk`, which gives the behavior that votequorum(5) describes.
 - A 255-byte device name without a NUL causes an abort or an over-read. The model returns INVALID_PARAM.
 - A device message from an unknown node causes an abort. The model ignores the message.
-- corosync aborts if wait_for_all makes a node wait while that node is already quorate.
+- corosync aborts if wait_for_all takes effect on a node that is already quorate.
 - The fields of an error response contain uninitialized data. In the model the value is None.
 
 docs/embedded-daemon.md lists the differences between a simulated cluster and a real one.

@@ -1,8 +1,8 @@
 """The cluster model: nodes, the network between them, virtual time, and client connections.
 
 Each method feeds one input to the cluster and returns everything that was sent to clients as a result. By the
-time it returns, any new rings have normally formed, and all nodes of a partition have received the same
-multicasts in the same order. There are three exceptions, in which virtual time has to pass first:
+time it returns, any new rings have normally formed, and all nodes in a partition have received the same
+multicasts in the same order. In three cases, though, virtual time has to pass first:
 
 - A membership change waits for a quorum device to poll, or for its sync timeout to expire.
 - With a `Latency`, multicasts stay in flight until `advance` or `settle` delivers them.
@@ -40,7 +40,7 @@ _SERVICES_BEFORE_VOTEQUORUM = 3
 """The number of services that synchronize before votequorum: cmap, cpg and quorum."""
 
 _SHUTDOWN_DELAY_FACTOR = 10
-"""A clean shutdown takes this many times as long as one network delay (see `Latency.leg`).
+"""The duration of a clean shutdown, as a multiple of the network delay (see `Latency.leg`).
 
 This is long enough for the other nodes to receive the announcement that the node is leaving.
 """
@@ -52,10 +52,12 @@ Outputs = list[tuple[Conn, Output]]
 def usually_speaks_first(members: tuple[int, ...]) -> int:
     """Return the index of the member that typically sends first when votequorum synchronizes a new ring.
 
-    The other members follow in id order, as the token circulates. Three services synchronize ahead of
-    votequorum, and each of them shifts the first sender back by one member. When we compared this rule with
-    real corosync, it held for all rings of up to 6 nodes and for most larger ones (see
-    `tests/against_corosync/test_on_real.py`).
+    The token then visits the other members in id order, and each sends in turn. Three services synchronize
+    before votequorum, and with each service the first sender moves one place backward around the ring.
+    Starting from index 0, that brings us to the third member from the end.
+
+    When we compared this rule with real corosync, it held for all rings of up to 6 nodes and for most larger
+    ones (see `tests/against_corosync/test_on_real.py`).
     """
     return -_SERVICES_BEFORE_VOTEQUORUM % len(members)
 
@@ -67,7 +69,7 @@ class Cluster:
 
     Args:
         config: The configuration of all nodes.
-        latency: How long multicasts take to arrive. By default they arrive immediately, unlike in corosync.
+        latency: How long multicasts take to arrive. By default, the model delivers them immediately.
         detection_delay: If True, a crash, hang or partition is detected only after the token and consensus
             timeouts. In addition, a client that connects during a membership change doesn't have to wait for
             the change to complete, and sees the old quorum state.
@@ -75,8 +77,8 @@ class Cluster:
     Attributes:
         disks: Each node's persistent state, by node id. A test may modify it while the node is down.
         speaks_first: Overrides `usually_speaks_first` for specific rings. For example, `{(1, 2, 3): 2}` means
-            that node 3 (at index 2) sends first in the ring of nodes 1, 2 and 3. If there is a `latency`, the
-            delays determine the order instead.
+            that node 3 (at index 2) sends first in the ring of nodes 1, 2 and 3. If `latency` is set, this
+            is ignored and the simulated delays determine the order.
 
     Raises:
         ConfigurationError: If corosync would reject `config` at startup.
@@ -114,11 +116,11 @@ class Cluster:
 
     @property
     def nodes(self) -> dict[int, NodeModel]:
-        """The nodes that are up and not shutting down, sorted by id. They must not be modified."""
+        """The nodes that are up and not shutting down, sorted by id. Callers must not modify the nodes."""
         return {nodeid: node for nodeid, node in sorted(self._nodes.items()) if nodeid not in self._leaving}
 
     def node(self, nodeid: int) -> NodeModel:
-        """Return a node, which must not be modified.
+        """Return the model of a node. The caller must not modify it.
 
         Raises:
             Library: If the node is down.
@@ -139,7 +141,7 @@ class Cluster:
         return nodeid in self._paused
 
     def partitions(self) -> list[tuple[int, ...]]:
-        """Return the sorted members of each ring, including nodes that are shutting down.
+        """Return a sorted tuple of node ids for each ring. Nodes that are shutting down are included.
 
         Rings can overlap while a node is paused or has not yet detected a failure.
         """
@@ -216,7 +218,8 @@ class Cluster:
     def partition(self, *groups: Collection[int]) -> Outputs:
         """Partition the network so that nodes can only reach the nodes in their own group.
 
-        Nodes that are not listed form one more group. A node that is down joins its group when it starts.
+        Any nodes that you don't list form a group of their own. A node that is down joins its group when it
+        starts.
 
         Raises:
             ValueError: If a node is listed twice.
@@ -229,7 +232,7 @@ class Cluster:
         return self._take_outputs()
 
     def check_groups(self, *groups: Collection[int]) -> None:
-        """Raise `ValueError` if `partition` would reject these groups."""
+        """Raise `ValueError` if `groups` are not valid arguments for the `partition` method."""
         seen: set[int] = set()
         for group in groups:
             self._check_ids(group)
@@ -360,9 +363,9 @@ class Cluster:
         return earliest
 
     def _step(self, instant: float) -> None:
-        """Advance the clock to `instant`, and process one kind of event that is due.
+        """Advance the clock to `instant`, and process the highest-priority kind of event that is due.
 
-        Deliveries take priority, followed by shutdowns, timers, and finally failure detection.
+        Deliveries come first, followed by shutdowns, timers, and finally failure detection.
         """
         self._clock.now = int(instant)
         arriving = [membership for membership in self._memberships() if membership.next_due() <= instant]
@@ -388,7 +391,7 @@ class Cluster:
         self._update_rings()
 
     def _timers(self) -> list[tuple[int, int, Timer]]:
-        """Return (deadline, node id, timer) for each timer of the nodes that are not paused."""
+        """Return (deadline, node id, timer) for every running timer, skipping paused nodes."""
         timers = []
         for nodeid, node in self._nodes.items():
             if node.effects.deadlines and nodeid not in self._paused:
@@ -471,7 +474,7 @@ class Cluster:
             return
         for nodeid in resuming:
             self._detector.resume(nodeid, paused_at=self._paused.pop(nodeid))
-        # Timers that expired during the pause fire before the nodes hear from their peers.
+        # If a timer expired while its node was paused, it fires before the node hears from its peers.
         self._run_until(self._clock.now)
         self._update_rings()
         for nodeid in resuming:
@@ -515,7 +518,7 @@ class Cluster:
         return tuple(nodeid for nodeid in membership.members if self._membership.get(nodeid) is membership)
 
     def _stall_broken_rings(self) -> None:
-        """Stall each ring whose token cannot circulate, and start the token timers of its members."""
+        """Mark a ring as stalled if its token can't circulate, and start its members' token timers."""
         for membership in self._memberships():
             members = self._current_members(membership)
             segments = {self._segment[nodeid] for nodeid in members}
@@ -527,7 +530,7 @@ class Cluster:
                 self._detector.start(nodeid)
 
     def _can_form_ring(self, members: tuple[int, ...]) -> bool:
-        """Return whether these nodes can form a ring now, or must keep waiting for an unreachable peer."""
+        """Return True if these nodes can form a ring now, or False if they must wait for a missing peer."""
         if not self.detection_delay:
             return True
         awaited: set[int] = set()
@@ -538,7 +541,7 @@ class Cluster:
         return any(self._detector.deadline(nodeid) <= self._clock.now for nodeid in members)
 
     def _repair(self, membership: Membership) -> None:
-        """Restart a stalled ring whose members are all reachable again."""
+        """Restart a stalled ring. Call this once all of its members are reachable again."""
         if any(self._detector.has_lost_token(nodeid) for nodeid in membership.members):
             self._form_ring(membership.members)
             return
@@ -587,7 +590,8 @@ class Cluster:
     def _sync_init(self, membership: Membership) -> None:
         """Run the steps of a membership change that come before votequorum synchronizes.
 
-        The quorum service sends no messages, and cpg's process lists are exchanged without latency.
+        These steps take no virtual time, because the quorum service sends no messages and we exchange cpg's
+        process lists directly.
         """
         membership.synchronizing = True
         members = membership.members
@@ -650,7 +654,7 @@ class Cluster:
                 effects.outputs.clear()
 
     def _finish(self, nodeid: int) -> Outputs:
-        """Process the effects of an input to one node, and return what was sent to clients."""
+        """Apply the effects of the input that a node has just handled, and return the client outputs."""
         membership = self._membership[nodeid]
         self._collect(membership, (nodeid,))
         if membership.in_flight or membership.synchronizing:

@@ -1,4 +1,4 @@
-"""The quorum-related settings of corosync.conf, under the names that they have in that file.
+"""The quorum-related settings of corosync.conf. Fields have the same names as the options in the file.
 
 Sources: votequorum(5) and corosync.conf(5).
 """
@@ -46,7 +46,10 @@ class ConfigurationError(ValueError):
 
 
 class Option(NamedTuple):
-    """A key of the `quorum` or `quorum.device` section. Its value is in the config field of the same name."""
+    """Describes a key in the `quorum` or `quorum.device` section.
+
+    The key's value is stored in the `ClusterConfig` or `DeviceConfig` field of the same name.
+    """
 
     name: str
     type: ValueType
@@ -60,7 +63,7 @@ class Option(NamedTuple):
 
 
 def _option(default: Any, type_: ValueType, **metadata: Any) -> Any:
-    """Declare a dataclass field as an `Option`. `metadata` sets the remaining fields of the `Option`."""
+    """Declare a dataclass field as an `Option`. `metadata` supplies the `Option`'s other attributes."""
     return field(default=default, metadata={"type": type_, "absent": default, **metadata})
 
 
@@ -76,7 +79,8 @@ class NodeConfig:
         nodeid: The node's id.
         votes: The value of `quorum_votes`.
         name: The node's name. A simulated daemon reports the name, but it has no effect on quorum.
-        addresses: The node's address on each link, indexed by link number. Missing links are "".
+        addresses: The node's address on each link, indexed by link number. The address is "" for a link that
+            isn't configured.
     """
 
     nodeid: int
@@ -111,19 +115,19 @@ class DeviceConfig:
 class ClusterConfig:
     """The quorum-related settings of corosync.conf, shared by all nodes.
 
-    Fields that are not described here are flags with the meaning given in votequorum(5).
+    The fields that aren't listed below are boolean options. See votequorum(5) for what they do.
 
     Args:
         nodes: The node list.
         expected_votes: The expected votes. The default is the sum of the nodes' votes.
         wait_for_all: Defaults to the value of `two_node`.
-        last_man_standing_window: The delay before expected votes are lowered, in milliseconds.
+        last_man_standing_window: How long to wait before lowering the expected votes, in milliseconds.
         auto_tie_breaker: A `TieBreaker`, or node ids in order of precedence.
         device: The quorum device, if there is one.
         cluster_name: `totem.cluster_name`.
         provider: The quorum provider. With "", votequorum is not loaded and every node is always quorate.
-        file_keys: All keys of the file that the configuration was read from. A simulated daemon publishes
-            them in cmap.
+        file_keys: If the configuration was read from a file, all the keys in that file. A simulated daemon
+            publishes them in cmap.
         token: `totem.token` in milliseconds. The default is the value in `file_keys`, or else 3000.
     """
 

@@ -19,7 +19,7 @@ from ..types import QDEVICE_NODEID, Node, NodeState
 from .messages import NodeFlags
 
 UNSET_STATE: Final = NodeState(0)
-"""votequorum never assigns a state to the quorum device's entry, so the entry keeps this initial value."""
+"""The initial state of an entry. The quorum device stays in this state, as votequorum never updates it."""
 
 _MEMBER: Final = NodeState.MEMBER  # Avoids the slow enum attribute lookup on the hot path.
 
@@ -36,11 +36,11 @@ class ClusterNode:
 
 
 class NodeDatabase:
-    """The nodes known to one node.
+    """One node's record of all the nodes that it knows about.
 
     Attributes:
-        us: The entry of the local node.
-        qdevice: The entry of the quorum device.
+        us: The entry for the local node.
+        qdevice: The entry for the quorum device.
         members: The nodes whose votes count, by id.
         member_ids: The ids of `members`, sorted.
         member_votes: The sum of the members' votes, excluding the device.
@@ -59,11 +59,11 @@ class NodeDatabase:
             self._add_to_totals(node)
 
     def find(self, nodeid: int) -> ClusterNode | None:
-        """Return the entry of a node (or of the device, for id 0), or None if it is unknown."""
+        """Return the entry for a node (or for the device, for id 0), or None if it is unknown."""
         return self._by_id.get(nodeid)
 
     def add(self, node: ClusterNode) -> None:
-        """Add the entry of a previously unknown node."""
+        """Add an entry for a previously unknown node."""
         self._by_id[node.nodeid] = node
         self._add_to_totals(node)
 
@@ -78,8 +78,8 @@ class NodeDatabase:
     ) -> bool:
         """Update an entry and the totals.
 
-        Always use this method to change an entry, or the totals will be wrong. Only `flags` may be assigned
-        directly.
+        Don't assign to an entry's fields directly, or the totals will be wrong. The exception is `flags`,
+        which doesn't affect the totals.
 
         Returns:
             True if any field changed.

@@ -1,6 +1,6 @@
 """A node's `cpg` service: group membership, and the delivery of group events to local clients.
 
-Joins, leaves and messages are multicasts, so all nodes of a partition see them in the same order. Every node
+Joins, leaves and messages are multicast, so all nodes in a partition see them in the same order. Every node
 keeps track of all group members, including those on other nodes. When a new ring forms, the nodes exchange
 their local process lists to find out which processes have left or joined.
 

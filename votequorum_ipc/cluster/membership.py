@@ -9,8 +9,8 @@ packet number, without any hidden state, so a copy of a cluster behaves like the
 The ring keeps one ordered list of packets and each node's position in it. If several packets are due for
 a node, we deliver them as one batch, which keeps rings with hundreds of nodes fast.
 
-When a group of nodes moves from one ring to a new one, they first catch up with each other. If any of them
-has sent or delivered a packet, all of them deliver it. The other in-flight packets are lost.
+When several nodes move to a new ring together, they first catch up with each other. If any of them has sent
+or received a packet, we deliver that packet to all of them. The other in-flight packets are lost.
 
 Source: extended virtual synchrony, as implemented by the recovery protocol in exec/totemsrp.c of corosync
 3.1.7.
@@ -40,20 +40,23 @@ _HASH_RANGE = 2**64
 """The number of distinct values that `hash()` can return."""
 
 _TRIM_THRESHOLD = 100
-"""While packets are in flight, we let this many delivered packets accumulate before we discard them."""
+"""How many delivered packets may pile up before we discard them.
+
+If nothing is left in flight, we discard them right away.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Latency:
     """How long multicasts take to arrive in a simulated cluster.
 
-    Each multicast is delayed twice. The first delay is the time it takes totem to assign the multicast a
+    Each multicast incurs two delays. The first is the time it takes totem to assign the multicast a
     position in the total order. The second is the time it then takes to reach a particular node. Both delays
     are pseudorandom, and are rounded to a multiple of 10 microseconds.
 
     Args:
-        least: The minimum length of each delay, in seconds.
-        most: The maximum length of each delay, in seconds.
+        least: The minimum duration of each delay, in seconds.
+        most: The maximum duration of each delay, in seconds.
         seed: The random seed. The same seed always gives the same delays.
 
     Raises:
@@ -80,10 +83,13 @@ class Latency:
 
 
 class Packet(NamedTuple):
-    """The messages that a node multicasts at one instant."""
+    """A batch of messages that a node multicasts together."""
 
     instant: int
-    """When the packet was sent. If the ring has latency, `Membership.send` adds the sending delay."""
+    """When the packet was sent, in virtual time.
+
+    If the ring has latency, `Membership.send` moves this forward to the time when the packet is sequenced.
+    """
     number: int
     """A unique number, which breaks ties between packets with the same `instant`."""
     sender: int
@@ -108,17 +114,17 @@ class Membership:
     members: tuple[int, ...]
     latency: Latency | None = None
     synchronizing: bool = True
-    """Whether the nodes are still exchanging state or waiting for a quorum device."""
+    """True while the nodes are exchanging state or waiting for a quorum device."""
     stalled: bool = False
-    """Whether a member is unreachable. The token cannot circulate, so no multicast is sent or delivered."""
+    """True if a member is unreachable. In that case the token can't circulate, so all multicasts stop."""
     departed: set[int] = field(default_factory=set)
-    """The members that have shut down cleanly. The others do not wait for them."""
+    """The members that have shut down cleanly. The others drop them without waiting for a timeout."""
     _immediate: deque[Packet] = field(default_factory=deque)
     """The packets that are waiting to be delivered. Only used if `latency` is None."""
     _order: list[Packet] = field(default_factory=list)
     """The packets, in the order in which the nodes receive them. Only used if `latency` is set."""
     _positions: dict[int, int] = field(default_factory=dict)
-    """The number of packets in `_order` that each node has received."""
+    """Maps each node id to the number of packets from `_order` that the node has received."""
     _next_deliveries: list[tuple[int, int, int]] = field(default_factory=list)
     """A heap of (due time, packet number, node id) for each node's next packet. Entries may be stale."""
     _last_ordered: dict[int, int] = field(default_factory=dict)
@@ -200,7 +206,7 @@ class Membership:
                 self._positions[nodeid] -= delivered
 
     def recover(self, together: Collection[int]) -> Iterator[Delivery]:
-        """Remove a group of nodes from this ring, and yield the packets that they must still receive.
+        """Remove a group of nodes from this ring, and yield the packets that they still need to receive.
 
         Args:
             together: The ids of the nodes, which must all be moving to the same new ring.

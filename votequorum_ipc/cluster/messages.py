@@ -134,7 +134,7 @@ class QdevicePoll(Request):
 
 @dataclass(frozen=True, slots=True)
 class QdeviceMasterWins(Request):
-    """Set whether the device's vote alone makes a partition quorate (votequorum request 9)."""
+    """Set whether the device's vote is enough to make a partition quorate (votequorum request 9)."""
 
     name: str
     allow: bool
@@ -280,7 +280,7 @@ class NodeFlags:
 
 
 class Multicast(NamedTuple):
-    """A message to all nodes of a partition. Instead of bytes, it carries a handler for each node to run."""
+    """A message to all nodes in a partition. Instead of bytes, it carries a function that every node runs."""
 
     service: ServiceKind
     """The service whose state is passed to `handle`."""

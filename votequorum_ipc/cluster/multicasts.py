@@ -1,6 +1,6 @@
 """Handlers for the multicasts that votequorum exchanges within a partition.
 
-All nodes of a partition receive the same messages in the same order, so their databases agree once every
+All nodes in a partition receive the same messages in the same order, so their databases agree once every
 message has been delivered. A node applies its own messages only when it receives them back.
 
 Source: the `message_handler_req_exec_votequorum_*` functions in exec/votequorum.c of corosync 3.1.7.
@@ -56,8 +56,8 @@ def _nodeinfo(
     if changed or node is db.us or flags & NodeFlags.FIRST:
         recalculate_quorum(vq, allow_decrease=leaving or adopts_expected_votes, by_nodes=leaving)
 
-    # If this is our own message, `recalculate_quorum` may have just updated `node.flags`, which would make
-    # the `flags` argument out of date.
+    # We check `node.flags` because the `flags` argument may be stale. If this is our own message,
+    # `recalculate_quorum` may have just updated our flags.
     if vq.rules.wait_for_all and node.flags & NodeFlags.QUORATE and not node.flags & NodeFlags.WFASTATUS:
         vq.set_wait_for_all_status(False)
 
@@ -115,7 +115,11 @@ def qdevice_unregistered(vq: VotequorumState, _sender: int) -> None:
 
 
 def qdevice_registered(vq: VotequorumState, sender: int, name: str) -> None:
-    """Learn the device name from another node, or complete the local registration."""
+    """Handle the announcement that a quorum device has been registered.
+
+    If we sent the announcement ourselves, this completes our client's registration. Otherwise we record the
+    device's name, unless we already have one.
+    """
     if sender == vq.db.us.nodeid:
         _complete_registration(vq, name)
     elif not vq.qdevice_name:
@@ -123,7 +127,8 @@ def qdevice_registered(vq: VotequorumState, sender: int, name: str) -> None:
 
 
 def _complete_registration(vq: VotequorumState, name: str) -> None:
-    # Nodes also multicast the name at every membership change, so there may be no registration to complete.
+    # Nodes also multicast the device name at every membership change, so there may be no registration to
+    # complete.
     if vq.registering is None or vq.has_flags(NodeFlags.QDEVICE_REGISTERED):
         return
     conn, request = vq.registering

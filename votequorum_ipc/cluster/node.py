@@ -11,7 +11,7 @@ change follows the steps of corosync's sync engine. Each step runs on all nodes 
                          polls with the new ring id or its sync timeout expires.
     activate_votequorum  Quorum is recalculated and reported, even if it has not changed.
 
-Source: exec/sync.c, and the sync callbacks in exec/votequorum.c, of corosync 3.1.7.
+Source (corosync 3.1.7): exec/sync.c and the sync callbacks in exec/votequorum.c.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class NodeModel:
 
     @property
     def members(self) -> tuple[int, ...]:
-        """The sorted members of the latest ring."""
+        """The ids of the nodes in the latest ring, sorted."""
         return self.votequorum.members
 
     @property
@@ -147,9 +147,9 @@ class NodeModel:
 
         Args:
             conn: The new connection.
-            serve_during_sync: If True and a membership change is already in progress, handle this client's
-                requests to the quorum service instead of deferring them. corosync does the same, because it
-                only throttles the connections that exist when the change starts.
+            serve_during_sync: Only matters if a membership change is already in progress. If True, we handle
+                this client's requests to the quorum service right away instead of deferring them. True
+                matches corosync, which only throttles the connections that existed when the change started.
         """
         self.conns[conn] = None
         if conn.service is ServiceKind.CPG:
@@ -235,7 +235,7 @@ class NodeModel:
         vq.runtime["two_node"] = vq.rules.two_node
 
     def cancel_wait_for_all(self) -> None:
-        """Cancel wait_for_all, like setting the cmap key `quorum.cancel_wait_for_all`."""
+        """Cancel wait_for_all. This is equivalent to setting the cmap key `quorum.cancel_wait_for_all`."""
         if self._has_provider:
             self.votequorum.multicast(multicasts.cancel_wait_for_all)
 

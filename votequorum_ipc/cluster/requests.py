@@ -38,7 +38,7 @@ def _getinfo(vq: VotequorumState, _conn: Conn, message: messages.GetInfo) -> CsE
 
 
 def node_info(vq: VotequorumState, node: ClusterNode) -> NodeInfo:
-    """Return the result of `getinfo` for a node. Sums are truncated to the 32 bits of their wire fields."""
+    """Return the result of `getinfo` for a node. Vote totals are truncated to 32 bits, as on the wire."""
     total_votes = vq.db.member_votes
     if node.flags & NodeFlags.QDEVICE_CAST_VOTE:
         total_votes += vq.db.qdevice.votes

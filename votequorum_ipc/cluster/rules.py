@@ -38,7 +38,7 @@ _MIN_TOKEN: Final = 30
 
 @dataclass(slots=True)
 class Rules:
-    """The effective settings of votequorum for `config`."""
+    """The settings that votequorum actually uses, given `config`."""
 
     config: ClusterConfig
     two_node: bool
@@ -53,7 +53,10 @@ class Rules:
     expected_votes: int
     """The configured expected votes, or 0 if they are not set."""
     nodelist_votes: int
-    """The sum of the nodes' votes. Includes the device's votes if those were computed, not configured."""
+    """The sum of the nodes' votes.
+
+    If the configuration has a device but doesn't set its votes, the device's default votes are included too.
+    """
     flags: int = 0
     """The `InfoFlags` of the enabled features."""
     device_can_operate: bool = True
@@ -112,9 +115,9 @@ def effective_rules(config: ClusterConfig) -> Rules:
 def reloaded_rules(before: Rules, config: ClusterConfig, *, device_is_registered: bool) -> Rules:
     """Return the rules of a running node after a configuration reload.
 
-    A reload changes the votes, expected votes, two_node and the device. The other options keep their startup
-    values. If the new settings would prevent corosync from starting, the node keeps running, but its device
-    is disabled.
+    A reload can only change the nodes' votes, `expected_votes`, `two_node` and the device settings. The other
+    options keep their startup values. If the new settings would prevent corosync from starting, the node
+    keeps running, but its device is disabled.
 
     Args:
         before: The node's current rules.
@@ -222,16 +225,18 @@ def _reject_two_node_with_device(rules: Rules) -> None:
 
 
 def _prefer_tie_breaker_to_two_node(rules: Rules) -> None:
-    # If two_node implicitly enabled wait_for_all, we leave wait_for_all enabled, as votequorum does.
+    # Like votequorum, we leave wait_for_all enabled when we disable two_node, even if wait_for_all was only
+    # enabled because two_node implies it.
     if rules.two_node and rules.auto_tie_breaker:
         rules.two_node = False
         rules.warnings.append("two_node is not compatible with auto_tie_breaker and has been disabled")
 
 
 def _check_tie_breaker_with_odd_votes(rules: Rules) -> None:
-    # With an odd number of votes, one side of a split is larger than the other. The smaller side can still
-    # be quorate if it has the tie-breaker node. If the larger side then reboots, it has enough votes to
-    # become quorate too, and we get a split brain. Only wait_for_all prevents this.
+    # With an odd number of votes, one side of a split is larger than the other. The smaller side can still be
+    # quorate if it has the tie-breaker node. If the nodes on the larger side then reboot, they can't know
+    # that the smaller side is quorate, and their majority makes them quorate too. Only wait_for_all prevents
+    # this split brain.
     if not rules.auto_tie_breaker or rules.nodelist_votes % 2 == 0 or rules.wait_for_all:
         return
     if rules.config.last_man_standing:
@@ -268,9 +273,9 @@ def _check_configured_device_votes(rules: Rules) -> None:
 
 
 def _compute_device_votes(rules: Rules) -> None:
-    # If the file doesn't set the device's votes, we derive them here and include them in the initial expected
-    # votes. Votes that the file sets explicitly are not included at this point. They get added later, when
-    # `recalculate_quorum` finds that the total exceeds the expected votes.
+    # If the file doesn't set `quorum.device.votes`, we compute a default and add it to the initial expected
+    # votes. An explicit value isn't added until later, when `recalculate_quorum` finds that the total exceeds
+    # the expected votes.
     if rules.device_votes is not None:
         return
     if rules.expected_votes:
@@ -294,7 +299,7 @@ def _warn_about_quorum_overflow(rules: Rules) -> None:
     quorum = votes // 2 + 1
     if quorum > MAX_QUORUM:
         rules.warnings.append(
-            f"{votes} votes need a quorum of {quorum}, which corosync truncates to 8 bits "
+            f"with {votes} votes, the quorum should be {quorum}, but corosync truncates it to 8 bits "
             f"({quorum & MAX_QUORUM}), so several partitions can be quorate simultaneously; "
             f"reduce the total to at most {2 * MAX_QUORUM - 1} votes"
         )

@@ -5,8 +5,8 @@ the time. A reduced snapshot also omits the fields that the current rules never 
 snapshots into existing node objects, which takes a few microseconds and avoids copying a cluster.
 
 A snapshot describes a settled node: its membership change is complete, all multicasts have been delivered,
-and its database lists exactly the members of its ring. Any other node would be either dead or unknown, and
-the rules treat both cases the same, so we can leave those nodes out.
+and its database lists exactly the members of its ring. Nodes outside the ring are either dead or unknown.
+The rules treat both cases the same, so we can leave those nodes out.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Entry(NamedTuple):
 
 
 class NodeSnapshot(NamedTuple):
-    """Everything that determines the future behavior of a settled node, except for its timers.
+    """Everything that determines a node's future behavior, apart from timers and messages in flight.
 
     `row` is the node's view of its ring: one `Entry` for each member (including the node itself), sorted by
     id. `quorum` and all later fields are copies of the `VotequorumState` attributes with the same names.
@@ -75,8 +75,8 @@ class Placed:
         nodeid: The node's id.
         members: The members of the node's ring.
         snapshot: The node's state.
-        timer: When the node's last_man_standing timer expires relative to the other nodes' timers. Timers
-            with lower values expire first, starting at 0. `NO_TIMER` if the timer isn't running.
+        timer: The rank of the node's last_man_standing timer among all running timers. A timer with rank 0
+            expires first. This is `NO_TIMER` if the node's timer isn't running.
     """
 
     nodeid: int
@@ -101,14 +101,14 @@ class Workbench(Cluster):
             nodeid: NodeModel(nodeid, config, disk, self._clock, self.rules)
             for nodeid, disk in self.disks.items()
         }
-        # A timer that starts after `place` must expire later than all of the restored timers.
+        # Any timer that is started after a call to `place()` must expire later than the restored timers.
         self._new_timer_rank = len(config.nodes)
 
     def place(self, nodes: tuple[Placed, ...]) -> None:
         """Replace all running nodes with `nodes`.
 
-        If a node had a timer running, we restore the timer with a deadline in the past. The deadlines are
-        chosen so that the timers expire in the order given by `Placed.timer`.
+        If a node had a timer running, we restore the timer and set its deadline in the past. The deadlines
+        are chosen so that the timers expire in the order given by `Placed.timer`.
         """
         self._clock.now = 0
         self._nodes = {}
@@ -180,7 +180,7 @@ def _capture(vq: VotequorumState) -> NodeSnapshot:
 
 def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
     """Reset the fields that don't matter under `rules`, so that equivalent states compare equal."""
-    # If any kind of tie breaker is enabled, last_man_standing looks for the node with the lowest id.
+    # last_man_standing always checks for the lowest node id, no matter which tie breaker is enabled.
     uses_lowest = rules.tie_breaker is TieBreaker.LOWEST or (
         rules.config.last_man_standing and rules.auto_tie_breaker
     )
@@ -196,7 +196,7 @@ def _reduce(snapshot: NodeSnapshot, rules: Rules) -> NodeSnapshot:
 def _reduce_previous_members(members: tuple[int, ...], rules: Rules) -> tuple[int, ...]:
     """Simplify the list of previous members, keeping only what can affect quorum.
 
-    The previous members are used for nothing but breaking ties. For that, it's enough to know how many there
+    The previous members are only used to break ties. For that, it's enough to know how many there
     were and which of them are listed in `auto_tie_breaker_node`.
 
     Each new ring overwrites the list, so we can drop it entirely unless quorum may be recalculated before the

@@ -25,8 +25,8 @@ class Disk:
 
     Attributes:
         ring_seq: The sequence number of the node's last ring.
-        tracked_expected_votes: The highest expected votes so far, stored only with
-            `expected_votes_tracking`. 0 means that the file does not exist.
+        tracked_expected_votes: The highest expected votes seen so far, or 0 if no value has been stored. A
+            value is only stored if `expected_votes_tracking` is enabled.
     """
 
     ring_seq: int = 0
@@ -44,7 +44,10 @@ class VotequorumState:
     set_quorum: Callable[[tuple[int, ...], bool, RingId], None]
     """Called with (members, quorate, ring id) to report the quorum state to the quorum service."""
     last_man_standing: bool
-    """Starts with the configured value. votequorum disables it if any node has more than one vote."""
+    """Whether last_man_standing is in effect.
+
+    This is initially the configured value, but votequorum turns it off if any node has more than one vote.
+    """
     quorum: int = 0
     quorate: bool = False
     wait_for_all_status: bool = False
@@ -96,7 +99,7 @@ class VotequorumState:
         self.runtime["ev_tracking_barrier"] = expected_votes
 
     def record_tie_breakers(self) -> None:
-        """Remember the lowest and highest node ids in a quorate partition, so we can break the next tie."""
+        """Record the lowest and highest member ids while we have quorum. They decide the next tie."""
         lowest = highest = self.db.us.nodeid
         if self.db.member_ids:
             lowest = min(lowest, self.db.member_ids[0])

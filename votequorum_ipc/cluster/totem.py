@@ -34,7 +34,7 @@ _DEFAULTS: Final = {
 """The numeric settings whose defaults do not depend on other settings."""
 
 _ZERO_IS_VALID: Final = frozenset({"token_coefficient", "token_warning"})
-"""The settings that can be set to 0. For all other settings, 0 selects the default."""
+"""The settings for which 0 is taken literally. For all other settings, 0 selects the default."""
 
 _FLAG_DEFAULTS: Final = {"block_unlisted_ips": "yes", "cancel_token_hold_on_retransmit": "no"}
 
@@ -49,10 +49,10 @@ _TIMER_RESOLUTION: Final = 10
 
 
 def totem_settings(keys: Mapping[str, TypedValue], node_count: int) -> dict[str, int]:
-    """Return the effective numeric settings, by their names in the totem section.
+    """Return the effective numeric settings, keyed by their names in the totem section.
 
     Args:
-        keys: The cmap keys of a corosync.conf.
+        keys: The cmap keys that corosync.conf sets.
         node_count: The number of configured nodes. Larger clusters get a longer token timeout.
     """
     settings = {name: _number(keys, name, default) for name, default in _DEFAULTS.items()}
@@ -75,7 +75,7 @@ def runtime_keys(
     """Return the cmap keys under `runtime.config.totem.`.
 
     Args:
-        keys: The cmap keys of a corosync.conf.
+        keys: The cmap keys that corosync.conf sets.
         node_count: The number of configured nodes.
         links: The numbers of the configured links.
     """

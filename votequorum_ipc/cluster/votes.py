@@ -11,8 +11,8 @@ A partition is quorate in any of these cases:
 
 With `wait_for_all`, no partition is quorate until all nodes have been present at the same time.
 
-The quorum only decreases when `allow_decrease` is passed. If it decreased whenever nodes left, even a small
-minority would become quorate. You must call `recalculate_quorum` after any event that can change the votes.
+You must call `recalculate_quorum` after any event that can change the votes. It only lowers the quorum if you
+pass `allow_decrease`. If the quorum dropped whenever nodes left, even a small minority would become quorate.
 
 Sources: votequorum(5), and `recalculate_quorum` in exec/votequorum.c of corosync 3.1.7.
 """
@@ -59,7 +59,7 @@ def recalculate_quorum(vq: VotequorumState, *, allow_decrease: bool = False, by_
 
 
 def votes_present(vq: VotequorumState) -> int:
-    """Return the members' votes. Includes the device's votes if the device is voting for this node."""
+    """Return the total votes of all members, plus the device's votes if it is voting for this node."""
     db = vq.db
     if db.us.flags & NodeFlags.QDEVICE_CAST_VOTE:
         return db.member_votes + db.qdevice.votes
@@ -143,8 +143,8 @@ def has_tie_breaker_node(vq: VotequorumState) -> bool:
         if nodeid in vq.members:
             return True
         if nodeid in vq.previous_members:
-            # This node comes earlier in the list than the remaining candidates, so it takes priority. It was
-            # in our previous ring, so it may still be running in the other partition and win the tie there.
+            # This candidate takes priority over the rest of the list. It was in our previous ring, so it may
+            # still be running in the other partition and win the tie there.
             return False
     return False
 

@@ -53,7 +53,7 @@ class VsfQuorum:
         self.effects.notify(self.trackers, self._quorum_event)
 
     def synchronize(self, transitional: frozenset[int], members: tuple[int, ...], ring_id: RingId) -> None:
-        """Report a new ring. A node that left and came back is reported as both left and joined.
+        """Report a new ring. A node that left and came back appears in both `left` and `joined`.
 
         Args:
             transitional: The members of the new ring that were also in this node's previous ring.

@@ -1,6 +1,6 @@
-"""Parses addresses the way corosync does, but without resolving host names.
+"""Address parsing that matches corosync's, except that we don't resolve host names.
 
-This follows `totemip_parse` in exec/totemip.c of corosync 3.1.7, which calls getaddrinfo.
+This follows corosync 3.1.7's `totemip_parse` (exec/totemip.c), which calls getaddrinfo.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ def _pack(text: str) -> bytes:
         return b""
     # Both functions raise ValueError for input that is not valid UTF-8.
     with suppress(OSError, ValueError):
-        # Like getaddrinfo, and unlike the ipaddress module, this accepts 10.1 and the octal 010.0.0.1.
+        # Like getaddrinfo, inet_aton accepts short forms such as "10.1" and octal numbers such as
+        # "010.0.0.1". The ipaddress module would reject both.
         return socket.inet_aton(text)
     with suppress(OSError, ValueError):
         return socket.inet_pton(socket.AF_INET6, text.partition("%")[0])

@@ -10,7 +10,10 @@ import unicodedata
 from typing import Final
 
 _MAX_UNUSUAL_CHARACTERS: Final = 8
-"""If text has more unusual characters than this, it's probably in a non-Latin script, so we give no hint."""
+"""The maximum number of unusual characters that a hint will list.
+
+Text that exceeds this limit is probably written in a non-Latin script, so we give no hint for it.
+"""
 
 # UTF-32 comes first, because the UTF-32-LE mark starts with the same bytes as the UTF-16-LE mark.
 _BYTE_ORDER_MARKS: Final = (

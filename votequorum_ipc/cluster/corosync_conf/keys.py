@@ -1,8 +1,8 @@
-"""Converts the settings of a file to the keys that corosync stores in cmap.
+"""Converts the settings in a corosync.conf file to the keys that corosync stores in cmap.
 
-Most keys are named after their position in the file. Repeatable sections add a number or a name: nodes are
-numbered from 0 within each node list, interfaces use their link number, and loggers use their name. If a
-section is repeated and omits a key, the earlier value is kept.
+Most keys are named after the sections that contain them, such as `totem.token`. Repeatable sections add a
+number or a name: nodes are numbered from 0 within each node list, interfaces use their link number, and
+loggers use their name. If a section is repeated and omits a key, the earlier value is kept.
 
 This follows `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7.
 """
@@ -154,9 +154,11 @@ class ParsedFile:
     def _close(self, closing: Closing) -> None:
         special = _special_section(closing.section)
         if self._buffer_freed and special in _BUFFERED_SECTIONS:
-            # corosync frees the buffered keys when a subsection ends, and then uses them again here.
+            # This is a use-after-free in corosync. It frees the buffered keys at the end of a subsection, and
+            # then reads them again at the end of the enclosing section.
             reason = "corosync crashes if this section contains a subsection"
-            raise ConfigurationError(reason, line=closing.line, remedy="move the subsection out of it")
+            remedy = "move the subsection out of this section"
+            raise ConfigurationError(reason, line=closing.line, remedy=remedy)
         match special:
             case "nodelist.node":
                 # corosync treats the end of a subsection as the end of the enclosing `node` section, so any
@@ -215,7 +217,7 @@ class ParsedFile:
 
 
 def _special_section(section: str) -> str:
-    """Return the innermost entry of `_SPECIAL_SECTIONS` that is or contains `section`.
+    """Return `section` if it is in `_SPECIAL_SECTIONS`, or else the nearest enclosing section that is.
 
     For example, both "nodelist.node" and "nodelist.node.extra" give "nodelist.node". If there is no match,
     the result is an empty string.
@@ -264,7 +266,7 @@ def _convert(setting: Setting, name: str, release: Release) -> FileKey:
 def _type_of(setting: Setting) -> ValueType | Choice:
     section = setting.section
     if section.startswith(("nodelist.node.", "resources.")):
-        # In subsections of a node or of `resources`, corosync determines the type from the key name alone.
+        # In subsections of `node` or `resources`, corosync determines the type from the key name alone.
         while section not in KNOWN_KEYS:
             section = section.rpartition(".")[0]
     return KNOWN_KEYS.get(section, {}).get(setting.key, ValueType.STRING)

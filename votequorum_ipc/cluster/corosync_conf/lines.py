@@ -26,7 +26,7 @@ _MAX_LINE_LENGTH: Final = 511
 """Maximum length of a line, including the newline. corosync calls `fgets` with a 512-byte buffer."""
 
 _MAX_KEY_LENGTH: Final = 255
-"""ICMAP_KEYNAME_MAXLEN: the limit for the full path of a key, in bytes."""
+"""The maximum length of a key's full path, in bytes (ICMAP_KEYNAME_MAXLEN)."""
 
 _WHITESPACE: Final = " \t"
 
@@ -60,7 +60,7 @@ class Setting(NamedTuple):
 
 
 def read_lines(content: bytes, release: Release = REFERENCE) -> Iterator[Opening | Closing | Setting]:
-    """Parse each line that is not blank or a comment. Raises `ConfigurationError` on a syntax error."""
+    """Parse a file, skipping blank lines and comments. Raises `ConfigurationError` on a syntax error."""
     if release >= NO_BREAK_SPACE:
         content = content.replace(b"\xa0", b" ")
     sections = [""]
@@ -98,7 +98,10 @@ def _split_lines(content: bytes) -> Iterator[bytes]:
 
 
 def _parse_line(number: int, line: str, section: str) -> Opening | Closing | Setting:
-    """Parse one line within `section`. Raises `ValueError` with corosync's error message."""
+    """Parse one line within `section`.
+
+    If the line is invalid, we raise `ValueError`. The error messages are corosync's own, word for word.
+    """
     name, brace, rest = line.partition("{")
     if brace:
         name = _strip_name(name)
@@ -123,7 +126,7 @@ def _parse_line(number: int, line: str, section: str) -> Opening | Closing | Set
 
 
 def _strip_name(name: str) -> str:
-    """Strip whitespace and any trailing colons or braces. Like corosync, never strip a leading colon."""
+    """Strip whitespace and any trailing colons or braces. A leading colon is kept, as it is in corosync."""
     name = name.lstrip(_WHITESPACE)
     return name[:1] + name[1:].rstrip(_WHITESPACE + ":{")
 

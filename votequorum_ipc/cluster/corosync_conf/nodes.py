@@ -19,7 +19,7 @@ NOT_DERIVED: Final = -1
 
 
 class Identification(enum.IntEnum):
-    """The ways in which a host can find its own entry in the node list. The most reliable comes first."""
+    """How a host can find its own entry in the node list, from most to least reliable."""
 
     ADDRESS = enum.auto()
     NAME = enum.auto()

@@ -1,4 +1,4 @@
-"""The parser's entry points. This module also validates everything outside the totem section."""
+"""The parser's entry points, and validation for everything outside the totem section."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ _SIMULATED_PREFIXES: Final = (
     "system.qb_ipc_type",
     "totem.cluster_name",
 )
-"""Keys with these prefixes are left out of `CorosyncConf.ignored`.
+"""Prefixes of the keys that we don't report in `CorosyncConf.ignored`.
 
-A simulated cluster honors all of them except for the logging keys, which don't affect how a cluster behaves.
+A simulated cluster supports most of these keys. It does ignore the logging keys, but that isn't worth
+reporting, because they don't affect how a cluster behaves.
 """
 
 _SUBSYS_KEY: Final = re.compile(r"logging\.logger_subsys\.([^.]+)\.subsys")
@@ -59,18 +60,21 @@ class CorosyncConf:
     warnings: tuple[str, ...] = ()
     """Messages about likely mistakes, such as keys that have no effect."""
     absent: tuple[int, ...] = ()
-    """The ids of nodes that can't start with this file. They still count toward the expected votes."""
+    """The ids of nodes that can't run with this configuration. They still count toward the expected votes."""
     not_looked_at: tuple[str, ...] = ()
-    """Startup requirements that we didn't check, because they can only be checked on the nodes themselves."""
+    """Startup requirements that we skipped, because they can only be checked on the nodes themselves."""
 
     text: bytes = field(default=b"", repr=False, compare=False)
-    """The content of the file. Empty if the configuration was read from a running cluster."""
+    """The contents of the file. Empty if the configuration was read from a running cluster."""
     release: Release = REFERENCE
     """The corosync release whose rules were applied."""
 
     @property
     def before_upgrade(self) -> str:
-        """What must change in this file before upgrading past corosync 3.1.10, or "" if it's fine as is."""
+        """Advice on what to change in this file before you upgrade to a corosync version newer than 3.1.10.
+
+        This is an empty string if no changes are needed.
+        """
         if not self.text:
             return ""
         try:

@@ -1,6 +1,6 @@
-"""The corosync releases that changed how a file is parsed.
+"""Differences in how corosync releases parse corosync.conf.
 
-Apart from these changes, all releases behave like 3.1.7.
+Apart from the differences listed here, all releases behave like 3.1.7.
 
 Based on exec/coroparse.c and exec/totemconfig.c of 3.1.7, 3.1.10 and the main branch as of August 2026.
 """
@@ -18,7 +18,7 @@ REFERENCE: Final[Release] = (3, 1, 7)
 _LATEST: Final[Release] = (3, 1, 10)
 
 MAIN: Final[Release] = (3, 2)
-"""Stands for corosync's main branch and every release after 3.1.10."""
+"""A placeholder version number for corosync's main branch and any release after 3.1.10."""
 
 NO_BREAK_SPACE: Final[Release] = (3, 1, 8)
 """The first release that treats the byte 0xA0 as whitespace."""
@@ -27,7 +27,7 @@ FLAT_SECTIONS: Final[Release] = (3, 1, 10)
 """The first release that supports `totem.ip_dscp` and rejects subsections inside `uidgid` and `member`."""
 
 ENCRYPTED: Final[Release] = MAIN
-"""The first release that requires knet and encryption, unless it was built without these requirements."""
+"""The first release that requires knet and encryption. The requirements can be disabled at build time."""
 
 
 def release(text: str) -> Release:

@@ -33,7 +33,10 @@ def file_warnings(parsed: ParsedFile, nodes: Sequence[ListedNode], cluster: Clus
 
 
 def root_cause(error: ConfigurationError, parsed: ParsedFile) -> str:
-    """Return a hint if `error` was caused by a malformed value or an unclosed section, or "" if not."""
+    """Check whether `error` was really caused by a malformed value or an unclosed section.
+
+    If it was, return a hint. Otherwise, return an empty string.
+    """
     if error.key:
         for setting in parsed.settings:
             if setting.line == error.line and value_hint(setting.value):
@@ -45,7 +48,7 @@ def root_cause(error: ConfigurationError, parsed: ParsedFile) -> str:
 
 
 def _unclosed_section(openings: Sequence[Opening]) -> str:
-    """Describe the first section that appears to lack its closing brace, or return ""."""
+    """Describe the first section that seems to be missing its closing brace. Return "" if there is none."""
     opened_at: dict[str, int] = {}
     for line, section in openings:
         parent = section.rpartition(".")[0]
@@ -57,7 +60,7 @@ def _unclosed_section(openings: Sequence[Opening]) -> str:
 
 
 def _is_nested_too_deeply(section: str) -> bool:
-    """Return whether a section is invalid at its nesting level, but would be valid further out."""
+    """Return whether a section is invalid here, but would be valid at a shallower nesting level."""
     if is_section(section):
         return False
     *parents, name = section.split(".")
@@ -102,7 +105,7 @@ def _node_warnings(nodes: Sequence[ListedNode]) -> Iterator[str]:
 def _value_warnings(parsed: ParsedFile) -> Iterator[str]:
     """Yield a warning for each value that contains a comment or starts with a quote."""
     for setting in parsed.settings:
-        # The values of exec_* are command lines, which may legitimately contain comments and quotes.
+        # The values of exec_* are command lines, which may legitimately contain '#' and quotes.
         if not _COMMENT_OR_QUOTE.search(setting.value) or setting.key.startswith("exec_"):
             continue
         if is_known(setting.section, setting.key):
@@ -119,7 +122,7 @@ def _nodelist_warnings(parsed: ParsedFile) -> Iterator[str]:
 
 
 def _ignored_key_warnings(parsed: ParsedFile) -> Iterator[str]:
-    """Yield one warning per misspelled or misplaced key, and a combined one for all other unknown names."""
+    """Yield a warning for each misspelled or misplaced key, then one that lists all other unknown names."""
     unknown: dict[str, int] = {}
     unclosed = _unclosed_section(parsed.openings)
     if unclosed:
@@ -167,7 +170,7 @@ def _unknown_key_hint(setting: Setting) -> str:
 def host_dependencies(parsed: ParsedFile, nodes: Sequence[ListedNode]) -> Iterator[str]:
     """Yield the startup requirements that can only be checked on the nodes themselves.
 
-    Each item is a phrase that is meant to be listed under a heading such as "Not checked".
+    Each item is a phrase that you can list under a heading such as "Not checked".
     """
     yield "whether each node's addresses are configured on an interface"
     yield "the files in the uidgid.d directory next to this file"

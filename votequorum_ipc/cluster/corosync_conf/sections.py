@@ -268,7 +268,7 @@ def is_section(section: str) -> bool:
 def is_known(section: str, key: str) -> bool:
     """Return whether corosync or corosync-qdevice reads this key in this section."""
     if section not in KNOWN_KEYS:
-        # Accept any key in the subsection of a device model that we do not know.
+        # If we don't recognize the device model, accept any key in its subsection.
         return section.startswith("quorum.device.")
     if key in KNOWN_KEYS[section]:
         return True
@@ -277,7 +277,10 @@ def is_known(section: str, key: str) -> bool:
 
 
 def first_release(section: str, key: str) -> Release:
-    """Return the first release that supports a key, or () if the key is unknown or was always supported."""
+    """Return the first release that supports a key.
+
+    The result is () if the key is unknown, or if all releases support it.
+    """
     kind = KNOWN_KEYS.get(section, {}).get(key)
     if isinstance(kind, Choice):
         return kind.since

@@ -71,7 +71,7 @@ def _too_short(entries: FileKeys, key: str, name: str, milliseconds: int, minimu
 
 
 def _timer_error(entries: FileKeys, key: str, reason: str) -> ConfigurationError:
-    remedy = "increase or remove the short timeouts"
+    remedy = "increase the timeouts that are too short, or remove them to use the defaults"
     if f"totem.{key}" in entries:
         remedy = f"remove {key} to use the default"
     return config_error(entries, reason, remedy, f"totem.{key}")

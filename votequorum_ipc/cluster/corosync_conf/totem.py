@@ -4,6 +4,8 @@ The rules are checked in corosync's order, so that the first error is the one th
 rules depend on the node that reads the file, because corosync binds to that node's own addresses. We
 therefore check each node's startup separately, and only reject the file if corosync would fail on every node.
 
+Wherever corosync has an error message for a rule, we use its wording as the `reason`.
+
 This follows `totem_config_read` and `totem_config_validate` in exec/totemconfig.c of corosync 3.1.7.
 """
 
@@ -49,7 +51,7 @@ class _Link:
     priority: int = 1
     bind: TotemAddress | None = None
     group: TotemAddress | None = None
-    """The multicast address of the udp transport."""
+    """The link's multicast address. Only used with the udp transport."""
 
 
 def crypto(entries: FileKeys, release: Release) -> tuple[str, str]:
@@ -86,14 +88,14 @@ def check_totem(entries: FileKeys, nodes: Sequence[ListedNode], release: Release
                 reason = f"{address.value} is also the address of {owner}"
                 node.startup_error = totem.error(reason, "give each node its own address", entry=address)
         elif totem.transport == "udpu" and not node.startup_error:
-            # corosync can find this node's entry by host name, so it does start. But the other nodes have no
-            # address to send the token to, so it never joins them.
+            # corosync can find this node's entry by host name, so the daemon does start. But the other nodes
+            # have no address to send the token to, so this node never joins the cluster.
             reason = "udpu only sends to the addresses in the node list"
             node.startup_error = totem.error(reason, f"give {node} a ring0_addr", entry=node.first)
 
     if all(node.startup_error for node in nodes):
-        # Prefer the error of a node that can find itself in the node list. corosync gets further on such a
-        # node, so its error is more informative.
+        # Prefer the error from a node that corosync can match to an entry in the node list. Startup gets
+        # further on such a node, so the error is more informative.
         error = min(nodes, key=lambda node: node.identified_by).startup_error
         assert error is not None
         raise error
@@ -125,7 +127,8 @@ class _Totem:
         self.uses_broadcast = any(
             name.endswith(".broadcast") and entry.value == "yes" for name, entry in entries.items()
         )
-        # corosync only inspects the first node to decide how to use the node list.
+        # corosync looks only at the first node to decide whether it reads the node list at all, and whether
+        # it takes the addresses from that list.
         self.addresses_in_nodelist = "nodelist.node.0.ring0_addr" in entries
         self.reads_nodelist = self.addresses_in_nodelist or "nodelist.node.0.name" in entries
         self.binds_to_nodelist = self.addresses_in_nodelist or "totem.interface.0.bindnetaddr" not in entries
@@ -158,7 +161,7 @@ class _Totem:
     def _check_crypto(self) -> None:
         cipher, digest = self._crypto
         if self._requires_encryption and "none" in self._crypto:
-            reason = "corosync is compiled to require enabled encryption"
+            reason = "corosync is compiled to require enabled encryption"  # corosync's wording
             raise self.error(reason, "use crypto_cipher: aes256 and crypto_hash: sha256", *_CRYPTO_KEYS)
         if cipher != "none" and digest == "none":
             reason = "crypto_cipher requires crypto_hash with value other than none"
@@ -200,7 +203,10 @@ class _Totem:
             raise self.error(reason, f"number the links from 0 to {_MAX_LINK}", entry=entry)
 
     def address(self, entry: FileKey, description: str) -> TotemAddress:
-        """Parse an address, or raise `ConfigurationError`. `description` is corosync's term for the key."""
+        """Parse an address, or raise `ConfigurationError`.
+
+        `description` is what corosync calls this kind of address in its error message, e.g. "node address".
+        """
         text = str(entry.value)
         address = parse_address(text, self._ip_version)
         if address is None:
@@ -228,9 +234,10 @@ class _Totem:
     # Rules that corosync applies after it has read all keys.
 
     def check_links(self, numbers: tuple[int, ...], members: _Members) -> None:
-        """Apply the remaining rules.
+        """Check the timeouts, the links' addresses, the node ids and the knet settings.
 
-        We cache the result by `numbers` alone, because nodes with the same links have the same `members`.
+        The result is cached. `numbers` is enough as a cache key, because nodes with the same links have the
+        same `members`.
         """
         if numbers not in self._link_errors:
             self._link_errors[numbers] = _error_of(partial(self._check_links, numbers, members))
@@ -246,7 +253,7 @@ class _Totem:
         self._check_duplicate_nodeids()
         self._check_knet_features(len(numbers))
         if not self.reads_nodelist:
-            # corosync has skipped the node list, so it has no node id.
+            # corosync has ignored the node list, so the daemon doesn't know its own node id.
             remedy = "give the first node in the nodelist a ring0_addr; otherwise corosync ignores the list"
             raise self.error("Assertion `memb_join->header.nodeid' failed", remedy)
 
@@ -262,8 +269,8 @@ class _Totem:
 
         if len(set(member_counts.values())) > 1:
             reason = "Not all nodes have the same number of links"
-            fullest = max(member_counts, key=lambda number: member_counts[number])
-            remedy = f"an address for every link, as with ring{fullest}_addr"
+            address_keys = ", ".join(f"ring{number}_addr" for number in member_counts)
+            remedy = f"an address for every link ({address_keys})"
             for node in self.nodes:
                 if len(node.links) < len(member_counts):
                     raise self.error(reason, f"give {node} {remedy}", entry=node.first)
@@ -277,7 +284,7 @@ class _Totem:
                 raise self.error(reason, f"use the same family for {' and '.join(example_by_size.values())}")
 
     def _check_duplicate_nodeids(self) -> None:
-        # With more than ten nodes, corosync misses some duplicates. We reject all of them.
+        # corosync can miss a duplicate node id if there are more than ten nodes. We always reject duplicates.
         counts = Counter(node.nodeid for node in self.nodes)
         for node in reversed(self.nodes):
             if node.nodeid and counts[node.nodeid] > 1:
@@ -302,11 +309,11 @@ class _Totem:
 
 
 class _NodeStartup:
-    """The checks that corosync runs when it starts on one node. All methods may raise `ConfigurationError`.
+    """The checks that corosync runs when it starts on one node. Any method may raise `ConfigurationError`.
 
     Args:
         totem: The node-independent settings.
-        local: The node being started, or None for a host that cannot find itself in the node list.
+        local: The node being started, or None for a host that doesn't match any entry in the node list.
     """
 
     def __init__(self, totem: _Totem, local: ListedNode | None) -> None:
