@@ -6,7 +6,7 @@ Under trio, the cluster runs in the test's own event loop:
 async with simulated_cluster(nodes=3) as cluster:
     async with cluster.connect(node=1) as vq:
         await vq.trackstart()
-        cluster.partition({1}, {2, 3})  # The events have been sent when this returns.
+        cluster.partition({1}, {2, 3})  # By the time this returns, the events have been sent.
         assert not (await vq.getinfo()).quorate
 ```
 

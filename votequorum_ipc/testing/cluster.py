@@ -31,7 +31,10 @@ _cluster_ids = itertools.count(1)
 
 
 class QuorumOptions(TypedDict, total=False):
-    """The fields of `ClusterConfig` that are corosync.conf options. Used by editors and type checkers."""
+    """The corosync.conf options that you can pass as keyword arguments when you create a cluster.
+
+    These mirror the fields of `ClusterConfig`, so that editors and type checkers can check the arguments.
+    """
 
     expected_votes: int | None
     two_node: bool
@@ -61,9 +64,10 @@ class SimulatedCluster(Simulation):
     """A running cluster. Use `simulated_cluster` to create one.
 
     Methods such as `kill`, `partition` and `advance` take effect before they return: the resulting events
-    have been sent, although the clients may not have read them yet. With a `latency` or `detection_delay`,
-    the events are only sent once you advance virtual time; see `settle`. The program under test connects to
-    `address(node)`.
+    have been sent, although the clients may not have read them yet. However, if you set `latency` or
+    `detection_delay`, the events aren't sent until you advance virtual time (see `settle`).
+
+    The program under test connects to `address(node)`.
     """
 
     def __init__(
@@ -142,8 +146,7 @@ async def simulated_cluster(
             let virtual time pass by calling `advance`, `settle` or `keep_time`.
         detection_delay: By default, nodes detect failures immediately. If this is True, they notice a crash,
             hang or partition only after the token and consensus timeouts, and keep reporting quorum until
-            then. It also means that a client that connects during a membership change sees the old quorum
-            state.
+            then. In addition, a client that connects during a membership change sees the old quorum state.
         **options: Fields of `ClusterConfig`, such as `two_node=True` or `device=DeviceConfig(votes=1)`.
 
     Raises:

@@ -4,9 +4,9 @@ The cluster is a `SimulatedCluster` in its own `trio.run`. A proxy with the same
 a socket and waits for the result. If either side closes the socket or dies, the other side shuts down too.
 
 The messages are pickled tuples. A call is (call id, method name, args, kwargs), and a reply is (call id,
-result, exception). Two calls are special, and have an empty method name: the first one starts the cluster
-with the given arguments, and the last one stops it. When the cluster exits, whether normally or with an
-error, it sends a reply with the call id None. That reply completes whichever call the proxy is waiting on.
+result, exception). The proxy's very first call starts the cluster with the given arguments, and its very last
+call stops the cluster. Both calls have an empty method name. When the cluster exits, whether normally or with
+an error, it sends a reply with the call id None. That reply completes whichever call the proxy is waiting on.
 """
 
 from __future__ import annotations
