@@ -1,6 +1,7 @@
-"""The values that calls accept and return: enumerations, flags, named tuples and frozen dataclasses.
+"""The argument and result types of the API: enumerations, flags, named tuples and frozen dataclasses.
 
-Names follow the C API. Import them from this package, not from its submodules. Nothing here does any I/O.
+The types are named after their counterparts in the C API. Import them from this package, not from its
+submodules. Nothing here does any I/O.
 """
 
 from .cfg import LinkStatus, NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification

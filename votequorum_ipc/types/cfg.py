@@ -34,7 +34,7 @@ class LinkStatus(NamedTuple):
 
 
 class NodeStatus(NamedTuple):
-    """The status of any node, as seen by the local node (`struct corosync_cfg_node_status_v1`)."""
+    """The status of a node, as seen by the local node (`struct corosync_cfg_node_status_v1`)."""
 
     version: int
     nodeid: int
@@ -60,10 +60,10 @@ class RingStatus(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ShutdownNotification:
-    """A client has requested a shutdown of this node. Reply with `Cfg.replyto_shutdown` (cfg event 10)."""
+    """A client has requested a shutdown of this node (cfg event 10). Reply with `Cfg.replyto_shutdown`."""
 
     flags: int
-    """The `ShutdownFlags` value of the request."""
+    """The `ShutdownFlags` value that the client passed when it requested the shutdown."""
     timed_out: bool
     """True if the shutdown was aborted because a client did not reply in time.
 

@@ -23,7 +23,7 @@ class CpgReason(enum.IntEnum):
     NODEUP = 4
     """The process's node joined the partition."""
     PROCDOWN = 5
-    """The process exited or disconnected without leaving, or corosync shut down cleanly on its node."""
+    """The process exited or disconnected without calling `leave`, or its node's daemon shut down cleanly."""
 
 
 class CpgAddress(NamedTuple):

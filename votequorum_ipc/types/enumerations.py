@@ -1,7 +1,7 @@
 """Enumerations and flags, named as in the C API.
 
 `NodeState` and the flags accept unknown values, because a newer daemon may send them. Even corosync 3.1.7
-sends an undefined value: it reports the state of a quorum device as 0.
+sends a value that its headers don't define: it reports the state of a quorum device as 0.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class InfoFlags(OpenFlag):
     QDEVICE_CAST_VOTE = 256
     QDEVICE_MASTER_WINS = 512
     QDEVICE_HAS_EXTRA_INFO = 1024
-    """Added after corosync 3.1.10."""
+    """The node's quorum device has set extra info. Only reported by corosync versions newer than 3.1.10."""
 
 
 DEVICE_FLAGS: Final = (
@@ -71,7 +71,7 @@ DEVICE_FLAGS: Final = (
     | InfoFlags.QDEVICE_MASTER_WINS
     | InfoFlags.QDEVICE_HAS_EXTRA_INFO
 )
-"""The flags that describe one node's device. All others describe the cluster."""
+"""The flags that describe one node's device. The remaining flags describe the cluster."""
 
 
 class TrackFlags(OpenFlag):

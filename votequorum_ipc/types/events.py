@@ -9,10 +9,10 @@ from .nodes import Node, RingId
 
 @dataclass(frozen=True, slots=True)
 class QuorumNotification:
-    """Quorum was gained or lost, or a membership change has completed (votequorum event 3).
+    """Quorum was gained or lost, or a membership change completed (votequorum event 3).
 
-    `context` is the value passed to `trackstart`. `nodes` lists every node that has ever been a member, with
-    its state, and the local quorum device if one is registered.
+    `context` is the value passed to `trackstart`. `nodes` gives the state of every node that has ever been a
+    member. It also includes the local quorum device, if one is registered.
     """
 
     context: int

@@ -72,7 +72,7 @@ FEATURES: Final = (
 )
 
 CONFIGURED_FLAGS: Final = InfoFlags(sum(feature.flag for feature in FEATURES))
-"""The flags of all features. If any is set, quorum depends on more than the vote count."""
+"""All the feature flags combined. If any of them is set, quorum depends on more than the vote count."""
 
 SPLITTING_FLAGS: Final = InfoFlags(sum(feature.flag for feature in FEATURES if feature.instead))
-"""The flags of the features that allow two partitions to be quorate simultaneously."""
+"""The flags for features that can make two partitions quorate at the same time."""

@@ -1,4 +1,4 @@
-"""The links and statistics that `Observer` reads."""
+"""Types for the link states and statistics that `Observer` returns."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ class LinkStatistics(NamedTuple):
     latency_max: int
     """The highest value that `latency_ave` has reached. knet does not record individual round trips."""
     down_count: int
-    """How many times the link has been down. A link starts out down, so this is 1 if it has never failed."""
+    """How many times the link has gone down.
+
+    A link starts out down, which counts too, so this is 1 for a link that has never failed.
+    """
     up_count: int
     tx_ping_packets: int
     """Heartbeats sent."""
@@ -38,13 +41,13 @@ class Link:
     """A knet link to another node, as seen from this node."""
 
     node_id: int
-    """The ID of the remote node."""
+    """The id of the remote node."""
     number: int
     status: LinkStatus
     statistics: LinkStatistics | None
-    """None if corosync's statistics cannot be read."""
+    """The link's statistics, or None if they can't be read from corosync."""
     too_small: bool = False
-    """Whether the link carries no data because its MTU is too small for knet."""
+    """True if the link is unusable because its MTU is too small for knet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,13 +55,16 @@ class LinkChanged:
     """A link to another node came up or went down."""
 
     node_id: int
-    """The ID of the remote node."""
+    """The id of the remote node."""
     number: int
     connected: bool
     """Whether the link is connected now."""
     times_down: int
-    """The number of times the link went down since the previous poll. This is 0 if the link only came up, or
-    if it was already down when first seen."""
+    """The number of times the link went down since the previous poll.
+
+    This is 0 if the only change is that the link came up, or if the link was already down when we first saw
+    it.
+    """
 
 
 class TotemStatistics(NamedTuple):
@@ -91,7 +97,10 @@ class TotemStatistics(NamedTuple):
 
 
 class SchedulingMiss(NamedTuple):
-    """A period in which corosync was not scheduled. corosync keeps the last ten in `stats.schedmiss.N.*`."""
+    """A period during which the corosync process was not scheduled.
+
+    corosync keeps the ten most recent misses in `stats.schedmiss.N.*`.
+    """
 
     timestamp: int
     """When the miss occurred, in milliseconds since the Epoch."""

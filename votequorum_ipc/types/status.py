@@ -34,8 +34,8 @@ def parse_tie_breaker(enabled: bool, node: str | None) -> TieBreaker | tuple[int
         node: The value of `auto_tie_breaker_node`, or None if it is not set.
 
     Returns:
-        A `TieBreaker`, or a tuple of node IDs in order of preference. We read IDs from `node` until we reach
-        something that isn't a positive number. If that yields no IDs, the result is `TieBreaker.NONE`.
+        A `TieBreaker`, or a tuple of node ids in order of preference. We read ids from `node` until we reach
+        something that isn't a positive number. If that yields no ids, the result is `TieBreaker.NONE`.
     """
     if not enabled:
         return TieBreaker.NONE
@@ -61,7 +61,7 @@ class Member:
     local: bool
     """Whether this is the node that was queried."""
     info: NodeInfo | None
-    """The node's `getinfo` result; None without votequorum, or if votequorum does not know the node."""
+    """The node's `getinfo` result, or None if votequorum isn't in use or doesn't know the node."""
     address: str = ""
     """The member's first address, as written in the node list; empty if there is none."""
 
@@ -100,7 +100,7 @@ class Margin:
     nodes: int = 0
     """The number of node failures that the partition survives, regardless of which nodes fail."""
     fatal: tuple[int, ...] = ()
-    """A set of nodes whose failure would cost the partition its quorum. The set is as small as possible."""
+    """A smallest possible set of nodes whose failure would make the partition lose quorum."""
     alone: tuple[int, ...] = ()
     """The nodes that are single points of failure."""
     device: bool | None = None
@@ -108,14 +108,17 @@ class Margin:
     strict: bool = False
     """Whether quorum is always lost if more than `nodes` nodes fail, regardless of which nodes they are."""
     standby: bool = False
-    """Whether the quorum device votes for only some of the members. If those members fail, the device might
-    switch its vote to the others, but the margin does not count on that."""
+    """Whether the quorum device votes for only some of the members.
+
+    If those members fail, the device might switch its vote to the others, but the margin doesn't assume that
+    it will.
+    """
 
     def __str__(self) -> str:
         return self.text({})
 
     def text(self, names: Mapping[int, str]) -> str:
-        """Return a human-readable summary. `names` maps node IDs to names."""
+        """Return a human-readable summary. `names` maps node ids to names."""
         if not self.quorate:
             return "not quorate"
         text = self._describe_node_failures(names)
@@ -150,59 +153,62 @@ def _join_names(node_ids: tuple[int, ...], names: Mapping[int, str], conjunction
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """A consistent snapshot of one node's partition."""
+    """A consistent snapshot of the cluster, as seen from one node."""
 
     quorum_type: QuorumType
     """Whether a quorum provider is configured. Without one, the daemon always reports that it is quorate."""
     provider: str | None
     """The quorum provider, such as "corosync_votequorum"; None if there is none or cmap is unavailable."""
     node_id: int
-    """The ID of the node that was queried; 0 if neither votequorum nor cmap provides it."""
+    """The id of the node that was queried, or 0 if neither votequorum nor cmap reports it."""
     ring_id: RingId
     quorate: bool
     """Whether the partition has quorum. This is False while a quorum decision is pending.
 
-    We compare the quorum service, votequorum's notifications and the QUORATE flag. If they disagree, we query
-    the daemon again.
+    We cross-check three sources: the state that the quorum service reports, votequorum's notifications, and
+    the QUORATE flag. If they disagree, we query the daemon again.
     """
     members: tuple[Member, ...]
-    """The members, in corosync's order."""
+    """The members, in the order that corosync reports them."""
     info: NodeInfo | None
-    """This node's vote counts and flags; None without votequorum."""
+    """This node's vote counts and flags, or None if votequorum isn't in use."""
     configured: tuple[ConfiguredNode, ...] = ()
-    """The node list, sorted by node ID; empty if cmap is unavailable. This node is listed under its current
-    ID (see `next_node_id`)."""
+    """The node list, sorted by node id. This is empty if cmap is unavailable.
+
+    If a reload of corosync.conf has changed this node's id, the node is still listed under the id that it's
+    running with. The new id is in `next_node_id`.
+    """
     margin: Margin | None = None
     """How many more failures this partition can tolerate; None if unknown."""
     being_decided: bool = False
-    """Whether a quorum decision is pending because nodes have left or joined since the last one."""
+    """Whether a quorum decision is pending, because nodes have left or joined since the previous decision."""
     rings_since: int = 0
     """The number of memberships formed since the last quorum decision. A value greater than 1 means that
     the nodes cannot agree on a membership."""
     undecided_for: float = 0.0
     """Roughly how long the quorum decision has been pending, in seconds.
 
-    We may have connected after the wait began, so we also estimate the time from `rings_since`, and use the
-    estimate if it's longer than the time we measured. The estimate assumes that each failed attempt to form a
-    membership took one consensus timeout.
+    We may have connected after the wait began, so the duration that we measured can be too short. We
+    therefore also use `rings_since` to estimate the duration, and report whichever is longer. The estimate
+    assumes that each failed attempt to form a membership took one consensus timeout.
     """
     next_node_id: int = 0
-    """The ID that this node will have after corosync restarts.
+    """The id that this node will have after corosync restarts.
 
-    This is 0 unless a reload of corosync.conf has changed the node's ID.
+    This is 0 unless a reload of corosync.conf has changed the node's id.
     """
     quorate_before: bool = False
     """The result of the last quorum decision. Differs from `quorate` only while a decision is pending."""
 
     @property
     def waits_for_device(self) -> bool:
-        """Whether a quorum decision is pending and may be waiting for the quorum device."""
+        """Whether a quorum decision is pending, possibly because the quorum device hasn't voted yet."""
         alive = self.info is not None and InfoFlags.QDEVICE_ALIVE in self.info.flags
         return self.being_decided and alive and self.rings_since <= 1
 
     @property
     def nodes(self) -> tuple[ConfiguredNode, ...]:
-        """The configured nodes and the members, sorted by node ID."""
+        """All nodes that are in the node list or are currently members, sorted by node id."""
         nodes = {node.node_id: node for node in self.configured}
         for member in self.members:
             nodes[member.node_id] = ConfiguredNode(member.node_id, member.name, member.address)
@@ -210,7 +216,7 @@ class ClusterStatus:
 
     @property
     def names(self) -> dict[int, str]:
-        """The name of each node in `nodes`, by ID. A node without a name maps to its address, or to an empty
+        """The name of each node in `nodes`, by id. A node without a name maps to its address, or to an empty
         string if it has no address either."""
         return {node.node_id: node.name or node.address for node in self.nodes}
 

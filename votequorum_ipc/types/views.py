@@ -14,14 +14,14 @@ from .status import ClusterStatus, ConfiguredNode, Margin, Member
 
 @dataclass(frozen=True, slots=True)
 class Connected:
-    """The watcher connected to the daemon. Changes from before the connection are unknown."""
+    """The watcher connected to the daemon. It can't report changes that happened before it connected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lost:
     """The connection to the daemon was lost, or could not be established.
 
-    Reported again if the reason changes while the watcher is disconnected.
+    The watcher reports `Lost` again if the reason changes while it is still disconnected.
     """
 
     error: CsError
@@ -112,7 +112,7 @@ class QuorumState(enum.Enum):
     - On `NOT_QUORATE`, stop everything that requires quorum, because another partition may have it.
     - On `UNKNOWN`, don't fence other nodes. You should also stop everything that requires quorum soon,
       because the other nodes may fence this node once they detect that its corosync daemon is gone. If you
-      wait for corosync to restart, give up before that can happen.
+      wait for corosync to restart, give up before the other nodes have time to fence this one.
     """
 
     QUORATE = "quorate"
@@ -127,15 +127,17 @@ class QuorumState(enum.Enum):
 class QuorumView:
     """An immutable snapshot of quorum on one node, with the changes that led to it.
 
-    Test `view.state`, not the view itself: every view is truthy, even without quorum, and testing one emits a
-    `RuntimeWarning`.
+    Check `view.state`, not the view itself. Every view is truthy, even without quorum, so using a view as a
+    bool emits a `RuntimeWarning`.
     """
 
     state: QuorumState
     since: float
-    """When the watcher last entered this state, in seconds on the event loop's clock (`time.monotonic` for
-    the blocking watcher). This is reset whenever the watcher leaves the state and returns to it, even if
-    that happened too quickly to show up in a view."""
+    """When the current state began, in seconds on the event loop's clock.
+
+    The blocking watcher uses `time.monotonic`. Any change of state resets this time, even a change that was
+    too brief to show up in a view.
+    """
     status: ClusterStatus | None
     """The complete status; None if the state is UNKNOWN."""
     changes: tuple[Change, ...]
@@ -147,11 +149,16 @@ class QuorumView:
     """Why the state is UNKNOWN, or None in any other state. Expect to see a `BeingDecided` error here for a
     few seconds during every failover."""
     reported: ClusterStatus | None = None
-    """The status as corosync reported it. Unlike `status`, it is also available while a quorum decision is
-    pending, or if corosync has no quorum provider. None if corosync did not respond."""
+    """The status as corosync reported it, or None if corosync did not respond.
+
+    Unlike `status`, this is set even when a quorum decision is pending or corosync has no quorum provider.
+    """
     asked_at: float = field(default=0.0, compare=False)
-    """When the query started, in seconds on the CLOCK_BOOTTIME clock, which keeps running while the machine
-    is suspended. Anything that happened after this time may be missing from the view."""
+    """When the query started, in seconds according to CLOCK_BOOTTIME.
+
+    That clock keeps running while the machine is suspended. Anything that happened after the query started
+    may be missing from the view.
+    """
 
     def __bool__(self) -> bool:
         # Views have to be truthy, because existing programs write `if view and not view.state`.
@@ -176,7 +183,7 @@ class QuorumView:
 
     @property
     def ring_id(self) -> RingId | None:
-        """The ID of the current membership; None if the state is UNKNOWN."""
+        """The ring id of the current membership, or None if the state is UNKNOWN."""
         if self.status is None:
             return None
         return self.status.ring_id
@@ -197,7 +204,10 @@ class QuorumView:
 
     @property
     def configured(self) -> tuple[ConfiguredNode, ...]:
-        """The node list. Available even if the state is UNKNOWN, but empty if corosync did not respond."""
+        """The node list. As long as corosync responded, this is available even when the state is UNKNOWN.
+
+        If corosync did not respond, the list is empty.
+        """
         status = self.status or self.reported
         if status is None:
             return ()
