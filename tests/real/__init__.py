@@ -1,13 +1,13 @@
-"""Real corosync daemons for tests, each on a separate host that needs no clean-up.
+"""Real corosync daemons for tests. Each runs on its own simulated host, which cleans up after itself.
 
-waiting       conditions with deadlines, instead of sleeps
-config        a corosync.conf as a dataclass
-namespace     a thread's visits to another network namespace
-leftovers     what a killed corosync leaves in /dev/shm, and its removal
-keeper        the process that is a host: it holds the namespaces and starts the daemon
-host          a host as the tests see it
-daemon        one corosync on a host
-cluster       several, joined by a switch that can be cut
-cref          corosync's own C libraries, as the reference
-requirements  the requirements on the machine
+- `waiting` polls for a condition until a deadline, so that tests don't have to sleep.
+- `config` describes a corosync.conf as a dataclass.
+- `namespace` temporarily moves a thread into another network namespace.
+- `leftovers` removes the files that a killed daemon leaves in /dev/shm.
+- `keeper` is the process that holds a host's namespaces and starts its daemon.
+- `host` is the interface that tests use to control a host.
+- `daemon` runs one corosync daemon on a host.
+- `cluster` connects several daemons through a network that tests can partition.
+- `cref` wraps corosync's C libraries, which we use as a reference.
+- `requirements` checks whether this machine can run real daemons.
 """

@@ -1,7 +1,7 @@
-"""Several real corosyncs as one cluster, which can be cut and healed.
+"""A cluster of real corosync daemons, with a network that tests can partition and heal.
 
-The cluster knows which nodes can reach each other, so it knows the memberships to expect: `agreed` checks
-that every running node's membership is exactly the running nodes that it can reach.
+The cluster knows which nodes can reach each other, so it knows which memberships to expect. `agreed` checks
+that each running node's membership consists of exactly the running nodes that it can reach.
 """
 
 from __future__ import annotations
@@ -34,19 +34,19 @@ class Cluster:
         return iter(self.nodes.values())
 
     def partition(self, *groups: Sequence[int]) -> None:
-        """Cut the network so that nodes reach only the nodes of their group. Does not wait for the effect."""
+        """Partition the network into `groups`. This doesn't wait for the nodes to notice."""
         assert sorted(nodeid for group in groups for nodeid in group) == sorted(self.nodes)
         self.switch.plug(groups)
         self._groups = [tuple(group) for group in groups]
 
     def isolate(self, nodeid: int) -> None:
-        """Take the link of one node down; the others stay connected. Does not wait for the effect."""
+        """Take one node's link down. This doesn't wait for the nodes to notice."""
         self.switch.plug([[other for other in self.nodes if other != nodeid]])
         self.switch.unplug(nodeid)
         self._groups = [(nodeid,), tuple(other for other in self.nodes if other != nodeid)]
 
     def heal(self) -> None:
-        """Let all nodes reach each other again. Does not wait for the effect."""
+        """Let all nodes reach each other again. This doesn't wait for the nodes to notice."""
         self.partition(tuple(self.nodes))
 
     def start(self) -> None:
@@ -69,7 +69,7 @@ class Cluster:
         self.start()
 
     def discard(self) -> None:
-        """Kill all daemons at once."""
+        """Kill all daemons immediately."""
         for node in self:
             node.discard()
 
@@ -101,7 +101,7 @@ class Cluster:
 
     def _agreed(self, group: tuple[int, ...]) -> bool:
         running = [self.nodes[nodeid] for nodeid in group if self.nodes[nodeid].alive]
-        # Reading its log costs corosync nothing.
+        # We check the logs because that puts no load on corosync.
         rings = {node.logged_ring() for node in running}
         if len(rings) > 1 or None in rings or any(ring[1] != len(running) for ring in rings if ring):
             return False
@@ -118,9 +118,10 @@ def three_nodes() -> tuple[Node, ...]:
 def cluster(
     config: Config, directory: Path, transports: Mapping[int, Literal["shm", "socket"]] | None = None
 ) -> Iterator[Cluster]:
-    """A running cluster in which all nodes have met. The switch gives the nodes their addresses.
+    """Start a cluster, and wait until all of its nodes have joined.
 
-    `transports` overrides the configured transport for some nodes' clients.
+    The nodes get their addresses from the switch. Use `transports` to override the configured IPC transport
+    on some of the nodes.
     """
     config = replace(
         config, nodes=tuple(replace(node, address=address(node.nodeid)) for node in config.nodes)

@@ -1,9 +1,8 @@
-"""A corosync.conf as a value: the settings that a test cares about are fields, the rest has defaults for
-tests.
+"""A corosync.conf as a dataclass, with defaults that suit the tests.
 
-The file consists of sections of `key: value` lines, nested with braces; corosync's parser needs each opening
-brace at the end of a line and each closing brace on a separate line. So a section is a list of pairs here,
-and one function writes it.
+The file consists of nested sections of `key: value` lines. corosync's parser requires each opening brace to
+be at the end of a line, and each closing brace to be on a line of its own. We represent a section as a list
+of pairs, and leave the formatting to `_lines`.
 """
 
 from __future__ import annotations
@@ -19,8 +18,9 @@ Value: TypeAlias = "str | int | Section"
 Section: TypeAlias = "list[tuple[str, Value]]"
 
 FAST_TOTEM: Mapping[str, str | int] = {
-    # A lost node is noticed after token + consensus, and consensus is 1.2 token. With eight busy loops beside
-    # three nodes on two cores, 300 ms gave false alarms and 500 ms none; the rest is reserve.
+    # A failure is detected after the token and consensus timeouts, and consensus is 1.2 times token. With
+    # three nodes and eight busy loops on two cores, a 300 ms token caused false alarms and 500 ms didn't. We
+    # use 800 ms to leave a safety margin.
     "token": 800,
     # By default every node beyond the second adds 650 ms to the token.
     "token_coefficient": 0,
@@ -30,15 +30,15 @@ PLAIN_TOTEM: Final[Mapping[str, str | int]] = {"crypto_cipher": "none", "crypto_
 ENCRYPTED_TOTEM: Final[Mapping[str, str | int]] = {
     "crypto_cipher": "aes256",
     "crypto_hash": "sha256",
-    # The shortest key that corosync accepts has 128 bytes. These clusters protect no secret.
+    # corosync requires a key of at least 128 bytes. The key doesn't need to be secret in tests.
     "key": "votequorum-ipc-test-key-" * 6,
 }
 
 MANY_VOTES: Final = 100
-"""With this many votes on a single node, expected votes from this to almost twice this keep quorum."""
+"""If a single node has this many votes, it stays quorate with expected votes of 100 to 199."""
 
 PATIENT_TOTEM: Mapping[str, str | int] = {"token": 10_000}
-"""For clusters that must not lose a node, even on a machine where a node may wait for seconds."""
+"""Totem settings for clusters that must not lose a node, even if a daemon isn't scheduled for seconds."""
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,7 @@ class Node:
     votes: int | None = None
     """`quorum_votes`; corosync's default is 1."""
     second_link: bool = False
-    """Whether the node has an address on a second link, over the same cable. For clusters."""
+    """Whether the node has an address on a second link. Both links share one cable. Only used in clusters."""
 
     @property
     def second_address(self) -> str:
@@ -72,16 +72,16 @@ class Node:
 
 @dataclass(frozen=True)
 class Device:
-    """A quorum device that nodes accept. votequorum starts nothing: any client may register and vote."""
+    """The `quorum.device` section. votequorum doesn't start a device, so any client can register and vote."""
 
     votes: int | None = 1
     model: str = "net"
     timeout: int | None = None
-    """Milliseconds between two polls before the device counts as dead; corosync's default is 10,000."""
+    """The maximum time between two polls, in milliseconds. corosync's default is 10,000."""
     sync_timeout: int | None = None
-    """The same while the membership synchronises; corosync's default is 30,000."""
+    """The timeout that applies during a membership change, in milliseconds. corosync's default is 30,000."""
     options: Mapping[str, str | int] = field(default_factory=dict)
-    """The subsection of the model, for the program that reads it: votequorum does not."""
+    """The options in the model's subsection. They are for the device program; votequorum ignores them."""
 
     def section(self) -> Section:
         pairs = {
@@ -102,8 +102,7 @@ class Config:
     transport: Literal["shm", "socket"] = "shm"
     """How the daemon and its clients exchange messages (`system.qb_ipc_type`)."""
     knet: bool = False
-    """Whether nodes use corosync's default transport, which observes links. Plain UDP starts three times as
-    fast."""
+    """Whether to use knet, which monitors links. The default is UDP, which starts three times as fast."""
     quorum: Mapping[str, str | int] = field(default_factory=dict)
     """Options of the quorum section: expected_votes, two_node, wait_for_all, auto_tie_breaker, ..."""
     provider: str | None = "corosync_votequorum"
@@ -114,7 +113,7 @@ class Config:
     gids: tuple[int, ...] = ()
     """Groups whose members may connect, in addition to root's."""
     totem: Mapping[str, Value] = field(default_factory=dict)
-    """Options of the totem section, instead of those for tests."""
+    """Options of the totem section. These override our defaults."""
     system: Mapping[str, str | int] = field(default_factory=dict)
     """More options of the system section."""
     filesystem_sockets: bool = False
@@ -143,7 +142,7 @@ class Config:
             "transport": "knet" if knet else "udpu",
         }
         crypto = ENCRYPTED_TOTEM if demands_encryption() else PLAIN_TOTEM
-        # A single node has nobody to lose, and its token circulates all the time: a slow one costs less.
+        # A single node has no peers that could fail, so we use a slow token, which takes less CPU time.
         speed = FAST_TOTEM if len(self.nodes) > 1 else PATIENT_TOTEM
         return _pairs(fixed | dict(crypto) | dict(speed) | dict(self.totem))
 

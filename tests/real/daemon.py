@@ -1,6 +1,6 @@
-"""One real corosync on a separate host, from a configuration: start, wait until ready, damage, stop.
+"""Starting, stopping and injecting faults into a real corosync daemon that runs on its own host.
 
-Ready means: the daemon has formed a membership, and the services accept connections. Every failure message
+A daemon is ready once it has formed a membership and its services accept connections. Every failure message
 ends with the last lines of the daemon's log.
 """
 
@@ -45,10 +45,10 @@ class Status:
 
 
 class Daemon:
-    """A corosync, from `start` to `stop`; meanwhile it may be killed and started again."""
+    """A corosync daemon. Between `start` and `stop`, it can be killed and restarted any number of times."""
 
     def __init__(self, host: Host, config: Config, directory: Path, nodeid: int | None = None) -> None:
-        """Keep configuration, state and log in `directory`; `nodeid` selects the node of the list."""
+        """`directory` holds the configuration, state and log. `nodeid` selects an entry in the node list."""
         self.host = host
         self.config = config
         self.directory = directory
@@ -87,7 +87,7 @@ class Daemon:
         await eventually_async(self.ready, otherwise=lambda: f"node {self.nodeid} is ready{self.log_tail()}")
 
     def stop(self) -> None:
-        """Stop the daemon with SIGTERM, or kill it if it does not exit in time; remove what it leaves."""
+        """Stop the daemon with SIGTERM and remove its leftover files. Kill it if it doesn't exit in time."""
         if self._process and self.alive:
             self._process.signal(signal.SIGCONT)
             self._process.signal(signal.SIGTERM)
@@ -98,7 +98,7 @@ class Daemon:
         self._forget()
 
     def kill(self) -> None:
-        """SIGKILL, and wait until the process is gone; its files in /dev/shm stay until `start` or `stop`."""
+        """Send SIGKILL and wait for the exit. The files in /dev/shm remain until `start` or `stop`."""
         assert self._process
         self._process.signal(signal.SIGKILL)
         self._process.wait()
@@ -109,7 +109,7 @@ class Daemon:
         self._process.signal(number)
 
     def discard(self) -> None:
-        """Kill the daemon at once and remove what it leaves; a clean stop takes corosync a second."""
+        """Kill the daemon and remove its leftover files. This saves the second that a clean stop takes."""
         if self._process:
             self.kill()
         self._forget()
@@ -122,9 +122,7 @@ class Daemon:
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
-        """Stop the process with SIGSTOP for the duration of the block: clients wait, and peers miss its
-        token.
-        """
+        """Pause the daemon with SIGSTOP during the block. Its clients wait, and its peers lose the token."""
         assert self._process
         process = self._process
         process.signal(signal.SIGSTOP)
@@ -168,7 +166,7 @@ class Daemon:
         return all(self.handshake(service) == 0 for service in services)
 
     def handshake(self, service: str) -> int | None:
-        """The error in a service's answer to a connection request, a negative errno; None if none comes."""
+        """Send a connection request. Return 0 or a negative errno, or None if the service doesn't respond."""
         try:
             with self.connect(service, timeout=1) as connection:
                 connection.sendall(_HANDSHAKE.pack(-1, _HANDSHAKE.size, 8192))
@@ -178,7 +176,7 @@ class Daemon:
         return int(_ANSWER.unpack_from(answer)[2]) if len(answer) >= _ANSWER.size else None
 
     def status(self) -> Status | None:
-        """What the daemon reports about itself; None if it does not answer, as during synchronisation."""
+        """Return the daemon's status, or None if it doesn't respond (e.g. while it is synchronizing)."""
         with self.namespace(), contextlib.ExitStack() as handles:
             quorum = CQuorum()
             if quorum.error != CS_OK:
@@ -190,13 +188,13 @@ class Daemon:
             return None
         (_, nodelist_ring_id, members, _, _), (_, ring_id, quorate, _) = events
         if self.config.provider and ring_id != nodelist_ring_id:
-            return None  # synchronising: the members are the next ring's, and the quorum is the last one's
+            return None  # Still synchronizing: the members are new, but the quorum state is old.
         return Status(tuple(sorted(members)), ring_id, bool(quorate), info)
 
-    # Shortcuts for what tests use most.
+    # Shortcuts for common operations.
 
     def socket_path(self, service: str) -> Path:
-        """The path where a service listens, seen from outside the host: an `address`."""
+        """Return the path of a service's socket as seen from outside the host, for use as an `address`."""
         for directory in ("/run", "/tmp"):
             path = self.host.path(f"{directory}/{service}")
             if path.is_socket():
@@ -211,7 +209,7 @@ class Daemon:
 
     @contextlib.contextmanager
     def namespace(self) -> Iterator[None]:
-        """Within the block the calling thread is in the daemon's network namespace."""
+        """Move the calling thread into the daemon's network namespace for the duration of the block."""
         with self.host.namespace():
             yield
 
@@ -220,7 +218,7 @@ class Daemon:
         return self.host.run(argv, **options)
 
     def info(self) -> dict[str, int | bytes] | None:
-        """votequorum's getinfo for the node itself; empty without a provider, None if it does not answer."""
+        """Return getinfo for the local node: empty if there is no provider, or None if the call fails."""
         with self.namespace():
             return getinfo() if self.config.provider else {}
 
@@ -232,7 +230,7 @@ class Daemon:
 
 
 def _current(quorum: CQuorum) -> list[tuple[Any, ...]]:
-    """The two events that trackstart sends at once for the current state."""
+    """Return the two initial events that trackstart sends to describe the current state."""
     if quorum.trackstart(1) != CS_OK:
         return []
     return quorum.take()

@@ -1,11 +1,12 @@
-"""A cable with faults: delays, losses and cuts on one link of two nodes, without the kernel's netem.
+"""Injects delays, packet loss and outages into a link between two nodes, without using netem.
 
-Strategy: the cables of both nodes end on the switch's host. There they are taken out of the bridge, and a
-thread of this process carries every frame from one to the other. A link's faults apply to frames whose IPv4
-addresses are in that link's network. All other frames, such as ARP, pass at once.
+The cables of both nodes end on the switch's host. We detach them from the bridge, and a thread in this
+process forwards every frame from one cable to the other. A link's faults apply to the frames whose IPv4
+addresses are in that link's network. All other frames, such as ARP, are forwarded immediately.
 
-The sockets use PACKET_VNET_HDR. Without it, frames whose checksums were left to the network card would arrive
-damaged. Source: packet(7), linux/virtio_net.h.
+The sockets use PACKET_VNET_HDR. Without it, frames that rely on checksum offloading would arrive corrupted.
+
+Source: packet(7), linux/virtio_net.h.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class Faults:
     delay: float = 0.0
     """Delay of each frame in seconds."""
     loss: float = 0.0
-    """The share of frames that are lost."""
+    """The fraction of frames that are lost."""
 
 
 SOUND: Final = Faults()
@@ -51,7 +52,7 @@ CUT: Final = Faults(loss=1.0)
 
 
 class FaultyCable:
-    """The cable between two nodes of a switch; a context manager. After its end, nothing passes."""
+    """A context manager that forwards frames between two nodes. Forwarding stops when the block exits."""
 
     def __init__(self, switch: Switch, one: int, other: int, *, seed: int = 0) -> None:
         """`seed` decides which frames a lossy link loses."""

@@ -1,8 +1,8 @@
-"""A host as the tests see it: a network and a mount namespace, the processes in them, and sockets opened
-there.
+"""A simulated host: a pair of network and mount namespaces, where tests run processes and open sockets.
 
-A keeper process (see `keeper`) holds the namespaces. It is in another session, so that a signal for the test
-run's group does not reach it. It exits when its standard input ends, however the test run ends.
+A keeper process (see `keeper`) holds the namespaces. It runs in its own session, so it doesn't receive
+signals that are sent to the test run's process group. It exits when its standard input is closed, which
+happens no matter how the test run exits.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Process:
         return not poll.poll(0)
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal; that the process is already dead is not an error."""
+        """Send a signal. Does nothing if the process has already exited."""
         if self._fd >= 0:
             with contextlib.suppress(ProcessLookupError):
                 pidfd_send_signal(self._fd, number)
@@ -71,8 +71,11 @@ class Host:
     """A network namespace with only a loopback interface, and a mount namespace with a private /run."""
 
     def __init__(self, directory: Path, clock_ahead: int = 0) -> None:
-        """Make the namespaces; the keeper's stderr goes to a file in `directory`. For what starts here, the
-        machine has been up for `clock_ahead` more seconds."""
+        """Create the namespaces.
+
+        The keeper's stderr goes to a file in `directory`. Processes that are started on this host see a
+        monotonic clock that is `clock_ahead` seconds ahead of ours.
+        """
         self.directory = directory
         self._complaints = directory / "keeper.log"
         (theirs, orders), (answers, their_answers) = os.pipe(), os.pipe()
@@ -102,7 +105,7 @@ class Host:
         self._dismiss()
 
     def start(self, argv: Sequence[str], log: Path) -> Process:
-        """Start a daemon that ends with the host at the latest; its output is appended to `log`."""
+        """Start a daemon and append its output to `log`. The daemon is killed when the host is closed."""
         print(json.dumps({"argv": list(argv), "log": str(log)}), file=self._orders, flush=True)
         return Process(self._hear("pid"))
 
@@ -114,7 +117,7 @@ class Host:
         return subprocess.run(self.command(argv, uid=uid, gid=gid), check=check, **options)
 
     def command(self, argv: Sequence[str], *, uid: int = 0, gid: int = 0) -> list[str]:
-        """`argv` wrapped so that it runs on the host, for `run` and other ways to start it."""
+        """Return a command line that runs `argv` on this host."""
         if uid or gid:
             require_real_root()
         enter = ["nsenter", f"--target={self.pid}", "--net", "--mount", f"--wd={Path.cwd()}", "--"]
@@ -122,20 +125,20 @@ class Host:
         return [*enter, *user, *argv]
 
     def path(self, path: str) -> Path:
-        """The path, from outside, of a file of the host, such as one in its private /run."""
+        """Translate a path on the host, such as one in its private /run, to a path that we can access."""
         return Path(f"/proc/{self.pid}/root") / path.lstrip("/")
 
     @contextlib.contextmanager
     def namespace(self) -> Iterator[None]:
-        """Within the block the calling thread is in the host's network; see the module `namespace`."""
+        """Move the calling thread into the host's network namespace for the duration of the block."""
         with self.network.visit():
             yield
 
     def force_filesystem_sockets(self) -> None:
-        """Let libqb on this host use paths instead of abstract addresses.
+        """Make libqb on this host use filesystem sockets instead of abstract addresses.
 
-        The paths are in /run or, as Debian builds libqb, in /tmp. So the host also gets a private /tmp, which
-        contains only the host's own directory.
+        The sockets are in /run, or in /tmp with Debian's build of libqb. We therefore also give the host a
+        private /tmp, which contains only the host's own directory.
         """
         flag = "/run/etc/libqb/force-filesystem-sockets"
         own = shlex.quote(str(self.directory))
@@ -182,7 +185,7 @@ class Host:
 
 @functools.cache
 def _keepers() -> socket.socket:
-    """The socket to the program that forks keepers, which this starts when first needed."""
+    """Return a socket to the process that forks the keepers, starting that process on first use."""
     orders, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
         process = subprocess.Popen(
@@ -198,5 +201,5 @@ def _keepers() -> socket.socket:
 
 
 def abstract_address(name: str) -> bytes:
-    """libqb's address for a name: abstract, and padded to full length, where the padding counts."""
+    """Return libqb's abstract address for a name. The NUL padding is part of the address."""
     return b"\0" + name.encode().ljust(_SUN_PATH - 1, b"\0")

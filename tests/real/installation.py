@@ -3,8 +3,8 @@
   COROSYNC_PREFIX=/opt/corosync   another installation: sbin, bin and lib below that directory
   COROSYNC=/path/to/program       this program instead of `corosync`, for example a wrapper
 
-Strategy: ask the daemon for differences between versions, never assume them. `corosync -v` lists the build
-options; a build that refuses unencrypted totem says so there.
+We detect differences between versions by querying the daemon. For example, the build options in
+`corosync -v` tell us whether a build requires encryption.
 """
 
 from __future__ import annotations
@@ -62,8 +62,8 @@ def load_library(name: str) -> ctypes.CDLL:
 
 @functools.cache
 def _load_libqb(directory: Path) -> None:
-    # LD_LIBRARY_PATH is read when a process starts, too late to change for this one; a library that is
-    # already loaded is not looked up again.
+    # LD_LIBRARY_PATH is only read at startup, so changing it has no effect on this process. But once a
+    # library has been loaded, the dynamic linker doesn't search for it again.
     for library in sorted(directory.glob("lib*.so.*")):
         if library.name.startswith(("libqb.so.", "libcorosync_common.so.")):
             with contextlib.suppress(OSError):

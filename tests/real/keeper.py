@@ -1,11 +1,14 @@
-"""A host: the process that holds the namespaces of a daemon. When it ends, everything on the host ends.
+"""The process that holds a host's namespaces. When it exits, everything on the host is killed.
 
-Strategy: `python -m tests.real.keeper` forks a keeper for each host, which costs a tenth of starting Python
-again. The keeper moves to new network and mount namespaces. Both are anonymous: they vanish with their last
-process. Commands are lines of JSON on standard input; the answer to each is a line on standard output. The
-test run holds the other ends of these pipes. However it ends, even by SIGKILL, the keeper then reads end of
-file, kills what it has started and removes what that left. If the keeper itself is killed, the kernel kills
-its daemons (PR_SET_PDEATHSIG), and their records in /dev/shm let the next run clean up.
+`python -m tests.real.keeper` forks a keeper for each host, which is ten times faster than starting Python
+again. The keeper moves into new network and mount namespaces. Both are anonymous, so they disappear when
+their last process exits.
+
+The keeper reads commands from standard input as lines of JSON, and writes one line to standard output in
+response to each. The test run holds the other ends of these pipes. When the test run exits, even because of
+SIGKILL, the keeper sees EOF, kills its daemons and removes their leftover files. If the keeper itself is
+killed, the kernel kills its daemons (PR_SET_PDEATHSIG), and the next test run uses their records in /dev/shm
+to clean up.
 """
 
 from __future__ import annotations
@@ -32,10 +35,12 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def main() -> None:
-    """Fork a keeper for each host that is ordered, until the process that orders them is gone."""
-    # The kernel must reap: libqb checks with kill(pid, 0), and takes a zombie for a living daemon.
+    """Fork a keeper for each request on standard input, until the test run closes the socket."""
+    # Have the kernel reap our children. libqb checks for a daemon with kill(pid, 0), so it would mistake a
+    # zombie for a running daemon.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    # The test run may be on a visit to a host's network, which this process must not keep alive.
+    # We may have inherited a host's network namespace from the test run. Leave it, so that we don't keep it
+    # alive.
     _libc.unshare(CLONE_NEWNET)
     with socket.socket(fileno=0) as orders:
         while True:
@@ -53,7 +58,7 @@ def main() -> None:
 
 
 def _keep(clock_ahead: int) -> None:
-    """Be a host, and serve commands until the process that sends them is gone."""
+    """Set up a host, and handle commands until standard input is closed."""
     _furnish(clock_ahead)
     started: dict[int, int] = {}
     try:
@@ -69,7 +74,7 @@ def _keep(clock_ahead: int) -> None:
 
 
 def _furnish(clock_ahead: int) -> None:
-    """Make the namespaces, with a loopback interface and a private /run, where corosync keeps its lock."""
+    """Create the namespaces, with a loopback interface and a private /run for corosync's lock file."""
     if _libc.unshare(CLONE_NEWNET | CLONE_NEWNS | (CLONE_NEWTIME if clock_ahead else 0)) != 0:
         sys.exit(f"unshare: {os.strerror(ctypes.get_errno())}")
     if clock_ahead:
@@ -94,7 +99,7 @@ def _start(argv: list[str], log: str) -> int:
 
 
 def _become(argv: list[str], log: str, keeper: int) -> NoReturn:
-    """Turn this fresh child into the daemon."""
+    """Exec the daemon in a newly forked child."""
     _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != keeper:
         os._exit(127)  # the keeper died before prctl took effect
@@ -114,7 +119,7 @@ def _become(argv: list[str], log: str, keeper: int) -> NoReturn:
 
 
 def _forget_the_dead(started: dict[int, int]) -> None:
-    """Close their descriptors: a host may start thousands of daemons, one after another."""
+    """Close the pidfds of daemons that have exited. A host may start thousands of daemons over time."""
     ended = select.poll()
     for pidfd in started.values():
         ended.register(pidfd, select.POLLIN)

@@ -1,9 +1,9 @@
-"""What a killed corosync leaves in /dev/shm, and which of it may be removed.
+"""Cleanup of the files that a killed corosync daemon leaves in /dev/shm.
 
-libqb names everything after the daemon's process id, which does not prove who started the daemon. So each of
-our daemons first makes a record: an empty file whose name has our marker, its process id and start time, and
-those of its keeper. A record outlives every process; once its daemon is dead, we may remove the files of that
-process id.
+libqb names its files after the daemon's pid, which doesn't tell us who started the daemon. So each of our
+daemons first creates a record: an empty file whose name contains our marker, the daemon's pid and start time,
+and the keeper's pid and start time. The record survives even if all of our processes are killed. Once a
+recorded daemon is dead, we can remove the files with its pid.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ MARKER = "votequorum-ipc-test-daemon"
 
 
 def record() -> None:
-    """Make the record of the calling process, a child of its keeper that is about to become a daemon.
+    """Create a record for the calling process. Call this in a keeper's child, before it execs a daemon.
 
-    Files with its process id are those of a dead process, and would pass for connections of the daemon.
+    Any existing files with our pid were left by a dead process. We remove them first, so that they aren't
+    mistaken for the daemon's connections.
     """
     remove_files(os.getpid())
     numbers = [str(number) for pid in (os.getpid(), os.getppid()) for number in (pid, _start_time(pid))]
@@ -33,7 +34,7 @@ def connections(pid: int) -> list[Path]:
 
 
 def remove(pid: int) -> None:
-    """Remove everything of daemon `pid`, if it is one of ours and dead."""
+    """Remove the files of daemon `pid`, provided that we started it and it is dead."""
     for found in SHARED_MEMORY.glob(f"{MARKER}.{pid}.*"):
         _settle(found)
 
@@ -47,7 +48,7 @@ def reap() -> None:
 
 
 def _numbers(found: Path) -> list[int]:
-    """Process id and start time of a record's daemon, then of the daemon's keeper."""
+    """Parse a record's name into [daemon pid, daemon start time, keeper pid, keeper start time]."""
     return [int(part) for part in found.name.split(".")[1:]]
 
 
@@ -58,12 +59,12 @@ def _settle(found: Path) -> None:
         return
     if now is None:
         remove_files(pid)
-    # Otherwise the process id has a new owner, and the files of that number may be the new owner's.
+    # Otherwise the pid has been reused, and the files may belong to the new process.
     found.unlink(missing_ok=True)
 
 
 def remove_files(pid: int) -> None:
-    """Remove what a server has left that the caller has started and killed."""
+    """Remove the files of a server. Only use this for a server that you have started and killed yourself."""
     for path in [*connections(pid), *SHARED_MEMORY.glob(f"qb-corosync-{pid}-blackbox-*")]:
         if path.is_dir():
             shutil.rmtree(path, ignore_errors=True)
@@ -74,7 +75,8 @@ def remove_files(pid: int) -> None:
 def _start_time(pid: int) -> int | None:
     """Start time of process `pid`, in clock ticks since boot; None if it is gone or a zombie."""
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        # The command, in brackets, may contain spaces and brackets: count fields after the last bracket.
+        # The command name is in parentheses, and may itself contain spaces and parentheses. So we count
+        # fields from the last ")".
         state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         return None if state in "ZX" else int(fields[18])
     return None

@@ -1,4 +1,4 @@
-"""Visiting another network namespace with the calling thread.
+"""Temporarily moving the calling thread into another network namespace. We call this a visit.
 
 A socket always belongs to the network namespace in which it was created, and any thread may use it
 afterwards. So a process that talks to a daemon in another namespace needs to be there only while it creates
@@ -9,8 +9,9 @@ sockets:
 
 Only the calling thread moves. Under trio all tasks share that thread, so within the block no other task
 should create sockets; overlapping visits that are not nested are detected and reported. A thread started
-during a visit stays there. `trio.to_thread` and trio's subprocesses keep threads for later, so they get new
-ones at the start and end of each visit. For processes on a host there is `Host.command`.
+during a visit stays in the visited namespace. trio caches the threads that it uses for `trio.to_thread` and
+subprocesses, so we reset its cache at the start and end of each visit. To run a process on a host, use
+`Host.command`.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class _Visits(threading.local):
-    """The visits of a thread, outermost first: the namespace from which each started."""
+    """A thread's active visits, outermost first. For each, we store the namespace to return to."""
 
     def __init__(self) -> None:
         self.homes: list[int] = []
@@ -78,8 +79,8 @@ def _leave(home: int) -> None:
     if homes and homes[-1] == home:
         _enter(homes.pop())
         return
-    # A visit that ends out of turn would leave the thread in another visit's namespace. So return to the
-    # outermost one, once, and let the remaining visits raise this error too.
+    # If visits end out of order, the thread would be left in the wrong namespace. So we return to the
+    # thread's original namespace, and the remaining visits raise this error too.
     if homes:
         _enter(homes[0])
         homes.clear()
@@ -94,7 +95,7 @@ def _enter(fd: int) -> None:
         raise OSError(error, f"setns to a network namespace: {os.strerror(error)}")
     if current() != _identity(fd):
         raise RuntimeError("the thread is not in the network namespace that it entered")
-    # There is no public function for this. The old threads end by themselves after being idle.
+    # trio has no public API for resetting its thread cache. The old threads exit after an idle timeout.
     _thread_cache.THREAD_CACHE = _thread_cache.ThreadCache()
 
 

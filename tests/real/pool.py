@@ -1,7 +1,7 @@
-"""Daemons that tests share: started when first needed, and handed out only in their initial state.
+"""Daemons that are shared between tests. They start on first use, and are reset before each test.
 
-The daemon itself shows whether a test has changed it. Changed expected votes are set back. Any other change
-is undone by a restart, which takes half a second.
+We query a daemon to find out whether a test has changed it. If only the expected votes have changed, we
+restore them. Otherwise we restart the daemon, which takes half a second.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class _Shared:
         return _accounts(self.daemons) == self.first and _unused(self.daemons)
 
     def set_expected_votes_back(self) -> bool:
-        """Set the expected votes back; returns whether a test had changed nothing else."""
+        """Restore the expected votes, and return whether that was enough to restore the initial state."""
         for daemon, first in zip(self.daemons, self.first, strict=True):
             if first is None or not daemon.alive or not daemon.answers():
                 return False
@@ -47,7 +47,7 @@ class DaemonPool:
     """The shared one-node daemons, by transport and votes, and the shared cluster."""
 
     def __init__(self, make_directory: Callable[[str], Path]) -> None:
-        """`make_directory` makes a new directory for a name."""
+        """`make_directory` takes a name and creates a new directory."""
         self._make_directory = make_directory
         self._stack = contextlib.ExitStack()
         self._daemons: dict[tuple[str, int | None, bool], tuple[Daemon, _Shared]] = {}
@@ -56,7 +56,7 @@ class DaemonPool:
     def one_node(
         self, transport: Literal["shm", "socket"], votes: int | None = None, *, knet: bool = False
     ) -> Daemon:
-        """The one-node daemon of these options of `Config`, in its configured state."""
+        """Return a one-node daemon with these `Config` options, in its initial state."""
         key = transport, votes, knet
         if key not in self._daemons:
             config = Config(nodes=(Node(1, votes=votes),), transport=transport, knet=knet)
@@ -94,13 +94,13 @@ def _shared(daemons: Collection[Daemon]) -> _Shared:
 
 
 def _accounts(daemons: Collection[Daemon]) -> list[dict[str, Any] | None]:
-    """What each daemon says about its votes, those of its members, and quorum."""
+    """Return each daemon's getinfo result, or None for a daemon that doesn't respond."""
     return [daemon.info() if daemon.alive and daemon.answers() else None for daemon in daemons]
 
 
 def _unused(daemons: Collection[Daemon]) -> bool:
     """Whether no client is connected."""
-    # corosync notices the end of a connection, including our own, a moment later.
+    # corosync takes a moment to notice that a connection has been closed, including our own.
     try:
         return eventually(lambda: not any(daemon.connections() for daemon in daemons), within=1)
     except DeadlineError:

@@ -1,6 +1,6 @@
-"""The requirements of real daemons on the machine, and the exact reason why one is not met.
+"""Checks whether this machine can run real daemons, and explains why if it can't.
 
-The last check makes a real host. Containers differ so much in what they forbid that no lesser check is
+The last check actually creates a host. Containers vary so much in what they forbid that nothing else is
 reliable.
 """
 
@@ -30,7 +30,7 @@ _PROGRAMS = {
 
 
 def missing() -> str | None:
-    """Why no real corosync can be started here; None if it can."""
+    """Return the reason why corosync can't be started on this machine, or None if it can."""
     installation.put_on_path()
     return _program() or _library() or _privileges() or _kernel() or _shared_memory() or _host()
 

@@ -1,7 +1,8 @@
-"""The network between hosts: bridges on a separate host, and a cable to each node that can be moved.
+"""The network between hosts: a set of bridges on a separate host, and a veth "cable" to each node.
 
-Every part of a partition is a bridge. Cutting the cluster plugs cables into different bridges, which nodes
-notice only by silence. Isolating a node takes its link down, which its own kernel notices too.
+Each partition has its own bridge. To partition the cluster, we plug the cables into different bridges, so the
+nodes simply stop hearing from each other. To isolate a node, we take its link down, which its kernel can also
+detect.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ SUBNET = "192.0.2"  # TEST-NET-1 of RFC 5737: packets that escape have nowhere t
 
 
 class SwitchError(RuntimeError):
-    """The kernel refused to make a bridge or a cable."""
+    """The kernel refused to create a bridge or a cable."""
 
 
 def address(nodeid: int) -> str:
@@ -69,7 +70,7 @@ class Switch:
         self._ip(self.host, [f"link set port{nodeid} down"])
 
     def deafen(self, nodeid: int) -> None:
-        """Let a node receive nothing; what it sends still arrives. `plug` undoes this."""
+        """Drop a node's incoming traffic, but keep delivering what it sends. `plug` undoes this."""
         self._ip(
             self.host, [_forwarding(nodeid, "off"), f"link set port{nodeid} type bridge_slave fdb_flush"]
         )
@@ -86,15 +87,15 @@ def _bridge(number: int) -> list[str]:
 
 
 def _forwarding(nodeid: int, state: str) -> str:
-    """Turn on or off whether a bridge learns a node's address and floods frames to it."""
+    """Return a command that sets whether the bridge learns a node's address and floods frames to it."""
     options = " ".join(f"{option} {state}" for option in ("learning", "flood", "mcast_flood", "bcast_flood"))
     return f"link set port{nodeid} type bridge_slave {options}"
 
 
 def _neighbour(nodeid: int) -> str:
-    """Tell a node where another one is.
+    """Return a command that adds a static ARP entry for a node.
 
-    If they had to ask, two of three nodes would meet again up to a second before the third.
+    With dynamic ARP, two of three nodes could reconnect up to a second before the third.
     """
     return f"neigh replace {address(nodeid)} lladdr {_mac(nodeid)} dev eth0 nud permanent"
 
@@ -104,7 +105,7 @@ def _mac(nodeid: int) -> str:
 
 
 def _cable(nodeid: int, host: int) -> list[str]:
-    """A cable from the switch to the host of this keeper."""
+    """Return the commands that connect a node to the switch. `host` is the pid of the node's keeper."""
     return [
         f"link add port{nodeid} type veth peer name eth0 address {_mac(nodeid)} netns {host}",
         f"link set port{nodeid} master bridge0 up",

@@ -1,4 +1,4 @@
-"""The machinery that starts real daemons works as the tests assume."""
+"""Tests of the helpers that start real daemons."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_the_c_map_library_lists_names_and_reads_values(shm_daemon: Daemon) -> N
 
 
 def test_the_c_map_library_sets_what_it_then_reads(start_daemon: StartDaemon) -> None:
-    # A separate daemon: a shared one is not checked for changes to its map.
+    # We need a separate daemon, because the pool doesn't detect changes to a shared daemon's cmap.
     with start_daemon(Config()).namespace(), CMap() as cmap:
         assert cmap.set("test.word", "set") == CS_OK
         assert cmap.get("test.word") == (CS_OK, "set")
@@ -149,7 +149,7 @@ def test_a_configured_device_may_vote(start_daemon: StartDaemon) -> None:
         eventually(lambda: device.getinfo()[1]["total_votes"] == 2, otherwise="the device's vote counts")
         assert device.qdevice_master_wins(b"test", 1) == CS_OK
         assert device.qdevice_update(b"test", b"other") == CS_OK
-        # corosync answers before its message about the new name has been delivered.
+        # corosync responds before its multicast about the new name has been delivered.
         eventually(lambda: device.getinfo()[1]["qdevice_name"] == b"other", otherwise="it has its new name")
         assert device.qdevice_unregister(b"other") == CS_OK
 
@@ -253,7 +253,7 @@ def test_a_killed_run_leaves_nothing(real_corosync: None, tmp_path: Path, victim
 
 
 def network_of(pid: int) -> str | None:
-    """The network namespace of a living process; None if it may not be read. Ours can be."""
+    """Return a process's network namespace, or None if we can't read it. We can always read our own."""
     try:
         return str(Path(f"/proc/{pid}/ns/net").readlink())
     except (FileNotFoundError, ProcessLookupError, PermissionError):

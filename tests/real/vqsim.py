@@ -1,9 +1,9 @@
-"""Drives `corosync-vqsim` step by step, and waits no longer than a step takes.
+"""Drives `corosync-vqsim` one step at a time, without waiting longer than necessary.
 
-The ring sequence of every membership change is known beforehand, and a node reports it only after sending the
-others what it knows: once all nodes have reported, all messages have been sent, and each node only has to
-read its socket. So a command waits for the reports that it must cause, and nothing here sleeps unless a step
-of the scenario is about time.
+We know the ring sequence number of every membership change in advance, and a node only reports that number
+after it has sent its state to the others. So once all nodes have reported, all messages have been sent, and
+each node only has to read its socket. Each command therefore waits for the reports that it should cause. We
+only sleep if the scenario itself calls for time to pass.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from votequorum_ipc.cluster.cluster import RING_SEQ_STEP
 
 PARTITIONS = 16
 _PATIENCE = 10.0
-"""Seconds without the expected line after which a run counts as stuck; a good run never waits for it."""
+"""How long we wait for an expected line before we consider vqsim stuck, in seconds."""
 
 _REPORT = re.compile(r"(\d+):(\d+): q=(\d) ring=\[([0-9a-f]+)\.([0-9a-f]+)\] nodes=\[([0-9 ]*)\]")
 _REFUSED = "votequorum exec init failed: "
 
 
 class Stuck(Exception):
-    """vqsim did not report what it must report."""
+    """vqsim didn't print an expected report."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ class NodeReport:
 
 @dataclass
 class Vqsim:
-    """One simulation. `where` is each running node's partition, `last` its last report."""
+    """A vqsim process. `where` maps each running node to its partition, and `last` to its latest report."""
 
     config: ClusterConfig
     where: dict[int, int] = field(default_factory=dict)
@@ -115,7 +115,7 @@ class Vqsim:
         self._new_rings(f"join {target} {source}")
 
     def qdevice(self, nodeid: int, on: bool) -> None:
-        """Start or stop a node's device. Every partition synchronises anew, on the ring that it has."""
+        """Start or stop a node's device. Every partition resynchronizes, but keeps its current ring."""
         start = len(self.reports)
         self._write(f"qdevice {'on' if on else 'off'} {nodeid}")
         self._wait(lambda: all(self._count(other, start) for other in self.where))
@@ -148,7 +148,7 @@ class Vqsim:
         }
 
     def ring_seq(self, nodeid: int) -> int:
-        """The sequence of a node's ring, current or expected."""
+        """Return the sequence number of the ring that a node is in, or is about to join."""
         return self._ring_seq[self.where[nodeid]]
 
     def _count(self, nodeid: int, start: int) -> int:

@@ -1,7 +1,7 @@
-"""Waiting for conditions: check repeatedly, and fail when a deadline passes.
+"""Polling for a condition until it holds or a deadline passes.
 
-Tests never sleep to let something happen; they name the condition and the longest acceptable time. The
-deadlines are generous, since a busy machine is not a defect, and they cost nothing if all is well.
+Tests never sleep to let something happen. Instead, they give a condition and a timeout. The timeouts are
+generous, because a busy machine shouldn't fail a test, and a long timeout costs nothing if the test passes.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from votequorum_ipc.ipc.backend import sleep
 T = TypeVar("T")
 
 DEADLINE = 100.0
-"""Seconds that a condition may take by default, and that nothing takes, however busy the machine is."""
+"""The default timeout in seconds. Nothing should take this long, even on a very busy machine."""
 
 _SHORTEST, _LONGEST = 0.005, 0.1
 
@@ -27,10 +27,10 @@ class DeadlineError(AssertionError):
 def eventually(
     condition: Callable[[], T], *, within: float = DEADLINE, otherwise: str | Callable[[], str] = ""
 ) -> T:
-    """Call `condition` until it returns a true value, and return that value.
+    """Call `condition` until it returns a true value, and return that value. This blocks the calling thread.
 
-    After `within` seconds raise `DeadlineError` with `otherwise`, which says what was expected. It may be a
-    function, to describe the state at that moment. Blocks the calling thread.
+    After `within` seconds, we raise `DeadlineError`. `otherwise` describes what was expected, for the error
+    message. Pass a function if you want to describe the state at the time of the failure.
     """
     for pause, value in _attempts(condition, within, otherwise):
         if value:
@@ -42,7 +42,7 @@ def eventually(
 async def eventually_async(
     condition: Callable[[], T], *, within: float = DEADLINE, otherwise: str | Callable[[], str] = ""
 ) -> T:
-    """`eventually` for a coroutine: other tasks run between two checks."""
+    """Like `eventually`, but lets other tasks run between checks."""
     for pause, value in _attempts(condition, within, otherwise):
         if value:
             return value
@@ -53,12 +53,12 @@ async def eventually_async(
 def _attempts(
     condition: Callable[[], T], within: float, otherwise: str | Callable[[], str]
 ) -> Iterator[tuple[float, T]]:
-    """Yield each value with the pause to make after it; the last check is made after the deadline."""
+    """Yield (delay before the next check, result) for each check. The last check is after the deadline."""
     deadline = time.monotonic() + within
     pause = _SHORTEST
     while True:
-        # Read the clock before checking: a process that was not scheduled for long still gets a fair last
-        # try.
+        # Read the clock first, so that we still get one last try if this process wasn't scheduled for a long
+        # time.
         late = time.monotonic() > deadline
         yield pause, condition()
         if late:

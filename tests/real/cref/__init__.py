@@ -1,9 +1,8 @@
-"""corosync's own C client libraries through ctypes: the reference for ours.
+"""ctypes bindings for corosync's C client libraries, which we use as a reference for our own library.
 
-Each call returns the `cs_error_t` as a number, alone or followed by the results as plain values; it raises no
-exceptions. Handles are opened in the calling thread, which must be in the daemon's network namespace at that
-time; afterwards any thread may use them. A call blocks with the GIL released: under trio use `await
-in_thread(handle.getinfo, 0)`.
+Calls don't raise exceptions. Each one returns the `cs_error_t` as a number, followed by any results as plain
+values. A thread must be in the daemon's network namespace to open a handle, but after that any thread can use
+the handle. Calls block with the GIL released, so under trio, use `await in_thread(handle.getinfo, 0)`.
 """
 
 from .cmap import CMap

@@ -1,4 +1,4 @@
-"""libcmap, as far as quorum tools use it (cmap.h, and the man pages cmap_*(3))."""
+"""The parts of libcmap that quorum tools use. See cmap.h and the cmap_*(3) man pages."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ def load(name: str) -> ctypes.CDLL:
 
 
 async def in_thread(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Make a blocking call from trio. A cancelled call continues in its thread until the daemon answers."""
+    """Make a blocking call from trio. If cancelled, the call continues in its thread until it completes."""
     return await trio.to_thread.run_sync(lambda: call(*args, **kwargs), abandon_on_cancel=True)
 
 
@@ -63,7 +63,7 @@ class CHandle:
         raise NotImplementedError
 
     def __enter__(self) -> Self:
-        """The handle, which must have opened; it is finalized at the end of the block."""
+        """Check that the handle was opened successfully. It is finalized at the end of the block."""
         if self.error != CS_OK:
             raise RuntimeError(f"{self.library}_initialize returned {self.error}")
         return self
@@ -79,16 +79,16 @@ class CHandle:
         return self.call("fd_get", ctypes.byref(fd)), fd.value
 
     def dispatch(self, flags: int = CS_DISPATCH_ALL) -> int:
-        """Deliver the waiting events to `events`. By default it returns at once, even without events."""
+        """Dispatch pending events and append them to `events`. By default, this doesn't block."""
         return self.call("dispatch", ctypes.c_int(flags))
 
     def take(self) -> list[tuple[Any, ...]]:
-        """Dispatch all, then return the events so far and drop them."""
+        """Dispatch all pending events, then return and clear `events`."""
         self.dispatch()
         taken, self.events = self.events, []
         return taken
 
     def call(self, name: str, *args: Any) -> int:
-        """Call `<library>_<name>` with the handle in front."""
+        """Call `<library>_<name>` with the handle as the first argument."""
         function = getattr(self._library, f"{self.library}_{name}")
         return int(function(self._handle, *args))

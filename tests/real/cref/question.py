@@ -1,7 +1,7 @@
-"""votequorum's getinfo through libqb alone, as often as a test run needs it.
+"""A cheap way to call votequorum's getinfo, using only libqb.
 
-For a connection of its C library, corosync fills 3 MiB of shared memory with zeros, which takes it 5 ms of
-CPU. libqb's own client can ask for less.
+For each connection from its C library, corosync zeroes 3 MiB of shared memory, which takes 5 ms of CPU time.
+The tests call getinfo very often, so we use libqb's client directly and request smaller buffers.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class _Part(ctypes.Structure):
 
 
 def getinfo() -> dict[str, int | bytes] | None:
-    """What votequorum says of the node itself, with `CVotequorum`'s names; None if it says nothing."""
+    """Return getinfo for the local node, with the same keys as `CVotequorum`, or None on failure."""
     libqb = load_library("libqb.so.100")
     libqb.qb_ipcc_connect.restype = ctypes.c_void_p
     libqb.qb_ipcc_sendv_recv.restype = ctypes.c_ssize_t

@@ -57,7 +57,8 @@ class CVotequorum(CHandle):
     library = "votequorum"
 
     def _open(self) -> int:
-        # ctypes frees callbacks without references, and the library keeps only the functions' addresses.
+        # Keep references to the callbacks. The library only stores their addresses, so ctypes would otherwise
+        # free them.
         self._callbacks = _Callbacks(
             _QuorumNotify(self._on_quorum),
             _ExpectedVotesNotify(self._on_expectedvotes),
