@@ -1,8 +1,8 @@
-"""`python -m tests.simulation --histories 10000`: run histories and print the violations; or replay one
-history.
+"""Run many histories and print any violations, or replay a single history.
 
-The exit code is 0 if no violation was found, otherwise 1. A violation is printed with its seed and the end of
-its trace; `--seed N` replays it with the whole trace.
+For example: `python -m tests.simulation --histories 10000`. The exit code is 1 if a violation was found, and
+0 otherwise. Each violation is printed with its seed and the end of its trace. Use `--seed N` to replay it
+with the whole trace.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from .history import Outcome, run
 from .plan import plan
 
 SHOWN: Final = 25
-"""Lines of a violation's trace to print."""
+"""The number of trace lines to print for a violation."""
 
 
 PROGRESS: Final = 500
-"""Histories between two lines of progress."""
+"""The number of histories between progress reports."""
 
 
 def summary(outcome: Outcome, lines: int = SHOWN) -> str:
@@ -59,7 +59,7 @@ def histories(seeds: Sequence[int], workers: int) -> Iterator[Outcome]:
 
 
 def check_claims(first: int, most: int) -> int:
-    """Put each defect into the library in turn, and print how many histories it takes to find it."""
+    """Inject each defect in turn, and print how many histories it takes to find it."""
     missed = 0
     for name, defect in DEFECTS.items():
         count, outcome = 0, None

@@ -1,8 +1,7 @@
-"""The programs of a history: they query as users do, pause, are cancelled, and have each answer judged at
-once.
+"""The client programs in a history. They query, sleep and get cancelled, and we check every result.
 
-Strategy: a program queries for as long as faults happen. When the world has come to rest, `conclude` lets
-each program query once more: by then the truth must be known.
+A program keeps querying for as long as faults are being injected. Once the cluster has settled, `conclude`
+makes each program query again, and this time the result must be the true state.
 """
 
 from __future__ import annotations
@@ -29,16 +28,15 @@ STEPS: Final = 40
 """A query is cancelled after at most this many steps of its task."""
 
 CONCLUDING: Final = 3
-"""Queries after which the truth is known: one finds that an old connection is lost, one reconnects.
-"""
+"""The number of final queries. One may be needed to detect a lost connection, and another to reconnect."""
 
 
 _SETTLING: Final = 100
-"""The longest wait, in latencies of a multicast, for a node's own messages after its device has ended."""
+"""How long we wait for a node's own messages after its device exits, as a multiple of the latency."""
 
 
 class Watching:
-    """A program with a watcher: `async for`, or `current()` from time to time."""
+    """A program that uses a watcher, either with `async for` or by calling `current()` periodically."""
 
     def __init__(self, world: World, program: Program) -> None:
         self.world = world
@@ -67,13 +65,13 @@ class Watching:
             view = await anext(self.watcher)
         else:
             view = await self.watcher.current()
-        # There is no checkpoint between the answer and its judgement, so both belong to the same instant.
+        # There is no checkpoint between getting the view and checking it, so the cluster can't have changed.
         self.last = view
         self.world.log(f"{self.program.name}: {told(view)}")
         self.claims.judge(view, question)
 
     def rest(self) -> None:
-        """The world has been at rest for long: `async for` must have reported the truth."""
+        """Check that `async for` has reported the true state, now that the cluster has settled."""
         world, program = self.world, self.program
         if program.kind is Kind.FOLLOW and world.config.provider:
             quorate = (
@@ -84,14 +82,14 @@ class Watching:
                 self.claims.violate(f"the last view of `async for` is {state}")
 
     async def conclude(self) -> None:
-        """A query now must return the truth."""
+        """Check that a query now returns the true state."""
         world, program = self.world, self.program
         for _ in range(CONCLUDING):
             question = world.question(program.node)
             view = await self.watcher.current()
             world.log(f"{program.name}, in the end: {told(view)}")
             self.claims.judge(view, question)
-            if isinstance(view.error, BeingDecided):  # perhaps the daemon hung since the last question
+            if isinstance(view.error, BeingDecided):  # The daemon may have hung since the last query.
                 await trio.sleep(FailoverTimes.of({}).lost)
         known = program.require_provider <= bool(world.config.provider)
         if known != (view.status is not None):
@@ -111,7 +109,7 @@ def told(view: QuorumView) -> str:
 
 
 class Reading:
-    """A program that reads the status from time to time."""
+    """A program that reads the status periodically."""
 
     def __init__(self, world: World, program: Program) -> None:
         self.world = world
@@ -139,13 +137,13 @@ class Reading:
                 return None
         self.world.log(f"{self.program.name}: {_status(status)}")
         if status is not None:
-            # `cluster_status` has disconnected meanwhile, which takes a moment, so the status need not be the
-            # present one.
+            # `cluster_status` disconnects before it returns. That takes a moment, so the status may already
+            # be out of date.
             self.claims.judge_status(status, question, present=False)
         return status
 
     async def conclude(self) -> None:
-        """The world has been at rest for long: a status must be available."""
+        """Check that a status is available, now that the cluster has settled."""
         if await self.ask() is None:
             self.claims.violate("no status at the end")
 
@@ -155,7 +153,7 @@ def _status(status: ClusterStatus | None) -> str:
 
 
 class Voting:
-    """A program that runs a device, ends, and starts again."""
+    """A program that runs a quorum device, and restarts it whenever it exits."""
 
     def __init__(self, world: World, program: DeviceProgram) -> None:
         self.world = world
@@ -166,7 +164,7 @@ class Voting:
         self.pause = 0.0
 
     def stop(self, seconds: float) -> None:
-        """End it, and start it again after this many seconds."""
+        """Stop the device, and restart it after `seconds`."""
         self.pause = seconds
         self.scope.cancel()
 
@@ -184,7 +182,7 @@ class Voting:
             await trio.sleep(self.pause)
 
     async def _judge_end(self, left_behind: Sequence[str]) -> None:
-        """Judge once the node has received its own last messages: an older one brings old flags back."""
+        """Wait for the node's in-flight messages, which can restore old flags, and then check claim 12."""
         latency = self.world.model.latency
         for _ in range(_SETTLING):
             if latency is None or self.world.model.is_settled or not self.claims.holds_something():
@@ -231,7 +229,7 @@ class Voting:
         return answer
 
     async def conclude(self) -> None:
-        """Nothing to do: each change of the model judges the device."""
+        """Do nothing. The device is checked whenever the model changes."""
 
 
 Actor = Watching | Reading | Voting
@@ -239,7 +237,7 @@ Actor = Watching | Reading | Voting
 
 @contextlib.asynccontextmanager
 async def running(actors: list[Actor]) -> AsyncIterator[trio.CancelScope]:
-    """All actors at work; they end when the scope is cancelled, or with the block."""
+    """Run all actors until the block exits or the yielded scope is cancelled."""
     async with trio.open_nursery() as nursery:
         for actor in actors:
             nursery.start_soon(actor.run)

@@ -1,38 +1,40 @@
-"""What must hold of each answer, judged at the instant when the program gets it.
+"""The invariants ("claims") that we check for each result, at the moment when a program receives it.
 
-A view or a status that has a state ("the daemon" runs on its node at that instant):
+For a status, or a view whose state is known ("the daemon" is the one on the program's node):
 
-1. It is one fact. At some moment after the query and within `patience`, the daemon was up and did not hang,
-   and the model knew exactly this: provider, quorum, ring, members, and every figure.
-2. It is the present fact: quorum, ring and members are those of this instant. Exceptions: the daemon hangs,
-   or events that it has sent have found no room yet. A daemon that is down has no status.
-3. Its state is what its status says about quorum. Without a provider it has a state only if the program
-   accepts that.
+1. The result is consistent. At some moment after the query started, and no more than `patience` ago, the
+   daemon was up and not hung, and the model had exactly this provider, quorum state, ring, membership and
+   vote counts.
+2. The result is current: its quorum state, ring and members are those of this moment. This doesn't apply if
+   the daemon is hung, or has events queued that didn't fit into a client's buffer. A daemon that is down has
+   no status.
+3. A view's state agrees with its status. If there is no quorum provider, the state is only known if the
+   program doesn't require a provider.
 
-The changes in the views of one watcher, from one view to the next:
+For the changes between two consecutive views from one watcher:
 
-4. Memberships and quorum are what the node has announced between the two facts: all of it, in order, once. In
-   an UNKNOWN view, and before a loss, they are the beginning of that. A view that drops changes has the end
-   of it.
-5. Expected votes include every announced value, in order.
-6. The changes lead from one status to the next: applied in order to the figures of the first, they give those
-   of the second. Each of them changes something.
+4. The membership and quorum changes are exactly those that the node announced in between, in order and
+   without duplicates. In an UNKNOWN view, or before a `Lost`, they may be a prefix of the announcements. In
+   a view that has dropped changes, they are a suffix.
+5. The expected votes go through every announced value, in order.
+6. Applying the changes in order to the first status gives the second status. No change is a no-op.
 7. `Connected` and `Lost` alternate.
 
-Queries to a daemon that is down or hangs:
+For queries to a daemon that is down or hung:
 
-8. UNKNOWN comes within `patience`, or twice that if an announcement was awaited; and `current()` always takes
-   at most `patience`. Time that the clock jumped over does not count.
-9. When the world has come to rest, the state is known, and `async for` has reported it.
+8. UNKNOWN is reported within `patience`, or within twice that time if the watcher was waiting for an
+    announcement. `current()` never takes longer than `patience`. Clock jumps don't count toward these limits.
+9. Once the cluster has settled, the state is known, and `async for` has reported it.
 
-Devices:
+For quorum devices:
 
-10. A vote that the daemon accepts comes from the last decision of its device. It is for the ring of that
-    decision, and within the time that the decision had, unless the daemon hung.
-11. A vote counts only as long as documented after the start of the device's last decision for yes: the time
-    to answer, `timeout`, `sync_timeout` for each ring since, and the time that the daemon hung.
-12. When a device has withdrawn, its node has no device registered, or `left_behind` says so, or the daemon is
-    gone. This includes a device that a reload excludes while it registers again.
+10. Every vote that the daemon accepts comes from the device's latest decision. The vote is for the same ring
+    as the decision, and arrives before the decision's deadline, unless the daemon hung.
+11. A vote expires within the documented time, measured from the start of the device's last decision to vote.
+    That time is the sum of the time allowed for deciding, `timeout`, one `sync_timeout` for each new ring,
+    and the time for which the daemon was hung.
+12. After a device has withdrawn, it is no longer registered on its node, unless `left_behind` says so or the
+    daemon is gone. This also applies if a reload disallows the device while it is registering again.
 """
 
 from __future__ import annotations
@@ -72,7 +74,7 @@ from .plan import Kind, Program
 from .world import Announced, Fact, Life, Question, World
 
 SLACK: Final = 0.5
-"""Seconds that a program may take beyond its `patience`: pauses between attempts, and closing connections."""
+"""The extra seconds that a program may take beyond its `patience`, for backoff and closing connections."""
 
 _MAX_UINT32: Final = 2**32 - 1
 
@@ -80,7 +82,7 @@ Told = MembershipChanged | QuorumChanged
 
 
 def derived(events: Sequence[Announced], quorate: bool) -> list[Told]:
-    """The changes that follow from announcements, if quorum was `quorate` before."""
+    """Return the changes that `events` should produce. `quorate` is the state before the first event."""
     changes: list[Told] = []
     for event in events:
         if isinstance(event, QuorumNodelistNotification):
@@ -118,7 +120,7 @@ class StatusClaims:
     def judge_status(
         self, status: ClusterStatus, question: Question, patience: float = math.inf, *, present: bool = True
     ) -> list[Fact]:
-        """The facts that the status may be; `present` requires it to agree with the last one."""
+        """Check a status, and return the facts that match it. If `present`, it must match the latest fact."""
         self.judged += 1
         world = self.world
         life = world.lives[self.node]
@@ -139,7 +141,7 @@ class StatusClaims:
 
 
 def _difference(status: ClusterStatus, fact: Fact) -> str:
-    """The differences between a status and a fact, in short."""
+    """Summarize the differences between a status and a fact."""
     told = (status.quorate, status.ring_id, tuple(member.node_id for member in status.members))
     known = (fact.quorate, fact.ring_id, fact.members)
     texts = [f"{told} is not {known}"] if told != known else []
@@ -153,7 +155,7 @@ def _difference(status: ClusterStatus, fact: Fact) -> str:
 
 @dataclass(slots=True)
 class _Figures:
-    """The sum of a watcher's changes."""
+    """The vote counts and flags that result from applying a watcher's changes."""
 
     expected_votes: int
     info: NodeInfo
@@ -163,7 +165,7 @@ class _Figures:
     """Whether dropped changes may have been about nodes that are no longer members."""
 
     def apply(self, change: Change) -> bool:
-        """Whether the change is a real one."""
+        """Apply a change, and return whether it had any effect."""
         match change:
             case ExpectedVotesChanged(votes):
                 new, self.expected_votes = self.expected_votes != votes, votes
@@ -180,7 +182,7 @@ class _Figures:
         return new
 
     def missing(self, status: ClusterStatus) -> str:
-        """What differs in a status; empty if nothing does."""
+        """Describe how `status` differs from these values, or return "" if it doesn't."""
         assert status.info is not None
         if status.info.node_expected_votes != self.expected_votes:
             return f"expected votes, {self.expected_votes} to {status.info.node_expected_votes}"
@@ -224,10 +226,10 @@ class WatchClaims(StatusClaims):
         self._reason: type[CsError] | None = None
         self._life: Life | None = None
         self._positions: set[int] = set()
-        """How many of its life's events the watcher may have reported."""
+        """The possible values for how many of the daemon's events the watcher has reported."""
         self._figures: _Figures | None = None
         self._expected: list[int] = []
-        """Expected votes reported since `_expected_from`; everything before that was reported."""
+        """The expected votes reported since `_expected_from`. Earlier values have already been checked."""
         self._expected_from: int | None = None
 
     def judge(self, view: QuorumView, question: Question) -> None:
@@ -319,7 +321,7 @@ class WatchClaims(StatusClaims):
         self._judge_expected(view, gathered, fresh)
 
     def _advance(self, view: QuorumView, told: list[Told], facts: list[Fact]) -> None:
-        """Find how many events the watcher has reported, and check that they are enough."""
+        """Work out how many events the watcher has reported, and check that it hasn't missed any."""
         assert self._life is not None
         count = len(self._life.events)
         ends = range(count + 1) if view.status is None else sorted({fact.position for fact in facts})
@@ -373,7 +375,7 @@ class WatchClaims(StatusClaims):
 
 
 def _passes_through(told: Sequence[int], announced: Sequence[int]) -> bool:
-    """Whether each announced value is the last reported one or is reported later, in this order."""
+    """Return whether `told` contains the announced values in order, ignoring consecutive repeats."""
     at = 0
     for value in announced:
         while at < len(told) and told[at] != value:
@@ -450,11 +452,11 @@ class DeviceClaims:
         return decision
 
     def says_yes(self, decision: Decision) -> None:
-        """Record that a decision found at its start that the device may vote."""
+        """Record that a decision has started while the device is allowed to vote."""
         device = self.world.config.device
         timeouts = (device.timeout, device.sync_timeout) if device else (10_000, 30_000)
-        # The device may answer within what is left of one timeout, at most the longer one; then a poll counts
-        # for another.
+        # The device has the remainder of a timeout to decide, so at most the longer of the two timeouts. Its
+        # poll then stays valid for another `timeout`.
         self._backed_until = decision.began + (max(timeouts) + timeouts[0]) / 1000 + SLACK
         self._backed_rings = self.world.rings[self.node]
         self._backed_hung = self.world.hung_for[self.node]
@@ -494,13 +496,13 @@ class DeviceClaims:
             self.violate(f"still has a vote {world.now - until:.3f} s after the last documented moment")
 
     def holds_something(self) -> int:
-        """The flags that the node holds for a device, if the node is up and does not hang."""
+        """Return the device flags that are set on the node, or 0 if the node is down or hung."""
         world = self.world
         if not world.is_up(self.node) or self.node in world.hangs:
             return 0
         return world.model.node(self.node).votequorum.db.us.flags & _LEFT_BY_A_DEVICE
 
     def judge_end(self, left_behind: Sequence[str]) -> None:
-        """The device has withdrawn, or was refused when it registered again."""
+        """Check claim 12, after the device has withdrawn or its attempt to register again was rejected."""
         if not left_behind and (left := self.holds_something()):
             self.violate(f"has ended without reporting that it left {left!r}")

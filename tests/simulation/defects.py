@@ -1,7 +1,7 @@
-"""Mistakes that the claims must find: each one changes the library while its context is entered.
+"""Bugs that the claims must catch. Each one is a context manager that patches the library.
 
-Strategy: these mistakes were made here, or could easily be made. A simulation that does not find them within
-a few hundred histories would not find similar ones either.
+We have either made these mistakes ourselves or could easily make them. If the simulation can't find them
+within a few hundred histories, it wouldn't find similar bugs either.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Defect = Callable[[], contextlib.AbstractContextManager[Any]]
 
 
 def _stale() -> contextlib.AbstractContextManager[Any]:
-    """While no daemon answers, a view keeps the last known state."""
+    """A view keeps the last known state while the daemon isn't responding."""
     view = QuorumWatcher._view
 
     def stale(self: QuorumWatcher, answer: ClusterStatus | CsError) -> QuorumView:
@@ -35,7 +35,7 @@ def _stale() -> contextlib.AbstractContextManager[Any]:
 
 
 def _undrained() -> contextlib.AbstractContextManager[Any]:
-    """Announcements that arrive while the daemon answers are ignored."""
+    """Announcements that arrive during a query are ignored."""
     ask = Follower._query
 
     async def asked(self: Follower) -> ClusterStatus | None:
@@ -46,7 +46,7 @@ def _undrained() -> contextlib.AbstractContextManager[Any]:
 
 
 def _mixed() -> contextlib.AbstractContextManager[Any]:
-    """Figures are not requested again, so a status may mix two moments."""
+    """Vote counts are not requested again, so a status may mix data from two points in time."""
     getinfo_all, told = Votequorum.getinfo_all, dict[Votequorum, list[Any]]()
 
     async def asked(self: Votequorum, nodeids: Any, *, context: int | None = None) -> Any:
@@ -100,7 +100,7 @@ def _lost_by_cancelling() -> contextlib.AbstractContextManager[Any]:
 
 
 def _impatient() -> contextlib.AbstractContextManager[Any]:
-    """The watcher waits forever for a daemon that does not answer."""
+    """The watcher waits forever for a daemon that doesn't respond."""
     return mock.patch("votequorum_ipc.node.watch.move_on_after", return_value=contextlib.nullcontext())
 
 
@@ -116,7 +116,7 @@ def _believes_without_provider() -> contextlib.AbstractContextManager[Any]:
 
 
 def _never_again() -> contextlib.AbstractContextManager[Any]:
-    """The watcher does not look for a lost daemon again."""
+    """The watcher never reconnects after it loses the connection."""
     answer = QuorumWatcher._read_status
 
     async def answered(self: QuorumWatcher, decision: float, follower: Follower) -> ClusterStatus:

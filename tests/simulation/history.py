@@ -1,7 +1,6 @@
-"""One plan carried out: programs run, faults happen, the world comes to rest, and the truth must be known.
+"""Runs one plan: start the programs, inject the faults, let the cluster settle, and check the final state.
 
-Strategy: some limits of the library are reached only by large numbers. A plan may make them smaller, so that
-short histories reach them too.
+Some of the library's limits are too high for a short history to reach, so a plan can lower them.
 """
 
 from __future__ import annotations
@@ -29,8 +28,11 @@ from .plan import Fault, Kind, Plan, Step, plan
 from .world import SlowConnection, World, open_world
 
 REST: Final = 8.0
-"""Seconds that the world rests at the end, beyond the time that a device may delay a membership change. After
-a long silence of a daemon, its quorum is unknown for totem's timeouts: 6.6 s."""
+"""How many seconds the cluster runs without faults at the end, on top of any delay caused by a device.
+
+After a daemon has been unresponsive for a long time, its quorum state stays unknown until totem's timeouts
+have passed, which takes 6.6 s.
+"""
 
 _LIMITS: Final[dict[str, tuple[Any, str]]] = {
     "batch": (daemon_connection, "MAX_BATCH"),
@@ -48,16 +50,16 @@ class Outcome:
     violation: str | None
     trace: list[str] = field(repr=False)
     answers: int
-    """Judged views and statuses."""
+    """The number of views and statuses that were checked."""
     votes: int
-    """Judged votes of devices."""
+    """The number of device votes that were checked."""
     faults: int
     seconds: float
     """Virtual time."""
 
 
 def run(seed: int) -> Outcome:
-    """The history of a seed."""
+    """Run the history for a seed, and return its outcome."""
     chosen = plan(seed)
 
     async def program(clock: MockClock) -> Outcome:
@@ -94,7 +96,7 @@ def _limited(chosen: Plan) -> Iterator[None]:
 
 async def _carry_out(chosen: Plan, clock: MockClock) -> Outcome:
     async with open_world(chosen, clock) as world:
-        # Inside the world's own scope, which ends with the first violation.
+        # The actors run inside the world's cancel scope, which is cancelled at the first violation.
         actors = _actors(world, chosen)
         with world.scope:
             try:

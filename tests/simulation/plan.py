@@ -1,7 +1,7 @@
-"""A seed becomes a plan: the cluster, the programs, and the faults.
+"""Turns a seed into a plan, which describes the cluster, the programs and the faults.
 
-Strategy: every random choice is made here, before anything runs, or by generators whose seeds are chosen
-here. So a plan can be read, and a failing one can be shortened by hand.
+Every random choice is either made here, before anything runs, or by a generator whose seed is chosen here.
+This means that you can read a plan, and shorten a failing plan by hand.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Fault(enum.StrEnum):
     HANG = "hang"
     """A node's daemon does nothing for a while, as under SIGSTOP."""
     FLOOD = "flood"
-    """Enough changes at once to fill event rings."""
+    """A burst of changes that is large enough to fill the event ring buffers."""
     DROP = "drop"
     """A daemon closes the connection of one client."""
     JUMP = "jump"
@@ -48,7 +48,7 @@ class Fault(enum.StrEnum):
     FLIP = "flip"
     """A device's decision changes."""
     STOP = "stop"
-    """A device's program ends, and starts again later."""
+    """A device's program exits, and restarts later."""
     RELOAD = "reload"
 
 
@@ -86,7 +86,7 @@ class Program:
     patience: float
     require_provider: bool
     cancels: float
-    """The share of its queries that are cancelled at some checkpoint, 0 to 1."""
+    """The fraction of queries that are cancelled at a random checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,17 +98,17 @@ class DeviceProgram:
     interval: float
     thinking: float
     failing: float
-    """The share of its decisions that raise or hang, 0 to 1."""
+    """The fraction of decisions that raise an exception or hang."""
     master_wins: bool
     leave_registered: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Everything that a history needs.
+    """Everything that is needed to run a history.
 
-    `pace` is the longest time that a daemon takes for a request, in seconds. `limits` are the limits of the
-    library that this history makes smaller, by name.
+    `pace` is the maximum time that a daemon takes to handle a request, in seconds. `limits` has a (name,
+    value) pair for each of the library's limits that this history lowers.
     """
 
     seed: int
@@ -142,7 +142,7 @@ _WEIGHTS: Final = {
 
 
 def plan(seed: int) -> Plan:
-    """The plan of a seed."""
+    """Generate the plan for a seed."""
     chance = random.Random(seed)
     config = _config(chance)
     nodeids = config.nodeids
@@ -248,7 +248,7 @@ def _steps(chance: random.Random, nodeids: tuple[int, ...]) -> list[Step]:
     pace = chance.choice([0.05, 0.3, 1.0])
     steps, at = [], 0.2
     for _ in range(chance.randint(4, 20)):
-        # Some faults follow the one before at once.
+        # Some faults immediately follow the previous fault.
         at += 0.0 if chance.random() < 0.15 else chance.expovariate(1 / pace)
         fault = chance.choices(faults, weights)[0]
         step = Step(round(at, 6), fault, chance.choice(nodeids))

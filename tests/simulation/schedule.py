@@ -1,10 +1,11 @@
-"""trio.run, made repeatable: virtual time, and a task order decided by a seed.
+"""A deterministic `trio.run`, with virtual time and a seeded task order.
 
-Strategy: everything runs in one thread of one process, so sockets and shared memory behave the same in each
-run if the tasks do. trio shuffles the tasks that are ready. Here it sorts them first, as it does for
-Hypothesis, and its shuffle has a seed. The garbage collector runs only between histories. The library's own
-randomness, the pauses of `Backoff`, comes from `random`, which gets a seed too. The library reads its
-real-time clock only to check the lengths of files, which do not change here.
+Everything runs in a single thread, so as long as the tasks behave the same in each run, so do the sockets and
+shared memory. trio normally shuffles the runnable tasks. We make it sort them first, as it does under
+Hypothesis, and we seed the shuffle. The garbage collector only runs between histories.
+
+The library's only source of randomness is the jitter in `Backoff`. That comes from `random`, which we also
+seed. The library only reads the real-time clock to check file sizes, and those don't change here.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ def _one_order(seed: int) -> Iterator[None]:
 
 
 class CancelAt(trio.abc.Instrument):
-    """Cancels a scope when the task that created this has taken this many more steps."""
+    """Cancels a scope after the task that created this instrument has taken `steps` more steps."""
 
     def __init__(self, steps: int, scope: trio.CancelScope) -> None:
         self._left = steps

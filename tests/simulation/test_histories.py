@@ -1,4 +1,4 @@
-"""Some histories in every run of the tests, and tests of their judgement."""
+"""Runs a few histories as part of the test suite, and tests that the claims catch bugs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .schedule import CAN_SEED_SCHEDULER
 pytestmark = pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler")
 
 FIRST = 7_000_000
-"""The first of many seeds of which no history breaks a claim."""
+"""The start of a long range of seeds whose histories satisfy all claims."""
 
 
 @pytest.mark.parametrize(
@@ -32,7 +32,7 @@ FOUND_HERE = {
     7_000_280: "a reload excluded a device that was about to register again, and its name stayed registered",
     30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
 }
-"""Seeds that once found a mistake."""
+"""Seeds that have found a bug in the past."""
 
 
 @pytest.mark.parametrize("seed", FOUND_HERE)
@@ -76,8 +76,10 @@ FOUND_AT = {
     "a device leaves its vote behind": 3,
     "a device that once said yes keeps voting": 3,
 }
-"""The number of a short history that finds the defect. If it no longer does, the next ones are tried, and
-`python -m tests.simulation --defects` finds another one.
+"""For each defect, the number of a short history that finds it.
+
+If that history stops finding the defect, the test tries the following ones. To find a new number, run `python
+-m tests.simulation --defects`.
 """
 
 

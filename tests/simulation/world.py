@@ -1,12 +1,12 @@
-"""The cluster: the embedded daemon over a recorded model, with daemons that can hang.
+"""The simulated cluster: the embedded daemon, extended to record the model's state and to simulate hangs.
 
-Strategy: what a node knows changes only when the engine delivers the model's outputs, so it is recorded
-there. A `Fact` is everything that a query can be answered with, from one moment to the next. The events that
-the node has announced are recorded too, by a tracker that gets them directly from the model. Neither passes
-through code under test.
+A node's state only changes when the engine delivers the model's outputs, so that's where we record it. A
+`Fact` holds everything that a query could return, and is valid until the node's next `Fact`. We also record
+the events that each node announces, using a tracker that is connected directly to the model. None of this
+goes through the code under test.
 
-A daemon that hangs accepts no connection, reads no request and sends nothing. The cluster continues without
-waiting for it. When it resumes, it sends everything announced meanwhile.
+A hung daemon doesn't accept connections, read requests or send anything. The cluster continues without
+waiting for it. When the daemon resumes, it sends everything that was announced in the meantime.
 """
 
 from __future__ import annotations
@@ -64,18 +64,18 @@ from votequorum_ipc.types import (
 from .plan import Fault, Kind, Plan, Program
 
 Announced = QuorumNodelistNotification | QuorumV1Notification | ExpectedVotesNotification
-"""A node's announcements to trackers that a view's changes must repeat."""
+"""The events from a node that must be reflected in a view's changes."""
 
 RELOADED_DEVICE: Final = DeviceConfig(votes=1, timeout=3000, sync_timeout=3000)
-"""The device that a reload adds where there was none."""
+"""The device that a reload adds if the configuration has none."""
 
 RESTING_PAUSE: Final = 7.0
-"""Seconds between two queries of a program while the world rests. A following program continues as before."""
+"""The seconds between a program's queries once the faults have stopped. Doesn't apply to `Kind.FOLLOW`."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Fact:
-    """What a node knows from `since` until its next fact; `position` events were announced before."""
+    """A node's state from `since` until its next fact. `position` counts the events announced before it."""
 
     since: float
     position: int
@@ -87,7 +87,7 @@ class Fact:
     infos: dict[int, NodeInfo | None]
 
     def is_told_by(self, status: ClusterStatus) -> bool:
-        """Whether a status says exactly this."""
+        """Return whether a status matches this fact exactly."""
         return (
             status.quorum_type == self.quorum_type
             and self.announces(status)
@@ -101,7 +101,7 @@ class Fact:
         return (status.quorate, status.ring_id, members) == (self.quorate, self.ring_id, self.members)
 
     def same_as(self, other: Fact) -> bool:
-        """Whether the two differ only in their time."""
+        """Return whether two facts are equal apart from their timestamps."""
         return self._known == other._known
 
     @property
@@ -111,7 +111,7 @@ class Fact:
 
 @dataclasses.dataclass(slots=True)
 class Life:
-    """One life of a node's daemon: what it announced and knew."""
+    """One run of a node's daemon, from start to exit, with the events and facts that we recorded."""
 
     nodeid: int
     events: list[Announced] = dataclasses.field(default_factory=list)
@@ -119,7 +119,7 @@ class Life:
     ended: bool = False
 
     def facts_since(self, question: Question, patience: float = math.inf) -> list[Fact]:
-        """The facts from a query until now, at most `patience` seconds old."""
+        """Return the facts that have held since a query started, going back at most `patience` seconds."""
         first = max(question.facts - 1, 0) if question.life is self else 0
         start = trio.current_time() - patience
         for at in range(len(self.facts) - 1, first, -1):
@@ -134,11 +134,11 @@ class Question:
 
     at: float
     life: Life | None
-    """The node's life then; None while it was down."""
+    """The daemon's `Life` at the time of the query, or None if the node was down."""
     facts: int
-    """The number of facts of that life."""
+    """The number of facts that `life` had at the time of the query."""
     jumped: float
-    """The total that the clock had jumped."""
+    """The sum of all clock jumps before the query, in seconds."""
 
 
 class Hangs:
@@ -163,10 +163,10 @@ class Hangs:
 
 
 class SlowConnection(ServerConnection):
-    """Takes time for each request, so that things happen between two requests."""
+    """A connection that delays each request, so that other things can happen between requests."""
 
     pace: ClassVar[float]
-    """The longest time in seconds."""
+    """The maximum delay, in seconds."""
     chance: ClassVar[random.Random]
 
     async def _between_batches(self) -> None:
@@ -196,7 +196,7 @@ class _Listener(listener_module.Listener):
 
 
 class _Server(Server):
-    """Makes listeners that can hang."""
+    """A server whose listeners can hang."""
 
     def __init__(self, nursery: trio.Nursery, plan: Plan) -> None:
         super().__init__(nursery, plan.transport, AccessRule.of())
@@ -238,7 +238,7 @@ class _Engine(Engine):
         self._reads = False
 
     def _caught_up(self) -> float:
-        """The cluster's time once it has caught up with trio's."""
+        """Return the cluster's time as it will be after catching up with trio's clock."""
         passed = 0.0 if self._synced_at is None else trio.current_time() - self._synced_at
         return self.model.now + passed
 
@@ -259,7 +259,7 @@ class _Engine(Engine):
 
 
 class World(SimulatedCluster):
-    """The cluster of a plan, its record and its trace. Made by `open_world`."""
+    """The cluster for a plan, along with its recorded state and trace. Use `open_world` to create one."""
 
     def __init__(self, server: _Server, plan: Plan, clock: MockClock) -> None:
         super().__init__(server, plan.config, plan.latency)
@@ -318,7 +318,7 @@ class World(SimulatedCluster):
             self.scope.cancel()
 
     async def pause(self, program: Program, asked: int, chance: random.Random) -> None:
-        """Let a program wait before its next query: the longer, the more queries it has made."""
+        """Sleep before a program's next query. The delay grows with the number of queries so far."""
         seconds = program.pause * chance.uniform(0.5, 1.5) * (1 + asked / 10)
         if self.resting.is_set():
             await trio.sleep(0.1 if program.kind is Kind.FOLLOW else RESTING_PAUSE)
@@ -383,7 +383,7 @@ class World(SimulatedCluster):
             self._delivered([])
 
     def _tap(self, life: Life) -> None:
-        """Let the model report what it sends to each tracker of this node."""
+        """Connect trackers directly to the model, to record the events that this node sends."""
         kinds = [ServiceKind.QUORUM, ServiceKind.VOTEQUORUM] if self.config.provider else [ServiceKind.QUORUM]
         for kind in kinds:
             conn = self.model.connect(life.nodeid, kind)
@@ -410,7 +410,7 @@ class World(SimulatedCluster):
             self._changed()
 
     def resume(self, nodeid: int) -> None:
-        """Let a daemon continue. After a long time it forms a new ring, since it has lost the token."""
+        """Resume a hung daemon. If it hung long enough to lose the token, it forms a new ring."""
         if nodeid in self.hangs:
             lost_token = self.now - self.gone_at[nodeid] > FailoverTimes.of({}).token
             self._end_hang(nodeid, send=True)
@@ -447,7 +447,7 @@ class World(SimulatedCluster):
             chance.choice(clients).close()
 
     def operate(self, nodeid: int, request: SetExpected | SetVotes) -> None:
-        """An operator changes something on a node."""
+        """Send an operator's request to a node."""
         if self.is_up(nodeid) and self.config.provider:
             conn = next(
                 conn
@@ -486,7 +486,7 @@ class World(SimulatedCluster):
 
 
 def _longest_sync(plan: Plan) -> float:
-    # A reload may bring a device.
+    # A reload may add a device.
     reloads = any(step.fault is Fault.RELOAD for step in plan.steps)
     devices = [plan.config.device, RELOADED_DEVICE if reloads else None]
     return max((device.sync_timeout / 1000 for device in devices if device), default=0.0)
@@ -514,7 +514,7 @@ def _fact(node: NodeModel, now: float, position: int) -> Fact:
 
 @contextlib.asynccontextmanager
 async def open_world(plan: Plan, clock: MockClock) -> AsyncIterator[World]:
-    """A world whose nodes are all up and know one another, and whose time passes with trio's."""
+    """Start a world in which all nodes have joined the cluster. Its time follows trio's clock."""
     async with trio.open_nursery() as nursery:
         server = _Server(nursery, plan)
         world = World(server, plan, clock)
