@@ -18,7 +18,7 @@
 # make system-calls  inject an error into each system call of the client; about ten minutes
 # make age-of-truth  measure how long a partitioned node still reports quorum; about 40 minutes
 # make campaigns     check that fuzzing rediscovers the known findings in corosync; about ten minutes
-# make planted-bugs    whether the manual's fuzz tests find the bugs planted in two C programs; about 40 minutes
+# make planted-bugs  check that the manual's fuzz tests find the bugs planted in two C programs; about an hour
 # make mutants       mutation testing; MODULES=... SAMPLE=25 SEED=0
 # make compat        the tests on other releases, Pythons and architectures; CELLS="debian-13 ..."
 #
