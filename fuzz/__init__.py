@@ -2,7 +2,7 @@
 
 - `target` defines what a target is, and `targets/` contains the built-in targets.
 - `runner` runs a target for a given time, and `failures` stores and replays the failing cases.
-- `findings/` contains one reproducer script for each bug found in corosync.
+- `findings/` describes the bugs found in corosync, and contains scripts that reproduce them.
 - `reproduce` implements the command-line interface that those scripts share.
 - `campaigns` and `planted/` check that the fuzzer can still find known bugs.
 

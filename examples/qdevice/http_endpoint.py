@@ -1,4 +1,6 @@
-"""Vote while a web service returns 200: python http_endpoint.py https://witness.example/alive
+"""Vote while a web service returns 200.
+
+Example: python http_endpoint.py https://witness.example/alive
 
 Protects against: a node staying active after it loses access to a service that it needs. You can also revoke
 a partition's vote remotely, by making the service return a status other than 200.

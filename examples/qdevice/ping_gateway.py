@@ -1,4 +1,6 @@
-"""Vote while the gateway responds to pings: python ping_gateway.py 192.0.2.1
+"""Vote while the gateway responds to pings.
+
+Example: python ping_gateway.py 192.0.2.1
 
 Protects against: the failure of one node's network link. The disconnected node loses the device's vote, and
 therefore quorum, while the other node keeps running.

@@ -1,8 +1,10 @@
-"""Vote for the partition that holds a lease in Redis: python redis_lease.py redis.example
+"""Vote for the partition that holds a lease in Redis.
 
-Protects against: split brain, in clusters of any size. One node holds the lease, and the device votes on
-every node in the holder's partition. If the holder stops renewing the lease, another node takes over. The
-same approach works with any store that supports compare-and-set, such as etcd, Consul or a database.
+Example: python redis_lease.py redis.example
+
+Protects against: split brain, in clusters of any size. One node holds the lease, and the holder's partition
+gets the device's vote. If the holder stops renewing the lease, another node takes over. The same approach
+works with any store that supports compare-and-set, such as etcd, Consul or a database.
 
 Does not protect against: data loss in Redis. After a failover to a replica or a restart from an old snapshot,
 Redis may grant the lease to a second node. Run a single server outside the cluster, with `appendfsync always`

@@ -269,7 +269,7 @@ class World(SimulatedCluster):
         self._clock = clock
         self._watched = {program.node for program in plan.programs}
         self.lives: dict[int, Life] = {}
-        """The current life of each node that is up."""
+        """The most recent life of each node. It may have ended."""
         self._taps: dict[Conn, Life] = {}
         self.trace: list[str] = []
         self.violation: str | None = None

@@ -123,10 +123,10 @@ class PartitionCache:
 
     def _form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> Iterator[Partition]:
         if self.rules.config.last_man_standing and any(node.timer != 0 for node in nodes):
-            # votequorum starts and stops timers without checking whether they are running. So we can run
-            # the model once with all timers at rank 0, and reuse the result for every combination of ranks.
-            # If a timer still has rank 0 afterwards, votequorum didn't touch it, and we restore its original
-            # rank.
+            # votequorum never checks whether a timer is running, so the timers' ranks don't affect what it
+            # does. This lets us run the model just once, with every rank set to the placeholder 0, and reuse
+            # the result for all combinations of ranks. If a rank is still 0 afterwards, votequorum didn't
+            # start or stop that timer, so we restore the original rank.
             all_running = tuple([self._intern_node(replace(node, timer=0)) for node in nodes])
             for ring in self.form_ring(all_running, voted_for):
                 timers = [new.timer or old.timer for old, new in zip(nodes, ring.nodes, strict=True)]

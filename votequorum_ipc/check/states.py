@@ -114,7 +114,7 @@ class Symmetry:
 def _classify_nodes(
     partitions: PartitionCache, special_nodes: set[int], enabled: bool
 ) -> dict[int, tuple[int, int]]:
-    """Map each node id to its class. Interchangeable nodes have the same class."""
+    """Return each node's equivalence class. Nodes in the same class are interchangeable."""
     config = partitions.config
     rules = partitions.rules
     unique = special_nodes.union(rules.tie_breaker_nodes)

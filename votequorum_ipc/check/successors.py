@@ -159,7 +159,8 @@ class Successors:
                 joined = normalize([*groups[:index], (*group, nodeid), *groups[index + 1 :]])
                 for after in current.regroup(joined):
                     yield Move(after, 0, events.Start(nodeid, group))
-            # If all running nodes are connected, the new node can only be alone because of a network fault.
+            # The node can also start in a partition of its own. If the network wasn't already partitioned,
+            # that counts as a fault.
             faults = 1 if len(groups) == 1 else 0
             for after in current.regroup(normalize([*groups, (nodeid,)])):
                 yield Move(after, faults, events.Start(nodeid, ()))

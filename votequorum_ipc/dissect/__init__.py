@@ -229,4 +229,4 @@ _MESSAGE_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
     "tryshutdown request": _format_shutdown,
     "testshutdown event": _format_shutdown,
 }
-"""Formatters for whole messages, by title."""
+"""Custom formatters for messages that can't be shown field by field. Each key is a message's name and kind."""

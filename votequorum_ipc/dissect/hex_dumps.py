@@ -22,21 +22,21 @@ This is enough for the longest rows that xxd prints, which show 256 bytes.
 _QUOTE_MARKS: Final = re.compile(r"(?:[\s>\ufeff]+|\| ){0,100}")
 _ARRAY_START: Final = re.compile(r"[^|:]*\{\s*(?=0x)")
 
-# xxd, tcpdump and gdb's x command: "00000010: 0300 0000" or "0x4030 <buf+16>: 0x03 0x00".
+# Matches rows from xxd, tcpdump and gdb, such as "00000010: 0300 0000" or "0x4030 <buf+16>: 0x03 0x00".
 _OFFSET_WITH_COLON: Final = re.compile(r"(?:0x)?([0-9a-f]+)(?: <.{1,500}>)?:\s+", re.IGNORECASE)
-# hexdump -C, Wireshark and Layout.dump: "00000010  03 00 00 00".
+# Matches rows from `hexdump -C`, Wireshark and `Layout.dump`, such as "00000010  03 00 00 00".
 _CANONICAL_ROW: Final = re.compile(
     r"([0-9a-f]{4,16})(?:\s{20}|\s{2,}(\S{1,3}(?:\s{1,3}\S{1,4}){0,15})(?!\S))", re.IGNORECASE
 )
-# od, and hexdump without -C: "0000020 0003 0000".
+# Matches rows from od and plain hexdump, such as "0000020 0003 0000".
 _OD_ROW: Final = re.compile(r"([0-9a-f]{6,7})\s(\S{1,5}(?:\s\S{1,5}){0,1000})(?!\S)", re.IGNORECASE)
-# Any of the above with a text column, after a web page has collapsed its whitespace.
+# Matches any of the above rows with a text column, after a web page has collapsed its whitespace.
 _COLLAPSED_ROW: Final = re.compile(r"(?:0x)?([0-9a-f]{4,16}):?\s(\S+(?:\s\S+)+)", re.IGNORECASE)
 # hexdump and od end their output with a line that contains only the total size.
 _FINAL_OFFSET: Final = re.compile(r"([0-9a-f]{6,8})(?:\s|$)", re.IGNORECASE)
-# Layout.dump: "0018  … 247 unused bytes".
+# Matches the line that `Layout.dump` prints when it omits bytes, such as "0018  … 247 unused bytes".
 _OMITTED_BYTES: Final = re.compile(r"([0-9a-f]{4,})\s+… (\d{1,8}) ")
-# "02:00:00:00:...". We require eight bytes so that we don't match timestamps or MAC addresses.
+# Matches "02:00:00:00:...". We require eight bytes so that we don't match timestamps or MAC addresses.
 _DELIMITED_START: Final = re.compile(r"(?:\w{1,3}[:-]){7}\w")
 _DELIMITED_REST: Final = re.compile(r":?[0-9a-f]{2}(?:[:-][0-9a-f]{2}){0,6}:?", re.IGNORECASE)
 

@@ -86,9 +86,7 @@ METRICS: Final = (
     Metric(
         "corosync_rings", "Whether this node is connected to every other member over the given link", _RING
     ),
-    Metric(
-        "corosync_ring_errors", "Number of this node's links that are not connected to every other member"
-    ),
+    Metric("corosync_ring_errors", "Number of this node's links that fail to reach at least one member"),
     Metric("corosync_node_member", "Whether a configured node is a member of this node's partition", _NODE),
     Metric("corosync_ring_sequence", "Ring sequence number; increases with each membership change"),
     Metric(

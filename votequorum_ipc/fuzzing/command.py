@@ -140,8 +140,8 @@ def _remove_connection_files(server_pid: int, files_before: set[Path]) -> None:
         if match is None:
             continue
         owner = int(match["server"])
-        # If the command forked, we don't know the server's pid. So we also treat a directory as ours if this
-        # process was the client.
+        # The directory's name contains the server's pid and the client's pid. If the command forked, we don't
+        # know the server's pid, so we also accept a directory whose client pid is our own.
         is_ours = owner == server_pid or int(match["client"]) == os.getpid()
         if is_ours and process_state(owner) in (None, "Z"):
             shutil.rmtree(path, ignore_errors=True)

@@ -103,9 +103,9 @@ class NoticeTracker:
         self._links: Sequence[Link] = ()
 
     def of_view(self, view: QuorumView) -> Iterator[Notice]:
-        """Yield a notice for each change in a view.
+        """Yield a notice for each item in `view.changes`.
 
-        If the quorum state has changed in a way that those notices don't make clear, finish with a notice
+        The quorum state can also change in ways that those items don't show. If it has, yield one more notice
         that describes the new state.
         """
         previous_state = self.state

@@ -65,7 +65,7 @@ async def run_while_quorate(
 
     - `work` takes more than `stop_within` seconds to finish after it is cancelled. The other nodes may have
       taken over by then.
-    - The event loop is blocked for longer than a normal failover plus `stop_within` (about 17 s in total by
+    - The event loop is blocked for longer than a normal failover plus `stop_within` (about 18 s in total by
       default), even while the node is quorate. Run blocking code in a thread.
 
     Child processes started by `work` are not killed. Use `votequorum-ipc run` if you need that.

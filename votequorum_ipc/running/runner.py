@@ -45,10 +45,11 @@ Report = Callable[[Action, str], None]
 
 
 class Interrupted(Exception):
-    """Raised by the `work` callback if it failed to start, or was stopped by the watchdog.
+    """Raise this from the `work` callback to have it called again.
 
-    `run_permitted` calls `work` again as soon as the permit allows. The exception's message should explain
-    what happened. Leave it empty if you have already logged an explanation.
+    Use it if the callback could not start its job, or if the watchdog stopped that job. `run_permitted` then
+    waits for permission and retries. The exception's message should explain what happened. Leave it empty if
+    you have already logged an explanation.
     """
 
 

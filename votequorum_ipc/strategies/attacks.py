@@ -77,9 +77,10 @@ def attacks(
     """Generate attacks on a server, to pass to `fuzzing.check_server` or `fuzzing.attack`.
 
     Args:
-        most_steps: The maximum number of steps after the initial `Connect` or conversation.
+        most_steps: The maximum number of steps in an attack. This doesn't count the opening steps, which
+            connect to the server and may replay recorded requests.
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
-        conversations: Recorded conversations from `fuzzing.conversations`. If given, half of the sequences
+        conversations: Recorded conversations from `fuzzing.conversations`. If given, half of the attacks
             start by replaying the beginning of a conversation.
         damage: Whether to attack the transport too. If False, requests can still be invalid, but they are
             sent the way libqb sends them. Use False for a server that is built on libqb.

@@ -1,1 +1,1 @@
-"""One reproducer for each bug observed in corosync 3.1.7 with libqb 2.0.6. See ../README.md."""
+"""Reproducers for bugs observed in corosync 3.1.7 with libqb 2.0.6. See ../README.md."""

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from . import run, status, unregister  # noqa: F401
 
 _COMMANDS: Final = {
-    "run": "Cast a vote for as long as your commands succeed.",
+    "run": "Run a quorum device that votes while your commands succeed.",
     "status": "Show this node's quorum device and its last vote.",
     "unregister": "Unregister this node's quorum device and withdraw its vote.",
 }

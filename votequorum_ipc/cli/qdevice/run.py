@@ -94,7 +94,7 @@ def command(
     as_json: bool,
     address: str | None,
 ) -> None:
-    """Cast a vote for as long as your commands succeed.
+    """Run a quorum device that votes while your commands succeed.
 
     All commands run concurrently. They are started every --interval seconds, and also immediately after each
     membership change. Their environment contains QDEVICE_NODE_ID, QDEVICE_RING_ID, QDEVICE_MEMBERS,

@@ -207,8 +207,9 @@ class ParsedFile:
     def _store(self, name: str, entry: FileKey, named_by: FileKey | None = None) -> None:
         """Store a key.
 
-        If part of `name` comes from another setting, pass that setting as `named_by`. An error about an
-        invalid name then points to that setting's line.
+        A key's name can include the value of another key. For example, `subsys: QUORUM` puts "QUORUM" into
+        the names of the other keys in its section. Pass that other key as `named_by`, so that we can report
+        its line number if the name is invalid.
         """
         if not KEY_NAME.fullmatch(name):
             reason = f'Can\'t store key "{name}" into icmap'
