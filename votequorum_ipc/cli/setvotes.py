@@ -27,7 +27,7 @@ def _parse_node(text: str) -> int | str:
 @timeout_option
 @options
 def command(node: int | str, votes: int, timeout: float, as_json: bool, address: str | None) -> None:
-    """Set the votes of a node.
+    """Set a node's vote count.
 
     NODE is a node id or a name. corosync rejects the change if the node is unknown, or if the cluster would
     lose quorum.

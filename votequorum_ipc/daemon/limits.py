@@ -23,8 +23,8 @@ HANDSHAKE_SECONDS: Final = 10.0
 MAX_BATCH: Final = 50
 """The maximum number of consecutive requests that we handle for one client (libqb's MAX_RECV_MSGS).
 
-With the socket transport, we discard any datagram whose sender has a different uid than the client. This is
-also the number of such datagrams that we discard before we let other tasks run.
+With the socket transport, we discard any datagram whose sender has a different uid than the client. After
+discarding `MAX_BATCH` such datagrams in a row, we let other tasks run.
 """
 
 MAX_OUTBOX_BYTES: Final = 1 << 20

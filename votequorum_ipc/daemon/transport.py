@@ -63,7 +63,7 @@ class ServerTransport(Protocol):
         """Return the number of notification bytes that are still waiting to be sent."""
 
     def set_flow_control(self, level: int) -> None:
-        """Publish the flow control level, which tells the client whether we are accepting requests."""
+        """Publish the flow control level, which tells the client whether we are reading its requests."""
 
     def stop_receiving(self) -> None:
         """Make a libqb client's next request fail immediately. Responses and events can still be sent."""

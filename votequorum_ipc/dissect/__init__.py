@@ -51,7 +51,7 @@ _MUTATING_REQUESTS: Final = frozenset(
 _MAX_SHOWN_BYTES: Final = 40
 """The maximum number of bytes that we show in full.
 
-For longer data, we show the size and the first run of printable ASCII characters. That is enough to identify
+For longer data, we show the size and the first match of `_ASCII_STRING`. That is enough to identify
 Pacemaker's messages.
 """
 
@@ -229,4 +229,4 @@ _MESSAGE_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = {
     "tryshutdown request": _format_shutdown,
     "testshutdown event": _format_shutdown,
 }
-"""Custom formatters for messages that can't be shown field by field. Each key is a message's name and kind."""
+"""Custom formatters for messages that can't be shown field by field, keyed by message name and kind."""

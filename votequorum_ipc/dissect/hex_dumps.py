@@ -103,7 +103,8 @@ class _DumpParser:
     def _seek(self, digits: str, *, is_final: bool) -> None:
         """Advance to the offset of a row.
 
-        If the previous row was `*`, fill the gap with repeated rows. Any other gap starts a new dump.
+        If the previous row was `*`, fill the gap with repeated rows. Any other gap starts a new dump, unless
+        this is the dump's final offset, in which case we raise `MessageError`.
         """
         expected = self._first_offset + len(self._data)
         if not self._repeated_row or self._base is None:

@@ -69,7 +69,7 @@ class WatchedRing:
         self.position = position
         """The position of the next message to read, or None if it is unknown."""
         self._largest_message = 1024
-        """The size of the largest message so far, in bytes.
+        """The size of the largest message so far, in bytes, but at least 1024.
 
         We use this to estimate how much uncommitted data there may be beyond the write pointer.
         """

@@ -68,7 +68,7 @@ def command(
     """Show the current state, then every change.
 
     Runs until interrupted. If corosync stops, 'monitor' reports the outage, reconnects, and shows the state
-    again. If corosync denies access at startup, 'monitor' exits with status 1.
+    again. If corosync denies access before any query has succeeded, 'monitor' exits with status 1.
 
     With --exec, COMMAND receives the current state in QUORUM_STATE (quorate, not quorate or unknown), the
     change in QUORUM_CHANGE, and both as JSON on standard input. See votequorum-ipc-monitor(1) for all

@@ -1,4 +1,4 @@
-"""`votequorum-ipc qdevice status`: show this node's device and its last vote, as corosync sees them."""
+"""`votequorum-ipc qdevice status`: show this node's device as corosync sees it, and its last vote."""
 
 from __future__ import annotations
 
