@@ -269,7 +269,7 @@ def _memory_verdict(cluster: HealthyCluster, analysis: FailureAnalysis) -> Verdi
     node_count = len(cluster.nodeids)
     uses_history = rules.config.last_man_standing or rules.auto_tie_breaker or rules.two_node
     if node_count < 3 or not uses_history:
-        text = "quorum depends only on the current vote count"
+        text = "quorum depends only on which votes are currently present"
         return Verdict(MEMORY, meaning, Reachability.CANNOT_HAPPEN, text, is_bad=False)
 
     omitted = []

@@ -131,7 +131,7 @@ class DeviceModel:
     def spontaneous_changes(
         self, groups: Groups, works: bool, voted_for: frozenset[int]
     ) -> Iterator[frozenset[int]]:
-        """Yield each set of nodes that the device could start voting for without a membership change."""
+        """Yield each set of nodes that the device could switch its vote to without a membership change."""
         if self.kind is DeviceKind.CARELESS:
             for nodeid in chain.from_iterable(groups):
                 yield voted_for ^ {nodeid}

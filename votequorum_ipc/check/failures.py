@@ -23,9 +23,9 @@ from .partitions import Side
 from .scenario import Story, StoryStep, expire_windows, observe
 
 _MAX_NODE_SETS: Final = 4096
-"""The maximum number of node sets that we examine. Equivalent sets only count once.
+"""The maximum number of node sets that we examine exhaustively. Equivalent sets only count once.
 
-If there would be more, we only examine sets of up to `_MAX_SMALL_SET` nodes.
+If a cluster has more, we only examine sets of up to `_MAX_SMALL_SET` nodes.
 """
 
 _MAX_SMALL_SET: Final = 2

@@ -123,10 +123,10 @@ class PartitionCache:
 
     def _form_ring(self, nodes: tuple[Placed, ...], voted_for: VotedFor) -> Iterator[Partition]:
         if self.rules.config.last_man_standing and any(node.timer != 0 for node in nodes):
-            # votequorum never checks whether a timer is running, so the timers' ranks don't affect what it
-            # does. This lets us run the model just once, with every rank set to the placeholder 0, and reuse
-            # the result for all combinations of ranks. If a rank is still 0 afterwards, votequorum didn't
-            # start or stop that timer, so we restore the original rank.
+            # votequorum's decision to start or stop a timer doesn't depend on whether the timer is running,
+            # or on its rank. This lets us run the model just once, with every rank set to the placeholder 0,
+            # and reuse the result for all combinations of ranks. If a rank is still 0 afterwards, votequorum
+            # didn't start or stop that timer, so we restore the original rank.
             all_running = tuple([self._intern_node(replace(node, timer=0)) for node in nodes])
             for ring in self.form_ring(all_running, voted_for):
                 timers = [new.timer or old.timer for old, new in zip(nodes, ring.nodes, strict=True)]

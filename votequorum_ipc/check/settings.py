@@ -129,7 +129,7 @@ _LINK_KEY: Final = re.compile(r"totem\.interface\.(\d+)\..+")
 
 
 def method_for(key: str) -> Method | None:
-    """Return how to change `key` in a running cluster, or None if there is no known way."""
+    """Return how to change `key` in a running cluster, or None if we don't know how."""
     if key in _TOTEM_DEFAULTS or key in _NONZERO_TOTEM_DEFAULTS:
         return Method.RELOAD
     for pattern, method in _METHODS.items():

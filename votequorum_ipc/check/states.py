@@ -74,7 +74,7 @@ class Symmetry:
         return tuple(sorted(map(self.shape, state.parts))), state.device_works
 
     def shape(self, partition: Partition) -> int:
-        """Return a number that identifies the partition. Equivalent partitions get the same number."""
+        """Return a number that identifies the partition's shape. Equivalent partitions get the same one."""
         if partition not in self._shape_cache:
             signatures = tuple(sorted(self._signatures(partition)))
             number = self._shape_numbers.setdefault(signatures, len(self._shape_numbers))

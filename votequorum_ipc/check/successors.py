@@ -159,8 +159,8 @@ class Successors:
                 joined = normalize([*groups[:index], (*group, nodeid), *groups[index + 1 :]])
                 for after in current.regroup(joined):
                     yield Move(after, 0, events.Start(nodeid, group))
-            # The node can also start in a partition of its own. If the network wasn't already partitioned,
-            # that counts as a fault.
+            # The node can also start in a partition of its own. That counts as a fault if there is
+            # currently exactly one partition.
             faults = 1 if len(groups) == 1 else 0
             for after in current.regroup(normalize([*groups, (nodeid,)])):
                 yield Move(after, faults, events.Start(nodeid, ()))

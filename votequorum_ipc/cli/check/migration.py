@@ -74,9 +74,7 @@ def _headline(plan: Plan) -> str:
     if not plan.keeps_quorum:
         return "the cluster loses quorum during the change"
     if plan.not_checked:
-        return (
-            "the plan is incomplete: there is no known way to apply some of the changes to a running cluster"
-        )
+        return "the plan is incomplete: this tool doesn't know how to apply some changes to a running cluster"
     if not plan.steps:
         return "nothing changes: both files have the same effective settings"
     return "the cluster keeps quorum during the change"
