@@ -71,14 +71,14 @@ class Cluster:
         config: The configuration of all nodes.
         latency: How long multicasts take to arrive. By default, the model delivers them immediately.
         detection_delay: If True, a crash, hang or partition is detected only after the token and consensus
-            timeouts. In addition, a client that connects during a membership change doesn't have to wait for
-            the change to complete, and sees the old quorum state.
+            timeouts. In addition, a client that connects to the quorum service during a membership change
+            doesn't have to wait for the change to complete, and sees the old quorum state.
 
     Attributes:
         disks: Each node's persistent state, by node id. A test may modify it while the node is down.
         speaks_first: Overrides `usually_speaks_first` for specific rings. For example, `{(1, 2, 3): 2}` means
-            that node 3 (at index 2) sends first in the ring of nodes 1, 2 and 3. If `latency` is set, this
-            is ignored and the simulated delays determine the order.
+            that node 3 (at index 2) sends first in the ring of nodes 1, 2 and 3. If `latency` is set, the
+            simulated delays determine the order instead.
 
     Raises:
         ConfigurationError: If corosync would reject `config` at startup.

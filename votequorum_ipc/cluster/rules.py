@@ -233,10 +233,10 @@ def _prefer_tie_breaker_to_two_node(rules: Rules) -> None:
 
 
 def _check_tie_breaker_with_odd_votes(rules: Rules) -> None:
-    # With an odd number of votes, one side of a split is larger than the other. The smaller side can still be
-    # quorate if it has the tie-breaker node. If the nodes on the larger side then reboot, they can't know
-    # that the smaller side is quorate, and their majority makes them quorate too. Only wait_for_all prevents
-    # this split brain.
+    # With an odd number of votes, one side of a split is larger than the other. If the nodes on the larger
+    # side go down one at a time, the smaller side can stay quorate because it has the tie-breaker node. When
+    # those nodes reboot, they can't know that the smaller side is quorate, and their majority makes them
+    # quorate too. Only wait_for_all prevents this split brain.
     if not rules.auto_tie_breaker or rules.nodelist_votes % 2 == 0 or rules.wait_for_all:
         return
     if rules.config.last_man_standing:

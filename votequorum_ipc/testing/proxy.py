@@ -59,9 +59,9 @@ def _forwarded(
 class SimulatedClusterProxy:
     """A handle on a cluster from `simulated_cluster_in_thread` or `simulated_cluster_in_process`.
 
-    The proxy has the same methods as `SimulatedCluster`. They take effect before they return, may be called
-    from any thread, and raise `RuntimeError` once the cluster has stopped. The program under test connects to
-    `address(node)`.
+    The proxy's methods work like the `SimulatedCluster` methods of the same names. They take effect before
+    they return, may be called from any thread, and raise `RuntimeError` once the cluster has stopped. The
+    program under test connects to `address(node)`.
     """
 
     def __init__(self, connection: socket.socket) -> None:

@@ -36,7 +36,7 @@ FEATURES: Final = (
         "two_node",
         InfoFlags.TWONODE,
         "2Node",
-        "with two nodes or fewer, one vote is enough for quorum. If the two nodes lose contact, both stay "
+        "while at most two nodes are present, one vote is enough for quorum. If they lose contact, both stay "
         "quorate and fencing must pick the survivor; this check does not model fencing.",
         instead="remove that option, and add a quorum device or a third node",
     ),

@@ -202,7 +202,7 @@ class ClusterStatus:
 
     @property
     def waits_for_device(self) -> bool:
-        """Whether a quorum decision is pending, possibly because the quorum device hasn't voted yet."""
+        """True if a quorum decision is pending and the quorum device may be what is delaying it."""
         alive = self.info is not None and InfoFlags.QDEVICE_ALIVE in self.info.flags
         return self.being_decided and alive and self.rings_since <= 1
 
