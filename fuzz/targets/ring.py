@@ -52,8 +52,8 @@ class Model:
     def capacity(self) -> int:
         """Return the size of the largest message that still fits, or a negative number if the ring is full.
 
-        libqb leaves two words unused. It keeps one word free between the write and read pointers, and it only
-        accepts a chunk if there is space for another word after it.
+        libqb keeps one word free between the write and read pointers unless the ring is empty. In addition,
+        it only accepts a chunk if there is space for another word after it.
         """
         used = sum(chunk_words(len(message)) for message in (*self.published, *self.put))
         free = self.words - used - 1 if used else self.words

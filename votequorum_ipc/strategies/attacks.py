@@ -78,7 +78,7 @@ def attacks(
 
     Args:
         most_steps: The maximum number of steps in an attack. This doesn't count the opening steps, which
-            connect to the server and may replay recorded requests.
+            connect to the server and may replay recorded requests, or an optional final `Close`.
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
         conversations: Recorded conversations from `fuzzing.conversations`. If given, half of the attacks
             start by replaying the beginning of a conversation.

@@ -2,7 +2,8 @@
 
 Effect: SIGBUS while closing the connection. libqb catches the first SIGBUS, but uses `longjmp` to leave the
 signal handler. The signal therefore stays blocked, and the next SIGBUS kills the process. The two truncations
-can be hours apart and come from different clients. A single truncation does not crash a fresh daemon.
+can be hours apart and come from different clients. Replaying only the second client's steps does not crash a
+fresh daemon.
 Requires: an authorized user, the shared memory transport, and two connections. The client calls `ftruncate`
 on one file of each connection, and doesn't need to send any requests.
 Log: nothing. strace shows "SIGBUS {si_code=BUS_ADRERR}", then "killed by SIGBUS".
