@@ -32,8 +32,8 @@ before we signal it."""
 class ProcessTree:
     """Manages all the descendants of this process.
 
-    The tree reaps and signals every child, so all children must be created with the `start` method. Creating
-    an instance makes this process a subreaper and installs a SIGCHLD handler. All deadlines are `boottime`
+    The tree reaps and signals every child, so this process must have no unrelated children. Creating an
+    instance makes this process a subreaper and installs a SIGCHLD handler. All deadlines are `boottime`
     values.
     """
 

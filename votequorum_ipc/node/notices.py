@@ -103,7 +103,7 @@ class NoticeTracker:
         self._links: Sequence[Link] = ()
 
     def of_view(self, view: QuorumView) -> Iterator[Notice]:
-        """Yield a notice for each item in `view.changes`.
+        """Yield a notice for each item in `view.changes`, except for `Connected`.
 
         The quorum state can also change in ways that those items don't show. If it has, yield one more notice
         that describes the new state.

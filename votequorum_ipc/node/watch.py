@@ -314,7 +314,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         """Return the timeout for a whole query, and how much of it to spend waiting for a quorum decision.
 
         The default timeout is capped at half the time that it takes the other nodes to declare this node
-        dead. A timeout that the user has chosen is never reduced.
+        dead. A timeout other than `DEFAULT_TIMEOUT` is never reduced.
         """
         if self._timeout != DEFAULT_TIMEOUT or self._follower.current is None:
             return self._timeout, self._decision_timeout

@@ -187,11 +187,11 @@ class QuorumDevice:
             vote: True to vote, or False to withdraw the vote immediately. You can withdraw the vote even
                 after `View.deadline` has passed.
             view: The view that the decision was based on. By default, the vote applies to the membership that
-                was current when `next_view`, `cast` or `__aenter__` last returned. This keeps a simple loop
-                from voting for a membership that formed while it was deciding.
+                was current when `next_view`, `cast` or `__aenter__` last returned, or `cast` last raised.
+                This keeps a simple loop from voting for a membership that formed while it was deciding.
 
         Raises:
-            MessageError: The membership has changed, so the vote no longer applies.
+            MessageError: The membership has changed, so the vote no longer applies. Decide again.
             Timeout: The vote wasn't sent, because it might be stale. Either `View.deadline` has passed, or
                 `view` was given and the vote was delayed by more than a second, for example by a blocked
                 event loop.
@@ -410,7 +410,7 @@ def _explain_name_conflict(name: str, info: NodeInfo) -> str:
     # (see message_handler_req_exec_votequorum_qdevice_reg).
     return (
         f"cannot register quorum device {name!r}: {existing!r} is already registered on another node. "
-        f"Use the same name, or unregister {existing!r} first. That name may also be left over from a "
-        f"node that crashed or was partitioned. To clear it, start and stop a device named {existing!r} "
-        "while all nodes are in the cluster"
+        f"Use the same name, or unregister {existing!r} on that node first. That name may also be left "
+        "over from a node that crashed or was partitioned. To clear it, start and stop a device named "
+        f"{existing!r} while all nodes are in the cluster"
     )

@@ -17,7 +17,7 @@ from typing import Final
 from ..types import RingId
 
 POLL_RESERVE: Final = 0.1
-"""The fraction of the device timeout that we set aside for sending the vote to corosync."""
+"""The fraction of a timeout that we set aside for sending the vote to corosync."""
 
 MIN_POLLS_PER_TIMEOUT: Final = 3
 

@@ -16,8 +16,8 @@ lease will have expired and its work will have stopped.
 * A member may claim the lock after `Terms.quiet_period` seconds in one quorate ring without a message from a
   holder or a claimant.
 * The first claim in delivery order wins, once it is confirmed. A new ring cancels all claims.
-* When the holder sends STOPPED, the lock is released immediately. If a merge of two partitions has left the
-  ring with several holders, all of them must send STOPPED.
+* When a holder that has been seen in the current ring sends STOPPED, the lock is released immediately. If a
+  merge of two partitions has left the ring with several holders, all of them must send STOPPED.
 
 Two nodes never hold the lock at the same time, because any two quorate rings share a node. Suppose that the
 holder is in ring A, and a member of ring B claims the lock. The holder's last confirmed message proves that
@@ -54,8 +54,8 @@ MARGIN: Final = 1.0
 """Seconds added to the quiet period to allow for scheduling delays."""
 
 FREEZE_THRESHOLD: Final = 2.0
-"""We assume that corosync was frozen if one of our own messages takes more than this many seconds to come
-back, or if there is a gap this long between two events."""
+"""With a quorum device, we assume that corosync was frozen if one of our own messages takes more than this
+many seconds to come back, or if there is a gap this long between two events."""
 
 
 class MessageKind(enum.Enum):
@@ -63,7 +63,7 @@ class MessageKind(enum.Enum):
 
     HEARTBEAT = "here"
     """The sender is waiting for the lock. Waiting members send this periodically and time how long it takes
-    to come back, so that they notice if corosync freezes. It is only needed with a quorum device."""
+    to come back, so that they notice if corosync freezes. It is only sent with a quorum device."""
     CLAIM = "claims"
     HOLD = "holds"
     STOPPED = "stopped"
