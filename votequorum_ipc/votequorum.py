@@ -42,8 +42,9 @@ _OTHER_DEVICE = "the registered device is not named {name!r}; call getinfo() to 
 _NO_NODE = "unknown node {nodeid}; run 'votequorum-ipc status' to list the members"
 _DEVICE_NOT_ALLOWED = (
     "corosync's configuration does not allow a quorum device; search the corosync log for 'configuration "
-    "error'. This happens if two_node is set, or if corosync was started with last_man_standing, "
-    "auto_tie_breaker or allow_downscale. It also happens if quorum.device.votes is missing or too high"
+    "error'. The quorum.device section may conflict with two_node, or with last_man_standing, "
+    "auto_tie_breaker or allow_downscale if corosync was started with one of them. Another possible cause is "
+    "that quorum.device.votes is missing or too high"
 )
 _EXTRA_INFO_REQUIREMENT = "extra info requires a version of corosync newer than 3.1.10"
 

@@ -56,7 +56,8 @@ class Edges(Protocol):
     def close(self) -> None:
         """Release resources.
 
-        If a task is waiting, wake it first. Don't close the epoll object until this method has returned.
+        The caller must first interrupt any waiting task, and must not close the epoll object until this
+        method has returned.
         """
 
 

@@ -34,7 +34,7 @@ from .transport import Transport
 from .waiting import Waiting
 
 _EXIT_CHECKS: Final = 3
-"""How many times to check whether the server has exited. libqb uses the same number."""
+"""How many times to check again if the server has not exited yet. libqb uses the same number."""
 
 _POLL_INTERVAL: Final = 0.01
 """Seconds between checks while a connection is closing. libqb uses the same interval."""

@@ -1,8 +1,8 @@
 """The interface that a connection needs from a transport.
 
 No transport method blocks. A transport registers its sockets with the connection's epoll object in
-edge-triggered mode, and tasks only ever wait on that object. Every time a task wakes up, for whatever reason,
-it checks for responses, events and disconnects. This is how a task notices a response in shared memory, even
+edge-triggered mode, and tasks only ever wait on that object. Whichever epoll event wakes a task, the task
+checks for responses, events and disconnects. This is how a task notices a response in shared memory, even
 though the server sends no notification for it.
 """
 

@@ -258,8 +258,11 @@ class Ring:
             raise MessageError(f"expected {CHUNK_COMMITTED:#x}, got {magic:#x}", field="chunk.magic")
         chunk_size = _HEADER_WORDS + (size + 3) // WORD
         if size > self.max_msg_size or chunk_size > used:
-            limit = min(self.max_msg_size, (used - _HEADER_WORDS) * WORD)
-            raise MessageError(f"expected at most {max(limit, 0)} bytes, got {size}", field="chunk.size")
+            raise MessageError(
+                f"a message of {size} bytes exceeds the size limit ({self.max_msg_size} bytes), or its chunk "
+                f"exceeds the part of the ring that is in use ({used * WORD} bytes)",
+                field="chunk.size",
+            )
         start = (read_pt + _HEADER_WORDS) % count * WORD
         end = start + size
         if end <= self._size:

@@ -1,6 +1,6 @@
 """Access to a shared file, either through a mapping or through system calls.
 
-A mapping is fast, but if the peer truncates the file, the next access raises SIGBUS, which Python cannot
+A mapping is fast, but if the peer truncates the file, an access can raise SIGBUS, which Python cannot
 catch. We therefore use `MappedMemory` only when the server runs as root, because such a server could kill
 this process anyway.
 
