@@ -1,6 +1,7 @@
 /*
- * An edge coverage runtime for `python -m fuzz --guided`. Whenever the instrumented program takes an edge, we
- * record it in the file named by COROSYNC_EDGES, which the fuzzer also maps. Without that variable, nothing is recorded.
+ * An edge coverage runtime for `python -m fuzz --guided`. Whenever the instrumented program takes an edge,
+ * we record it in the file named by COROSYNC_EDGES, which the fuzzer also maps. Without that variable,
+ * nothing is recorded.
  *
  * With -fsanitize-coverage=trace-pc, gcc calls __sanitizer_cov_trace_pc() in every basic block. An edge is a pair of
  * consecutive return addresses, hashed into EDGES one-byte slots. Addresses must be the same in every run, so the
