@@ -231,7 +231,7 @@ class Corosync:
         self.restart()
         report = f"features: {sorted(combination)}\n{report}"
         known = resembled(report, self.daemon.config.transport)
-        return steps, f"looks like: {', '.join(known) or 'a new bug'}\n{report}"
+        return steps, f"looks like: {', '.join(known) or 'none of the known bugs'}\n{report}"
 
     def shrink(self, steps: tuple[Step, ...], until: float) -> tuple[Step, ...]:
         """Find a minimal subset of the steps that still makes a fresh daemon fail.

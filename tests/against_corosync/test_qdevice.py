@@ -467,7 +467,7 @@ async def test_a_device_waits_for_a_dead_daemon_and_votes_again(single: Daemon) 
             await eventually_async(lambda: ballots and ballots[-1].vote)
             single.kill()
             await eventually_async(lambda: ballots[-1].vote is None)
-            assert "cannot connect to corosync" in ballots[-1].reason
+            assert "corosync cannot be reached" in ballots[-1].reason
             single.start()
             await eventually_async(lambda: ballots[-1].vote)
             async with watch(single) as (one,):

@@ -157,7 +157,7 @@ def test_a_device_survives_the_end_of_the_daemon(shell: Shell) -> None:
     with shell.device("--exec", "true", "--interval", "0.05") as process:
         line(process, "device votes")
         shell.cluster.kill(1)
-        line(process, "cannot connect to corosync")
+        line(process, "corosync cannot be reached")
         shell.cluster.up(1)
         line(process, "device votes")
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]

@@ -414,7 +414,7 @@ async def test_a_device_waits_for_a_dead_daemon_and_registers_again(
     await running.start(pair, yes, master_wins=True)
     await running.until(True)
     pair.kill(1)
-    await running.until(None, "cannot connect to corosync")
+    await running.until(None, "corosync cannot be reached")
     assert running.device.name == "device"
     pair.up(1)
     await running.until(True)
@@ -436,7 +436,7 @@ async def test_the_end_of_the_daemon_ends_the_decision_and_is_reported_as_such(
 
     await running.start(pair, vote)
     await running.until(None)
-    assert "cannot connect to corosync" in running.ballots[0].reason
+    assert "corosync cannot be reached" in running.ballots[0].reason
     assert ended == [True]
 
 
@@ -449,7 +449,7 @@ async def test_a_temporary_failure_to_connect_again_does_not_end_a_device(
     # The first failure is used up during cleanup, when the device reconnects to withdraw its vote.
     attempts = Attempts(monkeypatch, Votequorum, 2, error("out of something"))
     pair.kill(1)
-    await running.until(None, "cannot connect to corosync")
+    await running.until(None, "corosync cannot be reached")
     pair.up(1)
     await running.until(True)
     assert attempts.number > 2
@@ -486,12 +486,12 @@ async def test_a_device_without_descriptors_connects_when_some_are_free(
     await running.start(pair, yes)
     await running.until(True)
     pair.kill(1)
-    await running.until(None, "cannot connect to corosync")
+    await running.until(None, "corosync cannot be reached")
     pair.up(1)
     with room_for(descriptors):
         count = len(running.ballots)
         await eventually_async(lambda: len(running.ballots) > count)
-        await running.until(None, "cannot connect to corosync")
+        await running.until(None, "corosync cannot be reached")
     await running.until(True)
 
 

@@ -109,7 +109,7 @@ def stored(directory: Path) -> list[Outcome]:
 
 _HEAD = """# Compatibility
 
-This page lists the platforms that we test on, and the last commit that was tested on each. The library
+This page shows which platforms have been tested, and the last commit that was tested on each. The library
 requires 64-bit Linux and Python 3.11 or newer. To test one platform and update this page, run
 `make compat CELLS=NAME` as root on Debian 12.
 

@@ -74,7 +74,10 @@ class Latency:
             )
 
     def leg(self, *what: int) -> int:
-        """Return a pseudorandom delay in nanoseconds. The same arguments always give the same delay."""
+        """Return a pseudorandom delay for one leg of a packet's journey, in nanoseconds.
+
+        The same arguments always give the same delay.
+        """
         # Hashes of integer tuples are well mixed and, unlike those of strings, the same in every process.
         # A hash is signed, so we add 0.5 to get a fraction between 0 and 1.
         fraction = hash((self.seed, what)) / _HASH_RANGE + 0.5

@@ -149,7 +149,7 @@ class _VotingLoop:
             except (*REFUSALS, Library, QueueFull, TryAgain) as error:
                 if not has_registered:
                     raise
-                self._report(Ballot(None, f"cannot connect to corosync: {error}"))
+                self._report(Ballot(None, f"corosync cannot be reached: {error}"))
                 backoff.failed(error)
             await backoff.wait()
 

@@ -110,7 +110,10 @@ def _open_subdirectory(parent: int, name: str, path: str) -> int:
 
 
 def remove_shared(*paths: str) -> None:
-    """Remove the files, and any directories that end up empty. Ignore errors and unsafe paths."""
+    """Remove the files, and their connection directory if it ends up empty.
+
+    Ignore errors and unsafe paths.
+    """
     for path in paths:
         remove_shared_file(path)
     for directory in {path.rpartition("/")[0] for path in paths}:

@@ -95,7 +95,7 @@ class SupervisedCommand:
         Raises:
             CommandExited: The command exited on its own.
             StopFailed: Some of the command's processes may still be running.
-            Interrupted: The deadline passed, or fork() failed.
+            Interrupted: The deadline passed, or we could not start the supervisor process.
         """
         self.exit_code = None
         process = SupervisedProcess(self._job, self._deadline)

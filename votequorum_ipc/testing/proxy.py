@@ -1,7 +1,7 @@
 """Simulated clusters in a thread or a child process, for tests that do not use trio.
 
-The cluster is a `SimulatedCluster` in its own `trio.run`. A proxy with the same methods sends each call over
-a socket and waits for the result. If either side closes the socket or dies, the other side shuts down too.
+The cluster is a `SimulatedCluster` in its own `trio.run`. A proxy sends each method call over a socket and
+waits for the result. If either side closes the socket or dies, the other side shuts down too.
 
 The messages are pickled tuples. A call is (call id, method name, args, kwargs), and a reply is (call id,
 result, exception). The proxy's very first call starts the cluster with the given arguments, and its very last
