@@ -137,16 +137,7 @@ CELLS = (
         note="Debian 11 ships Python 3.9, which is too old, so we test its corosync with a newer Python.",
     ),
     Cell("debian-12", "Debian 12", Way.INSIDE, EVERYTHING, "bookworm"),
-    Cell(
-        "debian-13",
-        "Debian 13",
-        Way.INSIDE,
-        EVERYTHING,
-        "trixie",
-        explained={
-            "tests/cli/test_trace.py::test_wireshark_": "Wireshark 4.4 doesn't run Lua scripts as root."
-        },
-    ),
+    Cell("debian-13", "Debian 13", Way.INSIDE, EVERYTHING, "trixie"),
     Cell(
         "debian-sid",
         "Debian sid",
