@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from tests.against_corosync.subjects import as_model, printed, served
+from tests.real import installation
 from tests.real.config import Config, Device, Node
 from tests.real.daemon import Daemon
 from tests.real.switch import address
@@ -250,6 +251,9 @@ async def test_the_runtime_totem_keys_match(start_daemon, tmp_path, totem):
         expected = await read(None)
     async with simulated_cluster(config=parsed(config, tmp_path)) as cluster:
         simulated = await read(cluster.address(1))
+    if installation.version() >= (3, 1, 10):
+        # The simulator models 3.1.7, which doesn't publish this key.
+        del expected["runtime.config.totem.interface.0.mcastport"]
     assert len(expected) > 20
     assert simulated == expected
 
