@@ -6,6 +6,7 @@ import contextlib
 import errno
 import os
 import resource
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -44,8 +45,10 @@ def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon)
 def test_a_refused_client_is_named_with_its_user(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()
-        shm_daemon.host.run(["corosync-quorumtool", "-s"], uid=NOBODY, gid=NOBODY)
-        seen = until(tracer, lambda seen: troubles(seen, "was refused"))
+        command = shm_daemon.host.command(["corosync-quorumtool", "-s"], uid=NOBODY, gid=NOBODY)
+        # The client exits within milliseconds, but its name stays in /proc until we reap it.
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
+            seen = until(tracer, lambda seen: troubles(seen, "was refused"))
     [refused] = troubles(seen, "was refused")
     assert refused.client.program.name.startswith("corosync-quorum")
     assert f"uid {NOBODY}" in refused.text
