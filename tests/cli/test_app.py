@@ -163,7 +163,7 @@ def test_other_click_programs_in_the_process_keep_their_exit_code() -> None:
 )
 def test_tools_that_freeze_programs_find_every_subcommand(module: str, names: set[str]) -> None:
     """PyInstaller looks for imports in bytecode, as modulefinder does."""
-    path = ROOT / "votequorum_ipc" / "cli" / module
+    path = Path(library.__file__).parent / "cli" / module
     code = compile(path.read_text(), path, "exec")
     imported = set()
     for kind, arguments in modulefinder.ModuleFinder().scan_opcodes(code):
