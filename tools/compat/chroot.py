@@ -52,6 +52,9 @@ def packages(cell: Cell) -> list[str]:
     """
     if cell.packages:
         return sorted(cell.packages)
+    if cell.arch == "s390x":
+        # The tests need jinja2, but its dependency MarkupSafe has no wheel for this architecture.
+        return sorted({*PACKAGES, "python3-jinja2"})
     if cell.paths != EVERYTHING:
         return sorted(PACKAGES)
     command = [str(ROOT / "tools/install-test-deps"), "--list"]
