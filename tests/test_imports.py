@@ -58,7 +58,9 @@ def test_mypy_rejects_a_misspelled_import(tmp_path):
         "from votequorum_ipc.types import RingID\n"
         "from votequorum_ipc import Votequorum, blocking, testing\n"
     )
-    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", tmp_path, "-c", program]
+    # Ignore pyproject.toml, because mypy doesn't accept its `files` setting together with -c.
+    options = ["--config-file=", "--strict", "--follow-imports=silent", "--cache-dir", tmp_path]
+    command = [sys.executable, "-m", "mypy", *options, "-c", program]
     result = subprocess.run(command, cwd=ROOT.parent, capture_output=True, text=True, check=False)
     errors = [line for line in result.stdout.splitlines() if line.startswith("<string>")]
     assert len(errors) == 2

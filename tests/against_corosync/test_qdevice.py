@@ -120,8 +120,9 @@ def lease_program(name: str) -> str:
 
 def on_both_bridges(switch: Host) -> None:
     """Keep the switch's host reachable from both sides of a partition."""
+    # The nodes use the MAC addresses 02:00:00:00:00:xx.
     for bridge in ("bridge0", "bridge1"):
-        switch.run(["ip", "link", "set", bridge, "address", "02:00:00:00:00:01"], check=True)
+        switch.run(["ip", "link", "set", bridge, "address", "02:00:00:00:01:00"], check=True)
     switch.run(["ip", "address", "add", f"{ARBITRATOR}/24", "dev", "bridge0"], check=True)
 
 

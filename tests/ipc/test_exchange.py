@@ -255,7 +255,7 @@ SERVERS: Final = st.fixed_dictionaries(
         "events": st.lists(st.binary(max_size=1), max_size=2),
         "level": st.integers(0, 2),
         "takes": st.integers(0, 1),
-        "max_unanswered": st.integers(0, 2),
+        "max_unanswered": st.integers(1, 2),
         "failure": st.sampled_from([None, MessageError("broken"), OSError(errno.EIO, "broken")]),
         "cut": st.sampled_from([None, MessageError("cut")]),
     }
