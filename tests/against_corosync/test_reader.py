@@ -57,6 +57,12 @@ def test_unchanged_files_are_read_alike(file: int, corosync: RealReader) -> None
     check(content, corosync)
 
 
+def test_a_node_whose_derived_id_is_zero_never_joins(corosync: RealReader) -> None:
+    content = edited(1, []).replace(b"ring0_addr: 10.77.0.2", b"ring0_addr: 0.0.0.0")
+    assert len(parse_corosync_conf(content).absent) == 1
+    check(content, corosync)
+
+
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_changed_files_are_read_alike(corosync: RealReader, content: bytes) -> None:

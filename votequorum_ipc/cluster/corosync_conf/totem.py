@@ -87,6 +87,10 @@ def check_totem(entries: FileKeys, nodes: Sequence[ListedNode], release: Release
             if owner is not node:
                 reason = f"{address.value} is also the address of {owner}"
                 node.startup_error = totem.error(reason, "give each node its own address", entry=address)
+            elif node.nodeid == 0 and not node.startup_error:
+                # totem asserts that the id is not 0 whenever it sends a message.
+                reason = f"the node id derived from {address.value} is 0"
+                node.startup_error = totem.error(reason, f"check the ring0_addr of {node}", entry=address)
         elif totem.transport == "udpu" and not node.startup_error:
             # corosync can find this node's entry by host name, so the daemon does start. But the other nodes
             # have no address to send the token to, so this node never joins the cluster.
