@@ -94,9 +94,9 @@ def call_sequences(
     services: Collection[str] = ("votequorum", "quorum"),
     methods: Collection[str] | None = None,
 ) -> st.SearchStrategy[tuple[Call, ...]]:
-    """Generate sequences of at most `most` calls, to pass to `fuzzing.answers`.
+    """Generate sequences of calls, to pass to `fuzzing.answers`.
 
-    The other arguments are the same as for `calls`.
+    `most` is the maximum length of a sequence. The other arguments are the same as for `calls`.
     """
     single = calls(connections=connections, services=services, methods=methods)
     return as_tuples(st.lists(single, max_size=most))

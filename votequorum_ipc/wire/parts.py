@@ -123,7 +123,7 @@ def offset_of(declaration: c.Struct, name: str) -> int:
     for part in parts(declaration):
         if part.name == name or part.name.startswith(f"{name}."):
             if part.lists:
-                raise ValueError(f"{name} has no fixed offset; it starts at {part.offset}")
+                raise ValueError(f"{name} follows a variable-length field; it starts at {part.offset}")
             return part.start
     names = ", ".join(part.name for part in parts(declaration) if part.name)
     raise ValueError(f"unknown field {name!r}; the fields are {names}")

@@ -79,7 +79,8 @@ The pointers are in 4-byte words. `flow_control` is the user data, which only th
 """
 
 CHUNK_HEADER = c.Struct("size" / c.Int32un, "magic" / c.Int32un)
-"""The two-word header of a chunk. `size` is the length of the data in bytes, and `magic` is the state."""
+"""The two-word header of a chunk. `size` is the length of the data in bytes, and `magic` shows whether the
+chunk is ready to be read."""
 
 CHUNK_ALLOCATED = 0xA110CED0
 CHUNK_COMMITTED = 0xA1A1A1A1
