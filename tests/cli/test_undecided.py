@@ -25,28 +25,58 @@ def part(cluster: Cluster, one: int, other: int) -> None:
         cluster[here].run(["ip", "neigh", "replace", *to], check=True)
 
 
+UNDECIDED_EXIT_CODES = {"status": 1, "links": 2, "health": 3, "exporter --once": 1}
+
+
+def results_while_undecided(cluster: Cluster) -> dict[str, Result] | None:
+    """Run the commands on node 1 until all report a pending decision. Return None if it loses quorum."""
+
+    def run_commands() -> dict[str, Result]:
+        return {
+            command: votequorum_ipc(cluster[1], *command.split(), "--timeout", "5")
+            for command in UNDECIDED_EXIT_CODES
+        }
+
+    def lost_quorum(results: dict[str, Result]) -> bool:
+        return "ha_cluster_corosync_last_decision 0" in results["exporter --once"].stdout
+
+    def is_undecided(results: dict[str, Result]) -> bool:
+        # The membership changes about once per second, so each command can see a different one.
+        output = {command: result.stdout for command, result in results.items()}
+        return (
+            all("cannot reach node3" in output[command] for command in ("status", "links", "health"))
+            and all(re.search(r"\d+ memberships", output[command]) for command in ("links", "health"))
+            and bool(re.search(r"undecided_memberships ([2-9]|\d\d)", output["exporter --once"]))
+        )
+
+    def final_results() -> dict[str, Result] | None:
+        results = run_commands()
+        if lost_quorum(results) or is_undecided(results):
+            return results
+        return None
+
+    results = eventually(final_results)
+    if lost_quorum(results):
+        return None
+    return results
+
+
 def test_if_two_of_three_nodes_do_not_hear_each_other_every_command_says_so_at_once(
     start_cluster: StartCluster,
 ) -> None:
-    cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3)), knet=True))
-    part(cluster, 1, 3)
-    codes = {"status": 1, "links": 2, "health": 3, "exporter --once": 1}
-
-    def asked() -> dict[str, Result] | None:
-        told = {each: votequorum_ipc(cluster[1], *each.split(), "--timeout", "5") for each in codes}
-        # Between two memberships with node 2, node 1 may briefly be alone. That counts as a quorum decision
-        # and resets the number of memberships.
-        several = all(re.search(r"\d+ memberships", told[each].stdout) for each in ("links", "health"))
-        several = several and "corosync_undecided_memberships" in told["exporter --once"].stdout
-        several = several and "cannot reach node3" in told["status"].stdout
-        return told if several and {each: told[each].returncode for each in told} == codes else None
-
-    told = eventually(asked)
-    assert told
-    for command in ("links", "health"):
-        assert "cannot reach node3" in told[command].stdout
+    # Usually node 1 keeps forming rings with node 2, and votequorum never finishes deciding. Sometimes node 1
+    # ends up in a ring of its own instead, and stays inquorate. If that happens, we need a new cluster.
+    for _ in range(5):
+        cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3)), knet=True))
+        part(cluster, 1, 3)
+        told = results_while_undecided(cluster)
+        if told:
+            break
+        for node in cluster:
+            node.kill()
+    assert told, "node 1 lost quorum in every attempt"
+    assert {command: result.returncode for command, result in told.items()} == UNDECIDED_EXIT_CODES
     metrics = dict(line.rsplit(" ", 1) for line in told["exporter --once"].stdout.splitlines())
-    assert float(metrics["ha_cluster_corosync_undecided_memberships"]) > 1
     assert float(metrics["ha_cluster_corosync_last_decision"]) == 1
     assert "ha_cluster_corosync_quorate" not in metrics
     pair = re.compile("node[13] .*it has no connection to .*node[13]")
