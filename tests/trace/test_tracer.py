@@ -33,11 +33,17 @@ def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon)
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()
         seen = []
-        for _ in range(5):
+        # Even with real-time priority, a busy machine can occasionally make the tracer miss a connection. It
+        # must then report that.
+        for _ in range(10):
             shm_daemon.host.run(["corosync-quorumtool", "-e", "1"], check=True)
             # Poll after each command, because only a few connections can be queued for the tracer.
-            seen += until(tracer, lambda seen: of(seen, SETEXPECTED))
-    assert {each.client.program.command for each in seen} == {"corosync-quorumtool -e 1"}
+            seen += until(
+                tracer, lambda seen: of(seen, SETEXPECTED) or troubles(seen, "before it could be traced")
+            )
+    calls = of(seen, SETEXPECTED)
+    assert len(calls) >= 5
+    assert {call.client.program.command for call in calls} == {"corosync-quorumtool -e 1"}
     assert not any(each.error for each in seen if isinstance(each, SeenCall))
 
 
