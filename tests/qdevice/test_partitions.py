@@ -1,4 +1,4 @@
-"""Checks that devices with an exclusive callback never let two partitions be quorate at once.
+"""Checks that devices with an exclusive callback never let two partitions be quorate simultaneously.
 
 We run an embedded cluster and real devices on one mock clock, and partition the network at random. Between
 these changes, we advance the clock by random amounts, disconnect devices from their lease store, and make

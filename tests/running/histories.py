@@ -183,7 +183,7 @@ class Member:
 
 
 class World(Corosync):
-    """The cluster and the lock's members. Records a violation if two commands ever run at once."""
+    """The cluster and the lock's members. Records a violation if two commands ever run simultaneously."""
 
     def __init__(self, seed: int, nodes: int, *, device: bool = False) -> None:
         super().__init__(seed, nodes, device=device)

@@ -207,9 +207,12 @@ def test_a_configuration_in_which_any_two_quorate_partitions_have_a_node_in_comm
     ("info", "advice"),
     [
         (None, "add 'provider: corosync_votequorum'"),
-        (_info(InfoFlags.TWONODE), "two_node allows two partitions to be quorate at once; remove that"),
+        (
+            _info(InfoFlags.TWONODE),
+            "two_node allows two partitions to be quorate simultaneously; remove that",
+        ),
         (_info(InfoFlags.LAST_MAN_STANDING), "last_man_standing allows two partitions"),
-        (_info(InfoFlags.AUTO_TIE_BREAKER), "be quorate at once; use a quorum device"),
+        (_info(InfoFlags.AUTO_TIE_BREAKER), "be quorate simultaneously; use a quorum device"),
         (_info(InfoFlags.ALLOW_DOWNSCALE), "allow_downscale allows two partitions"),
         (_info(expected=1), "1 of 3 votes; once all nodes are up, run 'votequorum-ipc setexpected 3'"),
         (_info(device=2), "quorum requires only 2 of 5 votes"),

@@ -1,4 +1,7 @@
-"""Checks that two nodes never hold a lock at once. `python -m tests.running` runs 10,000 histories."""
+"""Checks that two nodes never hold a lock simultaneously.
+
+`python -m tests.running` runs 10,000 histories.
+"""
 
 from __future__ import annotations
 

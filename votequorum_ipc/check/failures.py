@@ -114,7 +114,7 @@ class FailureAnalysis:
         return _MAX_SMALL_SET
 
     def up_to_two(self) -> list[Failure]:
-        """Return what happens when up to two nodes fail at once, with and without a device failure."""
+        """Return what happens when up to two nodes fail simultaneously, with and without a device failure."""
         failures = []
         for nodeids in distinct_subsets(self._classes, 2):
             for device_fails in self._device_cases:

@@ -117,7 +117,7 @@ class Backend(Protocol):
     async def suspend(self, waiter: Any, suspended: dict[Any, Any]) -> None:
         """Store a token in `suspended[waiter]`, and sleep until that token is passed to `resume`.
 
-        Whoever calls `resume` must remove the entry from `suspended`. If the task is cancelled, this method
+        The caller of `resume` must remove the entry from `suspended`. If the task is cancelled, this method
         removes the entry itself. May return spuriously.
         """
 

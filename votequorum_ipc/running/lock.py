@@ -35,7 +35,7 @@ class LockPermit:
         stop_within: How long the command or function may take to stop, in seconds. This must be the same on
             all nodes.
         fenced: Pass True if the cluster fences failed nodes. This lets you use the lock even if the
-            configuration allows two partitions to be quorate at once.
+            configuration allows two partitions to be quorate simultaneously.
         address: The address of corosync's services.
 
     Raises:

@@ -53,9 +53,11 @@ def unsafe_reason(info: NodeInfo | None, nodelist: Mapping[str, Value]) -> str:
         )
     for feature in FEATURES:
         if feature.instead and feature.flag in info.flags:
-            return f"{feature.key} allows two partitions to be quorate at once; {feature.instead}"
+            return f"{feature.key} allows two partitions to be quorate simultaneously; {feature.instead}"
     if InfoFlags.QDEVICE_MASTER_WINS in info.flags:
-        return "master_wins allows two partitions to be quorate at once; disable it on the quorum device"
+        return (
+            "master_wins allows two partitions to be quorate simultaneously; disable it on the quorum device"
+        )
 
     node_votes = _configured_votes(nodelist)
     total_votes = node_votes + info.qdevice_votes
