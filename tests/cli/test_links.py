@@ -111,9 +111,22 @@ def test_a_link_whose_mtu_is_too_small_for_data_is_not_connected(start_cluster: 
         )
         node.run(["ip", "-batch", "-"], input="\n".join(lines), check=True)
     pair.start()
+
+    def measured_mtu() -> int | None:
+        # Until knet has connected and measured the link, it reports a default MTU that is larger than 400.
+        printed = pair[1].run(["corosync-cfgtool", "-n"], check=True).stdout
+        found = re.search(r"LINK: 1 .* connected mtu: (\d+)", printed)
+        if found and 0 < int(found[1]) < 400:
+            return int(found[1])
+        return None
+
+    mtu = eventually(measured_mtu, otherwise="knet has measured the second link")
     code, shown = links(pair[1], True, False)
-    assert (code, shown[1]["member"]) == (2, True)
-    assert str(shown[1]["mtu"]) in votequorum_ipc(pair[1], "health").stdout
+    assert (code, shown[1]["member"], shown[1]["mtu"]) == (2, True, mtu)
+    eventually(
+        lambda: f"its MTU of {mtu} is too small" in votequorum_ipc(pair[1], "health").stdout,
+        otherwise="health reports the MTU",
+    )
 
 
 def test_with_udpu_the_other_nodes_address_is_the_remote_one(start_daemon: StartDaemon) -> None:
