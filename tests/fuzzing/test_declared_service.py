@@ -1,11 +1,14 @@
 """Test the strategies and hostile servers with a user-defined service."""
 
 import random
+import struct
+import types
 
 import construct as c
 import pytest
 from hypothesis import Phase, find, given, settings
 from hypothesis import strategies as st
+from hypothesis.errors import NoSuchExample
 from hypothesis.vendor.pretty import pretty
 
 from votequorum_ipc import ipc, wire
@@ -40,8 +43,8 @@ STOP = shop.request("stop", 2)
 ORDER_FIELDS = {"name": "a", "n": 1, "items": [5], "note": "hi", "weight": 0.0}
 
 
-def first(strategy, condition=lambda value: True):
-    quick = settings(phases=[Phase.generate], database=None, max_examples=500)
+def first(strategy, condition=lambda value: True, examples=500):
+    quick = settings(phases=[Phase.generate], database=None, max_examples=examples)
     return find(strategy, condition, settings=quick, random=random.Random(0))
 
 
@@ -126,7 +129,7 @@ def test_a_service_without_events_gets_scripts_that_name_it():
 async def test_a_reply_waits_for_the_request_that_expects_it(transport):
     expensive = Reply(Frame(shop, "order response", {"price": 99}))
     with hostile_server(ServerScript(transport, actions=(expensive,)), services=[shop]) as address:
-        async with ipc.connect("shop", address=address) as connection:
+        async with ipc.connect(shop, address=address) as connection:
             requests = [STOP.encode(), ORDER.encode(**ORDER_FIELDS), ORDER.encode(**ORDER_FIELDS)]
             other, *prices = await connection.request_all(requests)
     assert len(other) == 24
@@ -138,3 +141,65 @@ def test_attack_sends_the_given_probe():
     with hostile_server(silent) as address:
         assert attack(address, (Connect(0, shop),), patience=30) == "served"
         assert attack(address, (Connect(0, shop),), patience=0.05, probe=STOP.encode()) != "served"
+
+
+def store_with(**hints):
+    """Declare a service with a lookup. The values of `hints` are functions of the layouts."""
+    store = wire.ServiceMessages("store")
+    layouts = types.SimpleNamespace(
+        ping=store.request("ping", 1),
+        pong=store.response("ping", 1),
+        get=store.request("get", 2, "n" / c.Byte, "layout" / c.Bytes(c.this.n)),
+        shutdown=store.request("shutdown", 3),
+    )
+    store.fuzz_hints = wire.FuzzHints(**{name: hint(layouts) for name, hint in hints.items()})
+    return store
+
+
+def sent(steps):
+    return [step.data for step in steps if isinstance(step, Send)]
+
+
+@pytest.mark.parametrize(("error", "served"), [(0, True), (1, True), (12, False), (-22, False)])
+def test_attack_requires_the_declared_probe_to_succeed(error, served):
+    store = store_with(probe=lambda m: m.ping.encode(), default_errors=lambda m: {m.pong: error})
+    steps = first(attacks(services=[store], damage=False))[:1]
+    with hostile_server(ServerScript(services=(store,))) as address:
+        verdict = attack(address, steps, patience=30)
+    assert verdict.partition(":")[0] == ("served" if served else "refused")
+
+
+def test_a_printed_counterexample_keeps_the_declaration_and_its_probe():
+    step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
+    assert (step.service, step.declaration) == ("shop", shop)
+    assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"
+
+
+def test_attacks_omit_the_requests_that_the_hints_exclude():
+    def shuts_down(steps):
+        return any(data[:4] == struct.pack("=i", 3) for data in sent(steps))
+
+    assert first(attacks(services=[store_with()], damage=False), shuts_down)
+    store = store_with(exclude=lambda m: [m.shutdown])
+    with pytest.raises(NoSuchExample):
+        first(attacks(services=[store], damage=False), shuts_down, examples=50)
+
+
+def test_attacks_use_known_values_with_a_matching_count():
+    store = store_with(known_values=lambda m: {"layout": [b"open sesame"]})
+    expected = struct.pack("=i4xi4xB", 2, 28, 11) + b"open sesame"
+    assert first(attacks(services=[store], damage=False), lambda steps: expected in sent(steps))
+
+
+@pytest.mark.parametrize(
+    ("hints", "message"),
+    [
+        ({"known_values": lambda m: {"key": [b"a"]}}, "names the field 'key', but no request of 'store'"),
+        ({"known_values": lambda m: {"layout": b"abc"}}, "must be a non-empty list of values, got b'abc'"),
+        ({"known_values": lambda m: {"layout": []}}, "must be a non-empty list of values"),
+        ({"exclude": lambda m: [m.pong]}, "exclude may only contain requests"),
+    ],
+)
+def test_hints_that_do_not_match_the_service_are_rejected(hints, message):
+    with pytest.raises(ValueError, match=message):
+        attacks(services=[store_with(**hints)])

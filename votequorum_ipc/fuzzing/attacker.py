@@ -18,20 +18,12 @@ from ..ipc import connect
 from ..ipc.backend import current
 from ..ipc.blocking_backend import run_blocking
 from ..ipc.handshake import nothing_listens
+from ..strategies.services import Service, service_name
 from ..strategies.steps import Bell, Close, Connect, Handshake, Poke, PokeData, Post, Send, Step, Truncate
-from ..wire import cfg, cmap, cpg, quorum, reply_error, votequorum
+from ..wire import SERVICES, reply_error, service_messages
 from .raw import HANDSHAKE_TIMEOUT, RawConnection
 
 SERVED: Final = "served"
-
-DEFAULT_PROBES: Final = {
-    "votequorum": votequorum.GETINFO.encode(nodeid=0),
-    "quorum": quorum.GETQUORATE.encode(),
-    "cmap": cmap.ITER_INIT.encode(prefix=""),
-    "cfg": cfg.LOCAL_GET.encode(),
-    "cpg": cpg.LOCAL_GET.encode(),
-}
-"""For each of corosync's services, a harmless request that always succeeds."""
 
 _POLL_INTERVAL: Final = 0.001
 
@@ -165,7 +157,10 @@ class Attacker:
 
 
 def is_served(
-    address: str | None = None, service: str = "votequorum", timeout: float = 5.0, probe: bytes | None = None
+    address: str | None = None,
+    service: Service = "votequorum",
+    timeout: float = 5.0,
+    probe: bytes | None = None,
 ) -> None:
     """Check that the server still works, by connecting as a well-behaved client and sending a request.
 
@@ -178,16 +173,33 @@ def is_served(
     run_blocking(_send_probe(address, service, probe), timeout)
 
 
-async def _send_probe(address: str | None, service: str, probe: bytes | None) -> None:
+async def _send_probe(address: str | None, service: Service, probe: bytes | None) -> None:
     async with connect(service, address=address) as connection:
         if probe is not None:
             await connection.request(probe)
-        elif service in DEFAULT_PROBES:
-            while (error := reply_error(await connection.request(DEFAULT_PROBES[service]))) != CsErrorCode.OK:
-                # corosync responds with TRY_AGAIN while the nodes synchronize.
-                if error != CsErrorCode.TRY_AGAIN:
-                    raise error_from_code(error)
-                await current().sleep(_POLL_INTERVAL)
+            return
+        probe = _declared_probe(service)
+        if probe is None:
+            return
+        # corosync responds with TRY_AGAIN while the nodes synchronize.
+        while (error := reply_error(await connection.request(probe))) == CsErrorCode.TRY_AGAIN:
+            await current().sleep(_POLL_INTERVAL)
+        # corosync reports success as CS_OK. Other libqb services often use 0.
+        if error not in (CsErrorCode.OK, 0):
+            raise error_from_code(error)
+
+
+def _declared_probe(service: Service) -> bytes | None:
+    if isinstance(service, str) and service not in SERVICES:
+        return None
+    return service_messages(service).fuzz_hints.probe
+
+
+def _first_service(steps: Sequence[Step]) -> Service:
+    for step in steps:
+        if isinstance(step, Connect):
+            return step.declaration or step.service
+    return "votequorum"
 
 
 def attack(
@@ -209,8 +221,8 @@ def attack(
         patience: How many seconds to wait for the server to process each step, and to serve the
             well-behaved client.
         probe: A request for the well-behaved client to send. Any response counts as success. By default, the
-            client sends a read-only query if the service is one of corosync's. For any other service, it only
-            completes the handshake.
+            client sends the service's `FuzzHints.probe`, which must succeed. Each of corosync's services has
+            one. If the service has none, the client only completes the handshake.
         synchronize: If True, wait for the server to process each step before performing the next step, so
             that the same steps always give the same result. To find out when the server is done, we briefly
             open an extra connection after each step. Pass False to look for race conditions.
@@ -223,18 +235,18 @@ def attack(
         - "alone: nothing listens any more" if the server is no longer listening.
         - "refused: " followed by the reason, if there was any other error.
     """
-    service = next((step.service for step in steps if isinstance(step, Connect)), "votequorum")
+    service = _first_service(steps)
     attacker = Attacker(address, step_timeout=patience if synchronize else None)
     with contextlib.closing(attacker):
         attacker.perform(steps)
         verdict = _verdict(address, service, patience, probe)
-        attacker.synchronize(service)
+        attacker.synchronize(service_name(service))
     if verdict != SERVED:
         return verdict
     return _verdict(address, service, patience, probe)
 
 
-def _verdict(address: str, service: str, timeout: float, probe: bytes | None) -> str:
+def _verdict(address: str, service: Service, timeout: float, probe: bytes | None) -> str:
     deadline = time.monotonic() + _EXIT_TIMEOUT
     delay = _POLL_INTERVAL
     while True:

@@ -28,13 +28,13 @@ from ..daemon.handshake import accepted, receive_request
 from ..daemon.server import TRANSPORTS
 from ..daemon.service import status
 from ..daemon.transport import ServerTransport
-from ..errors import CsError, CsErrorCode
+from ..errors import CsError
 from ..ring.sockets import HANG_UP, send_all
 from ..strategies import ControlLie, RingLie, ServerScript, handshakes
 from ..strategies.handshakes import Act, Action, Damage, Reply, Say, SendEvent
 from ..strategies.services import Service, Services, resolve_services
 from ..strategies.steps import WAYS
-from ..wire import Kind, Layout, ServiceMessages, cmap, message_id, service_messages
+from ..wire import Kind, Layout, ServiceMessages, message_id, service_messages
 from ..wire.layout import CS_OK
 from ..wire.setup import CONNECTION_RESPONSE, REFUSAL
 from .processes import is_busy
@@ -54,12 +54,6 @@ _FLOOD_SIZE: Final = 400
 
 _BARE_RESPONSE: Final = REFUSAL.encode(error=CS_OK)
 """A successful response that consists of only a header, with id 0."""
-
-_DEFAULT_ERRORS: Final[dict[Layout, int]] = {cmap.GET_RESPONSE: CsErrorCode.NOT_EXIST}
-"""Responses that report an error by default, because they would be invalid if all their fields were zero.
-
-For example, a successful response to cmap's `get` must include the value's type, and there is no type 0.
-"""
 
 _server_numbers = itertools.count(1)
 
@@ -175,8 +169,10 @@ def _response_layout(service: ServiceMessages, request: Layout) -> Layout | None
     return by_name.get(request.name) or by_name.get("status") or by_id.get(request.id)
 
 
-def _default_response(layout: Layout) -> bytes:
-    return status(layout, _DEFAULT_ERRORS.get(layout, CS_OK))
+def _default_response(service: ServiceMessages, layout: Layout | None) -> bytes:
+    if layout is None:
+        return _BARE_RESPONSE
+    return status(layout, service.fuzz_hints.default_errors.get(layout, CS_OK))
 
 
 class ScriptedServer:
@@ -274,7 +270,7 @@ class ScriptedServer:
             correct = []
         else:
             expected = _response_layout(self._service, request)
-            correct = [_BARE_RESPONSE if expected is None else _default_response(expected)]
+            correct = [_default_response(self._service, expected)]
 
         action = self._next_action(expected)
         with contextlib.suppress(CsError):

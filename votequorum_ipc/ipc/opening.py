@@ -10,6 +10,7 @@ from ..addresses import Address
 from ..errors import InvalidParam, NotSupported, error_from_errno
 from ..ring.files import SharedFileMissing
 from ..ring.platform import check_platform
+from ..wire.layout import ServiceMessages
 from ..wire.setup import TRANSPORT_SHM, TRANSPORT_SOCKET
 from .backend import current
 from .connecting import connecting
@@ -35,7 +36,7 @@ TRANSPORTS: Final[dict[int, Callable[..., Transport]]] = {
 
 @connecting
 async def connect(
-    service: str,
+    service: str | ServiceMessages,
     *,
     max_msg_size: int = DEFAULT_MAX_MSG_SIZE,
     address: Address = None,
@@ -44,7 +45,8 @@ async def connect(
     """Connect to a libqb service on this machine.
 
     Args:
-        service: The name of the service, such as "votequorum", "cmap" or Pacemaker's "cib_ro".
+        service: The name of the service, such as "votequorum", "cmap" or Pacemaker's "cib_ro". You can
+            also pass its `wire.ServiceMessages`.
         max_msg_size: The maximum message size to request, in bytes. The server may grant more; see
             `Connection.max_msg_size`.
         address: None for the service's default socket, "@name" for another abstract socket, the path of a
@@ -63,6 +65,8 @@ async def connect(
         CsError: The server refused the connection for another reason.
     """
     check_platform()
+    if isinstance(service, ServiceMessages):
+        service = service.name
     if not service:
         raise InvalidParam("the service name must not be empty")
     if not 0 < max_msg_size < 1 << 32:

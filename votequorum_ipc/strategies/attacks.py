@@ -12,12 +12,12 @@ from __future__ import annotations
 import sys
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from hypothesis import strategies as st
 
 from ..addresses import KNOWN_SERVICES
-from ..wire import Kind, Layout, ServiceMessages, cfg, service_messages
+from ..wire import Kind, Layout, ServiceMessages
 from ..wire.setup import CONNECTION_REQUEST
 from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames_among, layouts
 from .mutations import Lie
@@ -38,28 +38,9 @@ from .steps import (
     Step,
     Truncate,
 )
-from .values import integers, weighted
+from .values import fields_with, integers, weighted
 
 _MAX_MSG_SIZE: Final = 1 << 20
-
-_SHUTDOWN_REQUESTS: Final = frozenset({("cfg", cfg.KILLNODE.id), ("cfg", cfg.TRYSHUTDOWN.id)})
-"""The service and id of each request that legitimately stops corosync."""
-
-_CMAP_KEYS: Final = (
-    "totem.cluster_name",
-    "quorum.provider",
-    "nodelist.node.0.nodeid",
-    "runtime.votequorum.this_node_id",
-    "runtime.services.cmap.service_id",
-    "system.qb_ipc_type",
-    "fuzz.key",
-    "fuzz.",
-    "quorum.expected_votes",
-    "stats.ipcs.global.active",
-    "totem.config_version",
-    "logging.debug",
-)
-"""Key names to use in generated cmap requests, since a random name would almost never match a real key."""
 
 _connection_numbers = st.sampled_from([0, 0, 0, 1])
 _ways = st.sampled_from(WAYS)
@@ -85,17 +66,18 @@ def attacks(
         damage: Whether to attack the transport too. If False, requests can still be invalid, but they are
             sent the way libqb sends them. Use False for a server that is built on libqb.
         exclude: Requests that must never be sent, such as a shutdown request. They are matched by message id.
-            cfg's `killnode` and `tryshutdown` are always excluded.
+            The requests in `FuzzHints.exclude`, such as cfg's `killnode` and `tryshutdown`, are always
+            excluded.
 
     Raises:
-        ValueError: If a service is unknown, `conversations` is empty, or `exclude` contains anything other
-            than requests for the given services.
+        ValueError: If a service is unknown, `conversations` is empty, `exclude` contains anything other than
+            requests for the given services, or a service's `fuzz_hints` don't match its requests.
     """
     declarations = resolve_services(services, KNOWN_SERVICES)
     if conversations is not None and not conversations:
         raise ValueError("conversations must not be empty")
     conversations = conversations or ()
-    excluded = _SHUTDOWN_REQUESTS | _request_ids(declarations, exclude)
+    excluded = _always_excluded(declarations) | _request_ids(declarations, exclude)
 
     mixed = _sequences(most_steps, declarations, conversations, damage, excluded)
     if len(declarations) == 1:
@@ -109,9 +91,14 @@ def attacks(
 
 
 def without_excluded(
-    steps: Sequence[Step], excluded: Collection[tuple[str, int]] = _SHUTDOWN_REQUESTS
+    steps: Sequence[Step], excluded: Collection[tuple[str, int]] | None = None
 ) -> tuple[Step, ...]:
-    """Remove steps that use a closed connection, and requests whose `(service, id)` is in `excluded`."""
+    """Remove steps that use a closed connection, and requests whose `(service, id)` is in `excluded`.
+
+    By default, this removes the requests that the `fuzz_hints` of corosync's services exclude.
+    """
+    if excluded is None:
+        excluded = _always_excluded([])
     open_services: dict[int, str] = {}
     kept: list[Step] = []
     for step in steps:
@@ -147,6 +134,14 @@ def describe(message: Frame | AlmostValid | bytes) -> str:
     return "arbitrary bytes"
 
 
+def _always_excluded(services: list[ServiceMessages]) -> set[tuple[str, int]]:
+    # Include corosync's services even if they weren't selected, because a recorded conversation may use them.
+    excluded = set()
+    for service in resolve_services(KNOWN_SERVICES) + services:
+        excluded |= _request_ids([service], service.fuzz_hints.exclude)
+    return excluded
+
+
 def _request_ids(services: list[ServiceMessages], requests: Collection[Layout]) -> set[tuple[str, int]]:
     owners = {layout: service.name for service, layout in layouts(services=services, kinds=[Kind.REQUEST])}
     for request in requests:
@@ -173,7 +168,7 @@ def _sequences(
     lengths = st.integers(0, 2 * buffer_size if damage else buffer_size)
     resized = st.builds(AlmostValid, requests, st.just(Lie.LENGTH), st.just("length"), lengths)
     garbage = arbitrary(services=services)
-    connects = _connects(names, buffer_size, damage)
+    connects = _connects(services, buffer_size, damage)
 
     steps: st.SearchStrategy[Step]
     if damage:
@@ -238,7 +233,7 @@ def _prefixes(conversations: Sequence[tuple[Step, ...]]) -> st.SearchStrategy[tu
     return st.integers(0, len(conversations) - 1).flatmap(prefixes_of)
 
 
-def _connects(services: list[str], buffer_size: int, damage: bool) -> st.SearchStrategy[Connect]:
+def _connects(services: list[ServiceMessages], buffer_size: int, damage: bool) -> st.SearchStrategy[Connect]:
     sizes = [buffer_size]
     if damage:
         sizes += [buffer_size, buffer_size, 1, _MAX_MSG_SIZE]
@@ -262,19 +257,30 @@ def _requests_small_buffers(handshake: bytes) -> bool:
 
 
 def _valid_requests(services: list[ServiceMessages]) -> st.SearchStrategy[Frame]:
-    pairs = layouts(services=services, kinds=[Kind.REQUEST])
-    requests = frames_among(pairs)
-    if service_messages("cmap") not in services:
+    """Generate valid requests. If the services have known values, half of the requests contain one."""
+    requests = frames_among(layouts(services=services, kinds=[Kind.REQUEST]))
+    with_known_values = []
+    for service in services:
+        for field, values in service.fuzz_hints.known_values.items():
+            with_known_values.append(_requests_with_known_values(service, field, values))
+    if not with_known_values:
         return requests
-    with_a_key = [
-        pair for pair in layouts(services="cmap", kinds=[Kind.REQUEST]) if "key_name" in pair[1].fields
-    ]
-    with_an_existing_key = st.builds(
-        lambda frame, key: replace(frame, fields={**frame.fields, "key_name": key}),
-        frames_among(with_a_key),
-        st.sampled_from(_CMAP_KEYS),
-    )
-    return requests | with_an_existing_key
+    return weighted((1, requests), (1, st.one_of(with_known_values)))
+
+
+def _requests_with_known_values(
+    service: ServiceMessages, field: str, values: Sequence[Any]
+) -> st.SearchStrategy[Frame]:
+    if isinstance(values, str | bytes) or not values:
+        raise ValueError(f"known_values[{field!r}] must be a non-empty list of values, got {values!r}")
+    strategies = []
+    for _, layout in layouts(services=service, kinds=[Kind.REQUEST]):
+        if field in layout.fields:
+            fields = fields_with(layout, {field: st.sampled_from(values)})
+            strategies.append(st.builds(Frame, st.just(service), st.just(str(layout)), fields))
+    if not strategies:
+        raise ValueError(f"known_values names the field {field!r}, but no request of {service.name!r} has it")
+    return st.one_of(strategies)
 
 
 @st.composite

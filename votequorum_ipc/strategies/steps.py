@@ -7,11 +7,12 @@ effective. This module does not need hypothesis.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
+from ..wire import ServiceMessages
 from .printing import Printed
-from .services import service_name
+from .services import Service, is_built_in, service_name
 
 HONEST_SIZE: Final = 8192
 """The `max_msg_size` that a well-behaved client requests. It is the smallest size that corosync grants."""
@@ -36,9 +37,14 @@ class Connect(Printed):
     service: str
     """The name of the service. The constructor also accepts a `wire.ServiceMessages`."""
     max_msg_size: int = HONEST_SIZE
+    declaration: ServiceMessages | None = field(default=None, compare=False, repr=False)
+    """The definition of a custom service. This is None for corosync's built-in services."""
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "service", service_name(self.service))
+        service: Service = self.service
+        if isinstance(service, ServiceMessages) and not is_built_in(service):
+            object.__setattr__(self, "declaration", service)
+        object.__setattr__(self, "service", service_name(service))
 
 
 @dataclass(frozen=True)

@@ -81,6 +81,14 @@ def fields_of(layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStra
     Raises:
         TypeError: If no strategy can be derived for a field; see `register_strategy`.
     """
+    return fields_with(layout, chosen)
+
+
+def fields_with(
+    layout: Layout, chosen: Mapping[str, st.SearchStrategy[Any]]
+) -> st.SearchStrategy[dict[str, Any]]:
+    """Like `fields_of`, but take the strategies as a mapping, so that a field can be named "layout"."""
+    chosen = dict(chosen)
     if layout in _registered:
         return _overridden(_registered[layout], st.fixed_dictionaries(chosen))
     fields = named_fields(layout)

@@ -16,10 +16,11 @@ from . import quorum as quorum
 from . import setup as setup
 from . import votequorum as votequorum
 from .header import message_id, reply_error
-from .layout import Kind, Layout, ServiceMessages
+from .layout import FuzzHints, Kind, Layout, ServiceMessages
 
 __all__ = [
     "SERVICES",
+    "FuzzHints",
     "Kind",
     "Layout",
     "ServiceMessages",

@@ -4,7 +4,7 @@ import construct as c
 
 from .fast_struct import FastStruct
 from .fields import CharArray, RestOfMessage, padded
-from .layout import ServiceMessages
+from .layout import FuzzHints, ServiceMessages
 
 MESSAGES = ServiceMessages("cfg")
 
@@ -122,3 +122,5 @@ TRACKSTOP_RESPONSE = MESSAGES.response("trackstop", 3, since="3.1.1")
 
 TESTSHUTDOWN = MESSAGES.event("testshutdown", 10, *padded("flags" / c.Int32un))
 """The header's `error` is CS_ERR_TIMEOUT if the shutdown was cancelled because a client did not reply."""
+
+MESSAGES.fuzz_hints = FuzzHints(probe=LOCAL_GET.encode(), exclude=[KILLNODE, TRYSHUTDOWN])

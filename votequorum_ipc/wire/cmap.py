@@ -2,8 +2,9 @@
 
 import construct as c
 
+from ..errors import CsErrorCode
 from .fields import BytesOf, CountOf, MarName, RestOfMessage, padded
-from .layout import ServiceMessages
+from .layout import FuzzHints, ServiceMessages
 
 MESSAGES = ServiceMessages("cmap")
 
@@ -89,4 +90,26 @@ NOTIFY_CALLBACK = MESSAGES.event(
     "old_value_len" / CountOf(c.Int64un, "old_value"),
     "new_value" / BytesOf("new_value_len", most=VALUE_MAXLEN),
     "old_value" / BytesOf("old_value_len", most=VALUE_MAXLEN),
+)
+
+MESSAGES.fuzz_hints = FuzzHints(
+    probe=ITER_INIT.encode(prefix=""),
+    known_values={
+        "key_name": [
+            "totem.cluster_name",
+            "quorum.provider",
+            "nodelist.node.0.nodeid",
+            "runtime.votequorum.this_node_id",
+            "runtime.services.cmap.service_id",
+            "system.qb_ipc_type",
+            "fuzz.key",
+            "fuzz.",
+            "quorum.expected_votes",
+            "stats.ipcs.global.active",
+            "totem.config_version",
+            "logging.debug",
+        ]
+    },
+    # A successful response must include the value's type, and there is no type 0.
+    default_errors={GET_RESPONSE: CsErrorCode.NOT_EXIST},
 )

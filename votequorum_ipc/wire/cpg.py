@@ -17,7 +17,7 @@ import construct as c
 from ..types import PROCESSOR_COUNT_MAX
 from .fast_struct import FastStruct
 from .fields import RING_ID, BytesOf, CountOf, ListOf, MarCpgName, Tupled, padded
-from .layout import ServiceMessages
+from .layout import FuzzHints, ServiceMessages
 
 MESSAGES = ServiceMessages("cpg")
 
@@ -189,3 +189,5 @@ PARTIAL_DELIVER_CALLBACK = MESSAGES.event(
     "message" / BytesOf("fraglen", most=MAX_MSG_SIZE),
     has_error=False,
 )
+
+MESSAGES.fuzz_hints = FuzzHints(probe=LOCAL_GET.encode())

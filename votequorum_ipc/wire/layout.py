@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 import functools
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 import construct as c
@@ -28,6 +29,7 @@ __all__ = [
     "CS_OK",
     "REQUEST_HEADER",
     "RESPONSE_HEADER",
+    "FuzzHints",
     "Kind",
     "Layout",
     "ServiceMessages",
@@ -304,6 +306,33 @@ def event(
     return Layout(name, Kind.EVENT, id_, c_name, c.Struct(*header, *body), since)
 
 
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FuzzHints:
+    """Facts about a service that help to fuzz it, but can't be derived from its message layouts.
+
+    Assign the hints to `ServiceMessages.fuzz_hints` before you create any strategies for the service.
+    """
+
+    probe: bytes | None = None
+    """An encoded request that has no side effects and always succeeds.
+
+    After an attack, `fuzzing.attack` sends this request to check that the server still works.
+    """
+    exclude: Collection[Layout] = ()
+    """Requests that `strategies.attacks` must never send, such as a request to shut down."""
+    known_values: Mapping[str, Sequence[Any]] = dataclasses.field(default_factory=dict)
+    """Values that the server recognizes, by field name, such as the names of existing keys.
+
+    Random values rarely get past a lookup, so `strategies.attacks` also uses these values in requests.
+    """
+    default_errors: Mapping[Layout, int] = dataclasses.field(default_factory=dict)
+    """The error codes that `fuzzing.hostile_server` uses for particular responses.
+
+    The server's default response reports success and has zeros in all other fields. List a response here if
+    it would be invalid that way.
+    """
+
+
 class ServiceMessages:
     """Declares and collects the messages of a libqb service.
 
@@ -321,6 +350,8 @@ class ServiceMessages:
     def __init__(self, service: str) -> None:
         self.name: str = service
         """The name of the service."""
+        self.fuzz_hints: FuzzHints = FuzzHints()
+        """Optional hints for fuzzing the service."""
         self._layouts: list[Layout] = []
 
     def __repr__(self) -> str:

@@ -9,7 +9,7 @@ import construct as c
 
 from ..types import PROCESSOR_COUNT_MAX
 from .fields import RING_ID, CountOf, ListOf, padded
-from .layout import ServiceMessages
+from .layout import FuzzHints, ServiceMessages
 
 MESSAGES = ServiceMessages("quorum")
 
@@ -67,3 +67,5 @@ V1_NODELIST_NOTIFICATION = MESSAGES.event(
     c.Padding(4),
     since="3.1.0",
 )
+
+MESSAGES.fuzz_hints = FuzzHints(probe=GETQUORATE.encode())

@@ -12,7 +12,7 @@ import construct as c
 
 from ..types import PROCESSOR_COUNT_MAX, QDEVICE_EXTRA_INFO_MAXSIZE, QDEVICE_MAX_NAME_LEN
 from .fields import RING_ID, BytesOf, CharArray, CountOf, ListOf, Tupled, padded
-from .layout import ServiceMessages
+from .layout import FuzzHints, ServiceMessages
 
 MESSAGES = ServiceMessages("votequorum")
 
@@ -129,3 +129,5 @@ QDEVICE_EXTRA_INFO_NOTIFICATION = MESSAGES.event(
     "extra_info" / BytesOf("ei_size", most=QDEVICE_EXTRA_INFO_MAXSIZE),
     since=_NEWER,
 )
+
+MESSAGES.fuzz_hints = FuzzHints(probe=GETINFO.encode(nodeid=0))
