@@ -19,6 +19,7 @@ from votequorum_ipc.strategies import (
     attacks,
     cases,
     fields_of,
+    fuzz_settings,
     register_strategy,
     server_scripts,
     valid,
@@ -203,3 +204,17 @@ def test_attacks_use_known_values_with_a_matching_count():
 def test_hints_that_do_not_match_the_service_are_rejected(hints, message):
     with pytest.raises(ValueError, match=message):
         attacks(services=[store_with(**hints)])
+
+
+@pytest.mark.parametrize("seed", [3, 6])
+def test_shrinking_removes_the_requests_that_do_not_matter(seed):
+    counter = wire.ServiceMessages("counter")
+    counter.request("add", 1, "a" / c.Byte, "b" / c.Byte, "c" / c.Byte)
+
+    def has_a_wrong_size(steps):
+        return any("false size" in step.about for step in steps if isinstance(step, Send))
+
+    strategy = attacks(services=[counter], damage=False)
+    shrinking = settings(fuzz_settings, database=None)
+    steps = find(strategy, has_a_wrong_size, settings=shrinking, random=random.Random(seed))
+    assert [type(step) for step in steps] == [Connect, Send]

@@ -191,7 +191,15 @@ def _sequences(
     starts: st.SearchStrategy[tuple[Step, ...]] = st.tuples(connects)
     if conversations:
         starts |= _prefixes(conversations)
-    return _joined(starts, st.lists(steps, min_size=1, max_size=max_steps), excluded)
+    return _joined(starts, _step_lists(steps, max_steps), excluded)
+
+
+def _step_lists(steps: st.SearchStrategy[Step], max_steps: int) -> st.SearchStrategy[list[Step]]:
+    # hypothesis can only delete a list element that was generated from a few choices, and even the simplest
+    # request takes more than that. So we let a step shrink to None first, which is small enough to delete.
+    optional_steps = weighted((1, st.none()), (19, steps))
+    lists = st.lists(optional_steps, min_size=1, max_size=max_steps)
+    return lists.map(lambda drawn: [step for step in drawn if step is not None])
 
 
 @st.composite
