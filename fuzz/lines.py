@@ -17,8 +17,6 @@ from typing import Any, Final
 
 import click
 
-from votequorum_ipc.addresses import KNOWN_SERVICES
-
 _HANDLERS: Final = "message_handler_req_lib_"
 """The name prefix of corosync's request handlers."""
 
@@ -34,7 +32,11 @@ _FILES: Final = {
     "stats.c": "corosync: the statistics map",
 }
 _SERVICES: Final = {
-    "vsf_quorum.c" if service == "quorum" else f"{service}.c": service for service in KNOWN_SERVICES
+    "votequorum.c": "votequorum",
+    "vsf_quorum.c": "quorum",
+    "cmap.c": "cmap",
+    "cfg.c": "cfg",
+    "cpg.c": "cpg",
 }
 
 

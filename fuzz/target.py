@@ -122,8 +122,12 @@ class NoTarget(Exception):
 
 def find_targets() -> dict[str, Target]:
     """Return the built-in targets by name."""
-    modules = [importlib.import_module(f"fuzz.targets.{name}") for name in MODULES]
-    return {target.name: target for module in modules for target in module.TARGETS}
+    targets = {}
+    for name in MODULES:
+        module = importlib.import_module(f"fuzz.targets.{name}")
+        for target in module.TARGETS:
+            targets[target.name] = target
+    return targets
 
 
 def find_target(name: str) -> Target:

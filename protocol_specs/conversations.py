@@ -58,7 +58,10 @@ def conversation(name: str) -> list[Seen]:
 
 def steps() -> list[tuple[Step, ...]]:
     """Return the requests of each recorded client, as seeds for fuzzing."""
-    return [steps for path in sorted(DIRECTORY.iterdir()) for steps in conversations(path)]
+    clients: list[tuple[Step, ...]] = []
+    for path in sorted(DIRECTORY.iterdir()):
+        clients.extend(conversations(path))
+    return clients
 
 
 def names() -> list[str]:

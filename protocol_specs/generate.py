@@ -63,7 +63,10 @@ class Drift(Exception):
 def _layout_table(subject: str, old: str) -> Iterator[str]:
     """Yield a table of a message's fields. The descriptions are copied from the previous table, `old`."""
     service, message = _parts(subject, 2)
-    meanings = {found[1]: found[2].strip() for line in old.splitlines() if (found := _ROW.match(line))}
+    meanings = {}
+    for line in old.splitlines():
+        if found := _ROW.match(line):
+            meanings[found[1]] = found[2].strip()
     declaration, summary, header = _declared(service, message)
     yield from summary
     yield "| offset | type | field | meaning |"

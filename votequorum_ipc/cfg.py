@@ -162,12 +162,10 @@ class Cfg(Handle[ShutdownNotification]):
             NotSupported: The daemon is corosync 2.x.
         """
         await self._probe.reject_version_2(_NODE_STATUS_REQUIREMENT)
-        responses = await self._call_all(
-            [
-                Call(wire.NODESTATUSGET, wire.NODESTATUSGET_RESPONSE, nodeid=nodeid, version=1)
-                for nodeid in nodeids
-            ]
-        )
+        calls = []
+        for nodeid in nodeids:
+            calls.append(Call(wire.NODESTATUSGET, wire.NODESTATUSGET_RESPONSE, nodeid=nodeid, version=1))
+        responses = await self._call_all(calls)
         results: list[NodeStatus | CsError] = []
         for response in responses:
             if isinstance(response, CsError):

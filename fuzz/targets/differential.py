@@ -69,10 +69,11 @@ class Side(Caller):
 
     def events(self) -> dict[tuple[str, int], list[Any]]:
         """Consume and return the queued events, replacing the current ring id with `CURRENT_RING`."""
-        return {
-            key: [self._comparable(client.next_event()) for _ in range(_queued_events(client))]
-            for key, client in self.clients.items()
-        }
+        events = {}
+        for key, client in self.clients.items():
+            count = _queued_events(client)
+            events[key] = [self._comparable(client.next_event()) for _ in range(count)]
+        return events
 
     def _comparable(self, event: Any) -> Any:
         if getattr(event, "ring_id", None) == self.ring:

@@ -73,15 +73,14 @@ class Together:
 
     def with_steps(self, joined: Sequence[Step]) -> Together:
         """Return a copy with different steps. The steps must be in the format that `joined()` returns."""
-        return Together(
-            tuple(step for step in joined if _number(step) < _CONNECTIONS_PER_CLIENT),
-            tuple(
-                _shifted(step, -_CONNECTIONS_PER_CLIENT)
-                for step in joined
-                if _number(step) >= _CONNECTIONS_PER_CLIENT
-            ),
-            self.meanwhile,
-        )
+        first = []
+        second = []
+        for step in joined:
+            if _number(step) < _CONNECTIONS_PER_CLIENT:
+                first.append(step)
+            else:
+                second.append(_shifted(step, -_CONNECTIONS_PER_CLIENT))
+        return Together(tuple(first), tuple(second), self.meanwhile)
 
 
 def _nothing(nodes: Cluster) -> None:

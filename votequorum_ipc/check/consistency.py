@@ -77,12 +77,17 @@ def _compare_nodes(files: Mapping[str, CorosyncConf]) -> Iterator[Difference]:
 
     This yields a `Difference` for every comparison, even if the files agree.
     """
-    node_lists = {name: {node.nodeid: node for node in conf.cluster.nodes} for name, conf in files.items()}
+    node_lists = {}
+    for name, conf in files.items():
+        node_lists[name] = {node.nodeid: node for node in conf.cluster.nodes}
     nodeids = sorted(set(chain.from_iterable(node_lists.values())))
     for nodeid in nodeids:
+        presence = {}
+        for name, nodes in node_lists.items():
+            presence[name] = "listed" if nodeid in nodes else "missing"
         yield Difference(
             f"node {nodeid}",
-            {name: "listed" if nodeid in nodes else "missing" for name, nodes in node_lists.items()},
+            presence,
             f"as long as node {nodeid} is running, the nodes cannot agree on a membership, "
             "so the whole cluster stops",
         )

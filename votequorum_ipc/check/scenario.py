@@ -59,6 +59,11 @@ class StoryStep:
         return frozenset(chain.from_iterable(side.quorate for side in self.sides))
 
     @property
+    def voted_for(self) -> frozenset[int]:
+        """The nodes that have the quorum device's vote."""
+        return frozenset(chain.from_iterable(side.voted_for for side in self.sides))
+
+    @property
     def text(self) -> str:
         """A human-readable description of the event."""
         if self.event is not None:
@@ -232,8 +237,7 @@ def _apply(cluster: Cluster, step: StoryStep) -> None:
         cluster.disks[nodeid].tracked_expected_votes = 0
     cluster.up(*starting)
     if cluster.rules.has_device:
-        voted_for = frozenset(chain.from_iterable(side.voted_for for side in step.sides))
-        poll_devices(cluster, voted_for)
+        poll_devices(cluster, step.voted_for)
 
 
 def _window_deadlines(cluster: Cluster) -> dict[int, int]:

@@ -62,10 +62,7 @@ class _Translator:
             yield _WAIT_FOR_WINDOW
         yield from self._stop_nodes(self._running(step.down))
         yield from self._regroup(step.sides)
-        voted_for: set[int] = set()
-        for side in step.sides:
-            voted_for.update(side.voted_for)
-        yield from self._set_votes(voted_for)
+        yield from self._set_votes(step.voted_for)
 
     def _running(self, nodeids: tuple[int, ...]) -> list[int]:
         return [nodeid for nodeid in nodeids if nodeid in self._partition_of]
@@ -114,12 +111,12 @@ class _Translator:
     def _misplaced(self, nodeids: list[int], target: int) -> list[int]:
         return [nodeid for nodeid in nodeids if self._partition_of[nodeid] != target]
 
-    def _set_votes(self, voted_for: set[int]) -> Iterator[str]:
+    def _set_votes(self, voted_for: frozenset[int]) -> Iterator[str]:
         for nodeid in sorted(self._voted_for):
             yield f"qdevice off {nodeid}"
         for nodeid in sorted(voted_for):
             yield f"qdevice on {nodeid}"
-        self._voted_for = voted_for
+        self._voted_for = set(voted_for)
 
     def _move(self, nodeids: list[int], partition: int) -> str:
         for nodeid in nodeids:

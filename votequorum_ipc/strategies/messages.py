@@ -131,7 +131,10 @@ def layouts(
     shrinks towards the first choice.
     """
     selected = resolve_services(list(SERVICES) if services is None else services)
-    candidates = [(service, layout) for service in selected for layout in service.layouts]
+    candidates = []
+    for service in selected:
+        for layout in service.layouts:
+            candidates.append((service, layout))
     known_names = [message for _, message in MESSAGES] + [str(layout) for _, layout in candidates]
     kinds = select_names("kind", kinds, tuple(Kind))
     messages = select_names("message", messages, list(dict.fromkeys(known_names)))
