@@ -7,6 +7,7 @@ intermediate memberships, we know that `monitor` must report them too.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import signal
 import subprocess
@@ -193,9 +194,11 @@ def test_memberships_are_reported_while_the_cluster_waits_for_a_quorum_device_an
     cluster = start_cluster(Config(nodes=three_nodes(), device=device))
     with cluster[1].namespace():
         votequorum = CVotequorum()
-    with votequorum, Monitor(cluster[1], tmp_path, "--patience", "1") as monitor:
+    # A query waits for the decision for two thirds of the patience, and must finish in the remaining third.
+    # Otherwise, the error is TIMEOUT instead of TRY_AGAIN.
+    with votequorum, Monitor(cluster[1], tmp_path, "--patience", "4") as monitor:
         assert votequorum.qdevice_register(b"dev") == CS_OK
-        assert votequorum.qdevice_poll(b"dev", 1, ring_of(monitor.lines()[0])) == CS_OK
+        assert votequorum.qdevice_poll(b"dev", 1, ring_of(monitor.wait_for("status"))) == CS_OK
         eventually(lambda: quorumtool.figures(cluster[1])["votequorum"]["total_votes"] == 4)
         for node in (cluster[1], cluster[2]):
             assert_agrees(node)
@@ -232,7 +235,9 @@ def test_it_follows_through_a_restart_of_corosync(start_daemon: StartDaemon, tmp
         daemon.wait_ready()
         eventually(lambda: [line for line in monitor.events() if line["event"] == "status"])
         assert monitor.interrupt() == 0
-    assert [line["event"] for line in monitor.lines()[:3]] == ["status", "lost", "status"]
+    # If `monitor` connects while corosync is still starting, it reports TRY_AGAIN in another "lost" line.
+    changes = [event for event, _ in itertools.groupby(line["event"] for line in monitor.lines())]
+    assert changes[:3] == ["status", "lost", "status"]
     assert monitor.errors() == ""
 
 
