@@ -36,7 +36,7 @@ from votequorum_ipc.testing import simulated_cluster
 
 from . import quorumtool
 from .agreement import assert_agrees
-from .command import status, votequorum_ipc, without_daemon
+from .command import Result, status, votequorum_ipc, without_daemon
 from .quorumtool import words
 
 TWO_NODES = (Node(1), Node(2, address="192.0.2.2"))
@@ -224,7 +224,15 @@ async def test_a_status_can_wait_for_members() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(3)
         arguments = ["status", "--address", cluster.address(1), "--wait-for", "node3", "--wait-for", "2"]
-        early = await trio.to_thread.run_sync(without_daemon, *arguments, "--timeout", "0.5")
+
+        def timed_out() -> Result | None:
+            # If the timeout expires before the first response, node 2 is listed as missing too.
+            result = without_daemon(*arguments, "--timeout", "0.5")
+            if result.stderr.endswith(": 2, node3\n"):
+                return None
+            return result
+
+        early = await trio.to_thread.run_sync(eventually, timed_out)
         cluster.up(3)
         late = await trio.to_thread.run_sync(without_daemon, *arguments)
         typo = await trio.to_thread.run_sync(without_daemon, *arguments, "--wait-for", "nod1")
