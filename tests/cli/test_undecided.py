@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 
@@ -99,9 +100,15 @@ def test_status_tells_at_once_that_a_quorum_device_decides_and_waits_for_it(
         assert votequorum.qdevice_poll(b"dev", 1, (ring["nodeid"], ring["seq"])) == CS_OK
         eventually(lambda: status(cluster[1])["votequorum"]["total_votes"] == 2 + votes)
         cluster.isolate(2)
-        eventually(lambda: status(cluster[1], "--timeout", "2").get("nodes") == 1)
 
-        hasty = votequorum_ipc(cluster[1], "status", "--timeout", "2", "--json")
+        def alone() -> Result | None:
+            # Waiting for the decision takes half of the timeout, so on a busy machine a run can time out.
+            result = votequorum_ipc(cluster[1], "status", "--timeout", "2", "--json")
+            if json.loads(result.stdout).get("nodes") == 1:
+                return result
+            return None
+
+        hasty = eventually(alone, otherwise="status shows node 1 alone")
         assert (hasty.returncode, '"quorate": null' in hasty.stdout) == (1, True)
         assert '"quorate_before": true' in hasty.stdout
         with cluster[1].namespace(), CQuorum() as newer:
