@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
 import signal
 import subprocess
 import time
+from collections.abc import Callable
+from functools import partial
 from typing import Self
 
 import pytest
@@ -181,6 +184,27 @@ class Tracing:
 
         return eventually(found, otherwise=lambda: f"{text!r} in {self.output.read_text()}")
 
+    def line_after(self, connect: Callable[[], object], text: str) -> str:
+        """Call `connect`, which makes a new connection, and return the first line that contains `text`.
+
+        On a busy machine, the tracer can miss a connection, and then reports it as refused. We retry only if
+        it has reported that.
+        """
+
+        def traced() -> bool:
+            misses = self.output.read_text().count("was refused")
+            connect()
+
+            def reported() -> bool:
+                output = self.output.read_text()
+                return text in output or output.count("was refused") > misses
+
+            eventually(reported, otherwise=self.output.read_text)
+            return text in self.output.read_text()
+
+        eventually(traced, otherwise=self.output.read_text)
+        return self.wait_for(text)
+
     def end(self) -> int:
         """Send SIGINT, and return the exit status."""
         self.process.send_signal(signal.SIGINT)
@@ -190,8 +214,8 @@ class Tracing:
 def test_it_shows_what_programs_say_to_corosync_while_they_do(shm_daemon, tmp_path):
     kept = tmp_path / "kept"
     with Tracing(tmp_path, "--write", str(kept), host=shm_daemon.host) as tracing:
-        shm_daemon.host.run(["corosync-quorumtool", "-e", "1"], check=True)
-        line = tracing.wait_for("setexpected")
+        run_tool = partial(shm_daemon.host.run, ["corosync-quorumtool", "-e", "1"], check=True)
+        line = tracing.line_after(run_tool, "setexpected")
         assert tracing.end() == 0
     again = CliRunner().invoke(app, ["trace", "--read", str(kept), "--changes"]).output
     assert line in again.splitlines()
@@ -201,10 +225,14 @@ def test_it_shows_the_clients_of_a_simulated_daemon(tmp_path):
     with (
         simulated_cluster_in_thread(1) as cluster,
         Tracing(tmp_path, "--address", cluster.address(1)) as tracing,
-        Votequorum.initialize(address=cluster.address(1)) as handle,
+        contextlib.ExitStack() as handles,
     ):
-        handle.setexpected(1)
-        assert f"[{os.getpid()}]" in tracing.wait_for("setexpected")
+
+        def set_expected() -> None:
+            handle = handles.enter_context(Votequorum.initialize(address=cluster.address(1)))
+            handle.setexpected(1)
+
+        assert f"[{os.getpid()}]" in tracing.line_after(set_expected, "setexpected")
 
 
 def test_it_needs_only_the_service_that_is_asked_for(tmp_path, monkeypatch):

@@ -14,7 +14,7 @@ import pytest
 from tests.conftest import cannot
 from tests.real.config import Config
 from tests.real.cref import CVotequorum
-from tests.real.waiting import eventually
+from tests.real.waiting import DEADLINE, eventually
 from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire.votequorum import GETINFO, QUORUM_NOTIFICATION, SETEXPECTED
@@ -34,13 +34,11 @@ def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon)
         tracer.poll()
         seen = []
         # Even with real-time priority, a busy machine can occasionally make the tracer miss a connection. It
-        # must then report that.
+        # must then report that. To the tracer, a missed connection looks like a refused one.
         for _ in range(10):
             shm_daemon.host.run(["corosync-quorumtool", "-e", "1"], check=True)
             # Poll after each command, because only a few connections can be queued for the tracer.
-            seen += until(
-                tracer, lambda seen: of(seen, SETEXPECTED) or troubles(seen, "before it could be traced")
-            )
+            seen += until(tracer, lambda seen: of(seen, SETEXPECTED) or troubles(seen, "was refused"))
     calls = of(seen, SETEXPECTED)
     assert len(calls) >= 5
     assert {call.client.program.command for call in calls} == {"corosync-quorumtool -e 1"}
@@ -160,6 +158,8 @@ def without_noatime(monkeypatch):
 @pytest.mark.parametrize("restrict", [without_inotify, without_scheduler_functions, without_noatime])
 def test_connections_are_traced_without_optional_system_calls(monkeypatch, restrict):
     restrict(monkeypatch)
+    # Unlike corosync, this process has no real-time priority, so creating the rings can take a long time.
+    monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", DEADLINE)
     with Tracer(os.getpid()) as tracer:
         tracer.poll()
         assert tracer.uses_inotify == (restrict is not without_inotify)
