@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from tests.conftest import StartCluster
-from tests.qdevice.support import devices, no, yes
+from tests.qdevice.support import ALIVE, devices, no, yes
 from tests.real.cluster import Cluster
 from tests.real.config import PATIENT_TOTEM, Config, Device, Node
 from tools.monitoring.document import alerts
@@ -57,7 +57,7 @@ async def test_no_alert_fires_on_a_healthy_cluster(
 
 
 async def _settled(cluster: Cluster, *, voting: bool) -> dict[int, Overview]:
-    """Return each node's overview, once all of its links are known and its device has voted."""
+    """Return each node's overview, once all of its links are known and it has seen every device vote."""
     found = {}
     for node in cluster:
         with node.namespace():
@@ -72,10 +72,10 @@ async def _settled(cluster: Cluster, *, voting: bool) -> dict[int, Overview]:
 
 
 def _complete(overview: Overview, *, voting: bool) -> bool:
-    known = overview.status is not None and all(link.status.connected for link in overview.links or ())
-    return known and (
-        not voting or (overview.status.device is not None and overview.status.info.total_votes >= 2)
-    )
+    if overview.status is None or not all(link.status.connected for link in overview.links or ()):
+        return False
+    # A device is alive from its first poll on, whether it votes yes or no.
+    return not voting or all(ALIVE in member.info.flags for member in overview.status.members)
 
 
 def _series(instance: str, overview: Overview) -> Iterator[dict[str, str]]:
