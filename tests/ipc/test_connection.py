@@ -196,16 +196,15 @@ async def test_the_daemons_counts_stay_right_over_many_requests_and_events(
         for _ in range(2):
             await connection.next_event()
     [directory] = daemon.connections()
-    files = {path.name: path.read_bytes() for path in directory.iterdir()}
     if daemon.config.transport == "socket":
-        block = CONTROL_BLOCK.parse(files["qb-control-votequorum"])
-        # A response may arrive before the daemon has counted it.
-        assert [block.request.sent, block.request.flow_control] == [0, 0]
-        assert block.response.sent in (0, 1)
-        assert block.event.sent in (0, 1)
+        control = directory / "qb-control-votequorum"
+        # The daemon counts a response after sending it, so the count may briefly be -1.
+        await eventually_async(lambda: CONTROL_BLOCK.parse(control.read_bytes()).response.sent == 0)
+        block = CONTROL_BLOCK.parse(control.read_bytes())
+        assert [block.request.sent, block.request.flow_control, block.event.sent] == [0, 0, 0]
     else:
         for ring in ("request", "response", "event"):
-            header = RING_HEADER.parse(files[f"qb-{ring}-votequorum-header"])
+            header = RING_HEADER.parse((directory / f"qb-{ring}-votequorum-header").read_bytes())
             assert int.from_bytes(header.posted_sem[:4], "little") == 0
 
 
@@ -234,7 +233,8 @@ async def test_waiting_for_events_starts_no_thread_and_runs_nothing(
         nursery.cancel_scope.cancel()
     assert ticks
     assert [name for name in ticks if "next_event" in name] == []
-    assert {path.name for path in Path("/proc/self/task").iterdir()} == threads
+    # An idle trio worker thread from an earlier test may have exited.
+    assert {path.name for path in Path("/proc/self/task").iterdir()} <= threads
 
 
 @every_way()

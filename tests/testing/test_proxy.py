@@ -157,10 +157,11 @@ def test_it_may_be_used_from_several_threads() -> None:
 
 
 def test_no_thread_is_left_behind() -> None:
-    before = threading.active_count()
+    # Compare sets, because an idle trio worker thread from an earlier test may exit at any time.
+    before = set(threading.enumerate())
     with simulated_cluster_in_thread(nodes=1):
-        assert threading.active_count() > before
-    assert threading.active_count() == before
+        assert set(threading.enumerate()) - before
+    assert set(threading.enumerate()) <= before
 
 
 def test_a_process_ends_when_the_one_that_started_it_is_killed() -> None:
