@@ -14,6 +14,7 @@ from tests.conftest import StartDaemon
 from tests.real.config import Config
 from tests.real.daemon import Daemon
 from tests.real.host import ROOT
+from tests.real.waiting import eventually
 from tests.support import nothing_left
 from votequorum_ipc import MessageError, Votequorum
 
@@ -72,12 +73,12 @@ from pathlib import Path
 from votequorum_ipc import CsError, Votequorum
 
 async def main():
-    before = len(os.listdir("/proc/self/fd")), os.listdir("/dev/shm")
+    before = len(os.listdir("/proc/self/fd"))
     try:
         async with await Votequorum.initialize() as handle:
             print("node", (await handle.getinfo()).node_id)
     except CsError as error:
-        after = len(os.listdir("/proc/self/fd")), os.listdir("/dev/shm")
+        after = len(os.listdir("/proc/self/fd"))
         print(error.code.name, "nothing left" if after == before else f"{before} {after}", error)
 
 trio.run(main)
@@ -102,5 +103,8 @@ def test_while_shared_memory_is_full_the_daemon_refuses_clients_and_afterwards_a
     assert refused.startswith(("NO_SPACE nothing left", "LIBRARY nothing left", "NO_MEMORY nothing left")), (
         refused
     )
+    # The daemon removes the connection's directory after it has sent the refusal.
+    shared_memory = daemon.host.path("/dev/shm")
+    eventually(lambda: [path.name for path in shared_memory.iterdir()] == ["filler"])
     daemon.run(["rm", "/dev/shm/filler"], check=True)
     assert ask_on(daemon) == "node 1"
