@@ -96,14 +96,17 @@ async def test_a_shielded_function_raises_its_own_error() -> None:
 
 def test_the_end_of_asyncio_run_does_not_cut_short_a_shielded_function() -> None:
     done = []
+    is_ending = asyncio.Event()
 
     async def last_steps() -> None:
+        await is_ending.wait()
         await sleep(0.01)
         done.append("to its end")
 
     async def main() -> asyncio.Task[None]:
         task = asyncio.create_task(shielded(FOREVER, last_steps))
         await settled()
+        is_ending.set()
         return task
 
     assert asyncio.run(main()).cancelled()
@@ -113,6 +116,7 @@ def test_the_end_of_asyncio_run_does_not_cut_short_a_shielded_function() -> None
 @pytest.mark.parametrize("way", ["asyncio", "uvloop"])
 def test_a_cancellation_from_outside_is_never_swallowed(way: str) -> None:
     passed = []
+    was_cancelled = asyncio.Event()
 
     async def wait(shield: bool, seconds: float) -> None:
         with move_on_after(seconds):
@@ -121,6 +125,7 @@ def test_a_cancellation_from_outside_is_never_swallowed(way: str) -> None:
             passed.append("after")
 
     async def last_steps() -> None:
+        await was_cancelled.wait()
         await sleep(0.01)
         passed.append("inside")
 
@@ -130,9 +135,11 @@ def test_a_cancellation_from_outside_is_never_swallowed(way: str) -> None:
 
     async def main() -> None:
         for shield in (False, True):
+            was_cancelled.clear()
             task = asyncio.create_task(wait(shield, FOREVER))
             await settled()
             task.cancel()
+            was_cancelled.set()
             with pytest.raises(asyncio.CancelledError):
                 await task
             assert task.cancelled()
