@@ -34,9 +34,12 @@ async def test_no_request_is_published_while_an_earlier_one_can_wake_the_daemon(
 
 async def abandon_deferred_request(server):
     connection = await connect("held", address=server.address)
-    with move_on_after(0.01):
-        await connection.request(request(LATER, 1), rollback=lambda _: request(AT_ONCE, ROLLBACK))
+    while not connection._exchange.unanswered:  # the timeout may expire before the request is sent
+        with move_on_after(0.01):
+            await connection.request(request(LATER, 1), rollback=lambda _: request(AT_ONCE, ROLLBACK))
     eventually(lambda: server.service.held)
+    # Closing only waits briefly if the server has not read the notification byte yet.
+    eventually(connection._transport.server_has_read_requests)
     return connection
 
 
@@ -95,8 +98,9 @@ async def test_over_sockets_closing_waits_for_an_unread_registration(socket_daem
     vq = await Votequorum.initialize()
     async with trio.open_nursery() as nursery:
         with socket_daemon.frozen():
-            with move_on_after(0.01):
-                await vq.qdevice_register("unread")
+            while not vq.connection._exchange.unanswered:  # the timeout may expire before the request is sent
+                with move_on_after(0.01):
+                    await vq.qdevice_register("unread")
             nursery.start_soon(vq.finalize)
             await trio.testing.wait_all_tasks_blocked()
             assert "open" in repr(vq)
