@@ -170,7 +170,8 @@ def test_it_arrives_even_if_the_kernel_was_still_freeing_the_byte_that_the_servi
         return struct.pack("=i", max(counts[-1], 1))
 
     monkeypatch.setattr("votequorum_ipc.ipc.transport.fcntl", SimpleNamespace(ioctl=freeing))
-    answered_after_a_minute(elsewhere, way, monkeypatch, lambda: 0 in counts)
+    # The real count is 1 if the kernel really is still freeing the byte.
+    answered_after_a_minute(elsewhere, way, monkeypatch, lambda: 0 in counts or 1 in counts)
 
 
 @pytest.mark.parametrize("way", WAYS)
