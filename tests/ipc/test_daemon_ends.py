@@ -121,6 +121,8 @@ async def test_the_files_of_a_killed_daemon_are_removed_before_its_parent_has_no
         async with await Votequorum.initialize(address=cluster.address(1)) as handle:
             daemon = handle.connection.server_pid
             os.kill(daemon, signal.SIGKILL)
+            # The daemon's sockets close before it becomes a zombie, and closing only waits 30 ms for that.
+            os.waitid(os.P_PID, daemon, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 - no other task is running
             with pytest.raises(Library):
                 await handle.next_event()
         assert not list(Path("/dev/shm").glob(f"qb-{daemon}-*"))
