@@ -222,8 +222,8 @@ async def test_a_handle_forgotten_in_a_cycle_is_freed_with_a_warning(daemon: Dae
     with nothing_left():
         knot = Knot(await Votequorum.initialize())
         knot.handle.fileno()  # type: ignore[attr-defined]
-        del knot
-        with pytest.warns(ResourceWarning, match="unclosed <open connection to 'votequorum'"):
+        with pytest.warns(ResourceWarning, match="unclosed <open connection to 'votequorum'"):  # noqa: PT031
+            del knot
             gc.collect()
     await eventually_async(lambda: not holdings().files, otherwise="the daemon has removed its files")
 
@@ -231,8 +231,8 @@ async def test_a_handle_forgotten_in_a_cycle_is_freed_with_a_warning(daemon: Dae
 async def test_a_handle_collected_by_another_thread_is_freed_there(daemon: Daemon) -> None:
     with nothing_left():
         knot = Knot(await Votequorum.initialize())
-        del knot
-        with pytest.warns(ResourceWarning, match="unclosed"):
+        with pytest.warns(ResourceWarning, match="unclosed"):  # noqa: PT031
+            del knot
             in_thread(gc.collect)
     await eventually_async(lambda: not holdings().files)
 
