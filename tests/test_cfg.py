@@ -201,7 +201,9 @@ async def test_a_shutdown_without_an_answer_is_called_off_and_a_second_one_is_re
     start_daemon: StartDaemon,
 ) -> None:
     node = start_daemon(Config())
-    node.run(["corosync-cmapctl", "-s", "cfg.shutdown_timeout", "u32", "300"], check=True)
+    set_timeout = ["corosync-cmapctl", "-s", "cfg.shutdown_timeout", "u32"]
+    # The first shutdown must still be pending when the second is requested.
+    node.run([*set_timeout, str(int(DEADLINE * 1000))], check=True)
     async with await connected(node) as one, await connected(node) as two, await connected(node) as tracking:
         await tracking.trackstart()
         async with trio.open_nursery() as nursery:
@@ -214,6 +216,11 @@ async def test_a_shutdown_without_an_answer_is_called_off_and_a_second_one_is_re
             assert not (await tracking.next_event()).timed_out
             with pytest.raises(Exist, match="another shutdown"):
                 await two.try_shutdown()
+            await tracking.replyto_shutdown(False)
+
+        node.run([*set_timeout, "300"], check=True)
+        with pytest.raises(Busy):
+            await one.try_shutdown()
         with pytest.raises(Access, match="may have been aborted"):
             await tracking.replyto_shutdown(True)
     assert node.alive
