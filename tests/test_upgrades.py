@@ -59,7 +59,10 @@ class Program:
 @contextlib.contextmanager
 def upgraded(directory: Path, *arguments: str) -> Iterator[Program]:
     """Start Python with these arguments in a directory that has a copy of the package."""
-    package = shutil.copytree(Path(votequorum_ipc.__file__).parent, directory / "votequorum_ipc")
+    # Other processes may be compiling modules. Python writes NAME.pyc.NUMBER, and then renames that file.
+    temporary_files = shutil.ignore_patterns("*.pyc.*")
+    source = Path(votequorum_ipc.__file__).parent
+    package = shutil.copytree(source, directory / "votequorum_ipc", ignore=temporary_files)
     with subprocess.Popen(
         [sys.executable, *arguments],
         cwd=directory,
