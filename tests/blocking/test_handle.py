@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import os
 import select
 import signal
 import subprocess
@@ -20,6 +19,7 @@ import pytest
 import trio
 
 import votequorum_ipc
+from tests.ipc.signals import signal_while_waiting
 from tests.real.config import MANY_VOTES
 from tests.real.daemon import Daemon
 from tests.real.waiting import eventually
@@ -156,19 +156,12 @@ def test_threads_with_a_handle_each_do_not_disturb_one_another(daemon: Daemon) -
 
 
 def test_a_signal_handler_cannot_call_in_the_middle_of_a_call(vq: Votequorum, daemon: Daemon) -> None:
-    def call(*_: object) -> None:
-        vq.getinfo()
-
-    before = signal.signal(signal.SIGUSR1, call)
-    try:
-        with daemon.frozen():
-            timer = threading.Timer(0.05, os.kill, (os.getpid(), signal.SIGUSR1))
-            timer.start()
-            with pytest.raises(Busy, match="one call at a time"):
-                vq.getinfo(timeout=30)
-            timer.join()
-    finally:
-        signal.signal(signal.SIGUSR1, before)
+    with (
+        daemon.frozen(),
+        signal_while_waiting(vq, vq.getinfo),
+        pytest.raises(Busy, match="one call at a time"),
+    ):
+        vq.getinfo(timeout=30)
 
 
 def test_a_signal_handler_may_call_on_its_own_handle_after_the_interrupted_calls_deadline(

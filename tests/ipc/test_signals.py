@@ -10,15 +10,14 @@ from __future__ import annotations
 import contextlib
 import gc
 import itertools
-import signal
 import sys
-import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
 
 import pytest
 
+from tests.ipc.signals import signal_while_waiting
 from tests.real.daemon import Daemon
 from tests.real.waiting import DEADLINE, eventually
 from tests.support import nothing_left
@@ -192,18 +191,13 @@ def test_a_handler_may_finalize_at_any_point_of_a_call(daemon, client, call):
 
 @pytest.mark.parametrize("client", [Votequorum, Cpg])
 def test_a_real_handler_that_finalizes_makes_dispatch_return(daemon, client):
-    def send_signal():
-        eventually(lambda: handle._lock.sleepers)
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
-
     states = []
-    before = signal.signal(signal.SIGUSR1, lambda *_: states.append(handle.finalize()))
-    try:
-        with nothing_left(), client.initialize() as handle, ThreadPoolExecutor(1) as pool:
-            pool.submit(send_signal)
-            handle.dispatch(timeout=DEADLINE)
-    finally:
-        signal.signal(signal.SIGUSR1, before)
+    with (
+        nothing_left(),
+        client.initialize() as handle,
+        signal_while_waiting(handle, lambda: states.append(handle.finalize())),
+    ):
+        handle.dispatch(timeout=DEADLINE)
     assert states == [None]
 
 
