@@ -213,8 +213,8 @@ async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(
         for _ in range(3):
             group.start(cpg.mcast, message)
         messages = []
-        while len(messages) < 3:
-            # Each join interrupts the message that is being sent.
+        # Each join interrupts the message that is being sent, so unlimited joins could starve the sender.
+        while len(messages) < 3 and joins < 8:
             async with other_member():
                 event = await cpg.next_event()
                 joins += 1
@@ -222,6 +222,10 @@ async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(
                 if isinstance(event, CpgMessage):
                     messages.append(event.message == message)
                 event = await cpg.next_event()
+        while len(messages) < 3:
+            event = await cpg.next_event()
+            assert isinstance(event, CpgMessage)
+            messages.append(event.message == message)
     assert messages == [True] * 3
     assert joins
 
