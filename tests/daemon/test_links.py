@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
+from tests.real.waiting import DEADLINE
 from votequorum_ipc import Access, Cmap, InvalidParam
 from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.cmap import TrackType
@@ -184,7 +185,10 @@ async def test_an_invalid_link_change_is_refused(cluster: SimulatedCluster) -> N
 # --- effects of cfg's clients ---
 
 
-async def test_a_client_reloads_the_file_that_a_test_has_written(cluster: SimulatedCluster) -> None:
+async def test_a_client_reloads_the_file_that_a_test_has_written(
+    cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("votequorum_ipc.cfg._REASON_TIMEOUT", DEADLINE)
     async with (
         await Cfg.initialize(address=cluster.address(1)) as cfg,
         await Cmap.initialize(address=cluster.address(2)) as cmap,
