@@ -195,7 +195,9 @@ async def test_after_a_change_of_a_name_that_cannot_be_decoded_quorum_and_names_
     assert (view.state, view.members[0].name) == (QuorumState.QUORATE, "renamed")
 
 
-async def test_without_the_token_an_old_decision_does_not_count_until_there_is_another_ring() -> None:
+async def test_without_the_token_an_old_decision_does_not_count_until_there_is_another_ring(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
     """corosync updates the token age with a delay, so a new ring is enough to show that the token is back."""
     async with simulated_cluster(2) as cluster, open_follower(cluster.address(1)) as follower:
         assert (await follower.read()).quorate
@@ -207,7 +209,7 @@ async def test_without_the_token_an_old_decision_does_not_count_until_there_is_a
 
 
 async def test_after_a_new_ring_the_token_is_not_lost_until_its_age_has_been_computed_again(
-    monkeypatch: pytest.MonkeyPatch,
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     passed = 0.0
     monkeypatch.setattr(follow, "current_time", lambda: current_time() + passed)
