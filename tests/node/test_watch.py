@@ -429,8 +429,11 @@ async def test_nothing_is_left_after_the_block(shm_daemon: Daemon) -> None:
 
 
 async def test_nothing_runs_between_two_questions(shm_daemon: Daemon) -> None:
-    def running() -> tuple[int, int]:
-        return trio.lowlevel.current_statistics().tasks_living, threading.active_count()
+    # Idle threads that earlier tests have left in trio's cache may exit at any time.
+    old_threads = set(threading.enumerate())
+
+    def running() -> tuple[int, set[threading.Thread]]:
+        return trio.lowlevel.current_statistics().tasks_living, set(threading.enumerate()) - old_threads
 
     before = running()
     async with watch_quorum(patience=DEADLINE) as watcher:
