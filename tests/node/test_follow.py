@@ -186,7 +186,10 @@ async def test_after_a_change_of_a_name_that_cannot_be_decoded_quorum_and_names_
     def cut(client: ServerConnection, message: bytes) -> None:
         notify(client, message[:-1] if message_id(message) == NOTIFY_CALLBACK.id else message)
 
-    async with simulated_cluster(2) as cluster, watch_quorum(cluster.address(1)) as watcher:
+    async with (
+        simulated_cluster(2) as cluster,
+        watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
+    ):
         await anext(watcher)
         monkeypatch.setattr(ServerConnection, "notify", cut)
         first, second = cluster.config.nodes

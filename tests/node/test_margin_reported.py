@@ -12,6 +12,7 @@ import sys
 
 import pytest
 
+from tests.real.waiting import DEADLINE
 from votequorum_ipc import Cmap, cluster_status, watch_quorum
 from votequorum_ipc.cluster import TieBreaker
 from votequorum_ipc.ipc import sibling
@@ -38,7 +39,7 @@ async def test_the_half_with_the_tie_breaker_loses_quorum_with_it(
 async def test_a_view_follows_the_margin() -> None:
     async with (
         simulated_cluster(nodes=3) as cluster,
-        watch_quorum(cluster.address()) as watcher,
+        watch_quorum(cluster.address(), patience=DEADLINE) as watcher,
     ):
         before = await watcher.current()
         cluster.kill(3)

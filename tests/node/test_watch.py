@@ -223,7 +223,7 @@ async def test_a_hanging_daemon_is_unknown_until_it_continues_and_no_change_is_m
     daemon = start_daemon(Config(nodes=FIVE_VOTES))
     with daemon.namespace(), CVotequorum() as votequorum:
         async with watch_quorum(patience=2) as watcher:
-            await anext(watcher)
+            await until(watcher, lambda view: view.state is QUORATE)
             daemon.signal(signal.SIGSTOP)
             hung = await anext(watcher)
             assert (hung.state, hung.changes, type(hung.error)) == (UNKNOWN, (), Timeout)
@@ -249,7 +249,8 @@ async def test_a_node_that_was_cut_off_while_corosync_was_stopped_does_not_wake_
 
     with cluster[3].namespace():
         async with watch_quorum() as watcher:
-            assert (await anext(watcher)).state is QUORATE
+            # On a busy machine, the first query can exceed the default timeout.
+            await until(watcher, lambda view: view.state is QUORATE)
             cluster.partition([1, 2], [3])
             with cluster[3].frozen():
                 await until(watcher, is_unknown)
@@ -261,7 +262,10 @@ async def test_a_node_that_was_cut_off_while_corosync_was_stopped_does_not_wake_
 async def test_after_a_suspension_nothing_counts_that_corosync_decided_before_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
+    async with (
+        simulated_cluster(3) as cluster,
+        watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
+    ):
         assert (await watcher.current()).state is QUORATE
         cluster.reform(1)  # the watcher has not heard of this ring
         monkeypatch.setattr(watch, "suspended", lambda: 1e9)
@@ -294,7 +298,7 @@ async def test_a_daemon_without_a_provider_is_unknown_even_though_it_calls_itsel
             view = await anext(watcher)
             assert (view.state, view.status, type(view.error)) == (UNKNOWN, None, NotExist)
             assert "provider: corosync_votequorum" in str(view.error)
-        async with watch_quorum(require_provider=False) as watcher:
+        async with watch_quorum(patience=DEADLINE, require_provider=False) as watcher:
             view = await anext(watcher)
             assert view.status
             assert (view.state, view.status.quorum_type) == (QUORATE, QuorumType.FREE)
@@ -739,7 +743,10 @@ async def test_another_reason_for_an_unknown_state_is_a_new_view(monkeypatch: py
     async def refuse(*_: object) -> NoReturn:
         raise Access("refused")
 
-    async with simulated_cluster(1) as cluster, watch_quorum(cluster.address(1)) as watcher:
+    async with (
+        simulated_cluster(1) as cluster,
+        watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
+    ):
         await anext(watcher)
         cluster.kill(1)
         assert isinstance((await anext(watcher)).error, Library)

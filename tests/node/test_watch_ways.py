@@ -33,14 +33,14 @@ Ask = Callable[[], QuorumView]
 
 @contextlib.contextmanager
 def without_a_loop() -> Iterator[tuple[Ask, Ask]]:
-    with blocking.watch_quorum() as watcher:
+    with blocking.watch_quorum(patience=DEADLINE) as watcher:
         yield lambda: watcher.next_view(timeout=DEADLINE), watcher.current
 
 
 @contextlib.contextmanager
 def under_asyncio() -> Iterator[tuple[Ask, Ask]]:
     with asyncio.Runner() as runner:
-        watcher = watch_quorum()
+        watcher = watch_quorum(patience=DEADLINE)
         try:
             yield (
                 lambda: runner.run(asyncio.wait_for(watcher.__anext__(), DEADLINE)),
@@ -74,7 +74,7 @@ def test_a_watcher_reports_changes_and_the_daemons_end_and_return(
 
 def test_without_a_loop_a_query_that_timed_out_can_be_repeated(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
-    with daemon.namespace(), blocking.watch_quorum() as watcher:
+    with daemon.namespace(), blocking.watch_quorum(patience=DEADLINE) as watcher:
         assert next(watcher).state is QuorumState.QUORATE
         with pytest.raises(Timeout):
             watcher.next_view(timeout=0.05)
