@@ -226,7 +226,8 @@ def test_threads_never_see_an_old_state_and_the_iterating_thread_misses_nothing(
     def iterate():
         views = [watcher.next_view(timeout=DEADLINE)]
         started.set()
-        while views[-1].expected_votes != values[-1]:
+        # corosync reports new expected votes in getinfo before it sends the notification.
+        while ExpectedVotesChanged(values[-1]) not in views[-1].changes:
             views.append(watcher.next_view(timeout=DEADLINE))
         return views
 
@@ -250,7 +251,9 @@ def test_threads_never_see_an_old_state_and_the_iterating_thread_misses_nothing(
             written = values[-1]
         for future in polling:
             future.result()
-        assert expected_votes_in(iterating.result()) == values
+        views = iterating.result()
+        assert expected_votes_in(views) == values
+        assert views[-1].expected_votes == values[-1]
 
 
 def test_a_timeout_covers_waiting_for_another_thread_and_closing_wakes_that_thread(shm_daemon):
