@@ -226,7 +226,9 @@ with cluster(Config(nodes=three_nodes()), pathlib.Path(sys.argv[1])) as whole:
 
 
 @pytest.mark.parametrize("victim", ["run", "keepers"])
-def test_a_killed_run_leaves_nothing(real_corosync: None, tmp_path: Path, victim: str) -> None:
+def test_a_killed_run_leaves_nothing(
+    real_corosync: None, tmp_path: Path, victim: str, request: pytest.FixtureRequest
+) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", RUN, str(tmp_path)], cwd=ROOT, stdout=subprocess.PIPE, text=True
     ) as run:
@@ -235,6 +237,10 @@ def test_a_killed_run_leaves_nothing(real_corosync: None, tmp_path: Path, victim
         keepers, daemons = pids[:4], pids[4:]
         networks = {network_of(pid) for pid in keepers}
         assert len(networks) == 4
+        # Keep the namespaces open. Otherwise the kernel could give their numbers to other tests' namespaces.
+        for keeper in keepers:
+            network = namespace.NetworkNamespace(Path(f"/proc/{keeper}/ns/net"))
+            request.addfinalizer(network.close)
         assert left_by(daemons)
         if victim == "keepers":
             for keeper in keepers:
