@@ -18,7 +18,8 @@ import trio
 from tests.real.config import Config, Device
 from tests.real.daemon import Daemon
 from tests.real.host import Host
-from votequorum_ipc import Votequorum
+from tests.real.waiting import DEADLINE
+from votequorum_ipc import Cpg, Votequorum
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, Latency, NodeConfig
 from votequorum_ipc.cluster.options import quorum_settings
 from votequorum_ipc.daemon import AccessRule, Simulation, open_simulation
@@ -118,3 +119,11 @@ async def client_of(subject: Daemon | None) -> Votequorum:
         return await Votequorum.initialize()
     with subject.namespace():
         return await Votequorum.initialize()
+
+
+async def flush_totem() -> None:
+    """Wait until the daemon's pending multicasts are delivered: totem delivers this join after them."""
+    with trio.fail_after(DEADLINE):
+        async with await Cpg.initialize() as cpg:
+            await cpg.join("barrier")
+            await cpg.next_event()

@@ -15,7 +15,7 @@ from typing import Any, Literal
 import pytest
 import trio
 
-from tests.against_corosync.subjects import as_model, each_transport, served
+from tests.against_corosync.subjects import as_model, each_transport, flush_totem, served
 from tests.conftest import StartDaemon
 from tests.daemon.events import delivered
 from tests.real import installation
@@ -56,10 +56,6 @@ class Session:
         for handle in (self.cmap, self.stats, self.cfg, self.other):
             found.extend(delivered(handle))
         return found
-
-    async def pause(self) -> None:
-        """Give a real daemon time to deliver multicasts to itself."""
-        await trio.sleep(0.1)
 
     async def votes(self) -> tuple[int, int, int]:
         info = await self.votequorum.getinfo()
@@ -224,7 +220,7 @@ VOTES: Story = [
     )
     for step in (
         change,
-        lambda s: s.pause(),
+        lambda s: flush_totem(),
         lambda s: s.votes(),
         lambda s: s.cmap.items("runtime.votequorum."),
     )
@@ -279,7 +275,7 @@ CFG: Story = [
     lambda s: s.cmap.set("example.key", "stays"),
     lambda s: s.cmap.track_add("config.", ALL | TrackType.PREFIX),
     lambda s: s.cfg.reload_config(),
-    lambda s: s.pause(),
+    lambda s: flush_totem(),
     lambda s: s.cmap.items("config."),
     lambda s: s.cmap.items("quorum."),
     lambda s: s.cmap.items("example."),
@@ -291,8 +287,10 @@ CFG: Story = [
     lambda s: refused_shutdown(s, ShutdownFlags.REQUEST),
     lambda s: s.other.replyto_shutdown(True),
     lambda s: s.cmap.set("cfg.shutdown_timeout", 200, ValueType.UINT32),
-    lambda s: unanswered_shutdown(s),
+    lambda s: s.cfg.try_shutdown(),  # The other client ignores this request, so it times out.
     lambda s: s.other.replyto_shutdown(True),
+    lambda s: s.cmap.set("cfg.shutdown_timeout", 600_000, ValueType.UINT32),
+    lambda s: overlapping_shutdowns(s),
     lambda s: s.other.trackstop(),
     lambda s: s.other.trackstop(),
 ]
@@ -321,8 +319,8 @@ async def refused_shutdown(session: Session, flags: ShutdownFlags) -> Any:
     return "OK", asked
 
 
-async def unanswered_shutdown(session: Session) -> Any:
-    """Request a shutdown that the other client ignores, and a second shutdown while the first is pending."""
+async def overlapping_shutdowns(session: Session) -> Any:
+    """Request a shutdown, and a second shutdown while the first is pending. Then refuse the first."""
     found: list[Any] = []
 
     async def ask(cfg: Cfg) -> None:
@@ -335,6 +333,7 @@ async def unanswered_shutdown(session: Session) -> Any:
         nursery.start_soon(ask, session.cfg)
         found.append(await session.other.next_event())
         await ask(session.other)
+        await session.other.replyto_shutdown(False)
     return found
 
 

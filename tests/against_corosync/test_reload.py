@@ -6,15 +6,13 @@ import re
 from typing import Any
 
 import pytest
-import trio
 
-from tests.against_corosync.subjects import as_model, served
+from tests.against_corosync.subjects import as_model, flush_totem, served
 from tests.conftest import StartDaemon
 from tests.real.config import Config, Device, Node
 from tests.real.daemon import Daemon
 from tests.real.host import Host
-from tests.real.waiting import DEADLINE
-from votequorum_ipc import Cmap, Cpg, CsError, Library, Quorum, TrackFlags, Votequorum, cluster_status
+from votequorum_ipc import Cmap, CsError, Library, Quorum, TrackFlags, Votequorum, cluster_status
 from votequorum_ipc.node.explain import why_not_quorate
 from votequorum_ipc.testing import configuration, simulated_cluster
 
@@ -74,14 +72,6 @@ async def outcome(call: Any) -> str:
     except CsError as error:
         return type(error).__name__
     return "OK"
-
-
-async def flush_totem() -> None:
-    """Wait until the messages that a reload has sent are delivered: totem delivers this join after them."""
-    with trio.fail_after(DEADLINE):
-        async with await Cpg.initialize() as cpg:
-            await cpg.join("barrier")
-            await cpg.next_event()
 
 
 def load(daemon: Daemon, config: Config) -> None:
