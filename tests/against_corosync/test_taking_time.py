@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 import trio
+import trio.testing
 
 from tests.against_corosync.subjects import as_model, served
 from tests.conftest import StartDaemon
@@ -21,11 +22,22 @@ CONFIG = Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=Device(vot
 
 
 @pytest.fixture(params=["corosync", "embedded"])
-async def daemon(
-    request: pytest.FixtureRequest, start_daemon: StartDaemon, host: object
-) -> AsyncIterator[Daemon | None]:
+def kind(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+@pytest.fixture
+def clock(kind: str) -> trio.testing.MockClock | None:
+    """A mock clock for the embedded daemon, so that its latency can't elapse in the middle of a batch."""
+    if kind == "embedded":
+        return trio.testing.MockClock(autojump_threshold=0)
+    return None
+
+
+@pytest.fixture
+async def daemon(kind: str, start_daemon: StartDaemon, host: object) -> AsyncIterator[Daemon | None]:
     """Serve each kind of daemon on the standard socket names. Yields None for the embedded daemon."""
-    if request.param == "corosync":
+    if kind == "corosync":
         real = start_daemon(CONFIG)
         with real.namespace():
             yield real
@@ -73,7 +85,7 @@ _ANSWER_SIZE = 512
     ],
 )
 async def test_a_devices_old_name_is_still_there_just_after_the_call(
-    daemon: Daemon | None, request_: bytes, after: str
+    clock: object, daemon: Daemon | None, request_: bytes, after: str
 ) -> None:
     async with await Votequorum.initialize() as handle:
         await handle.qdevice_register("one")
@@ -83,7 +95,9 @@ async def test_a_devices_old_name_is_still_there_just_after_the_call(
         await until_called(handle, after)
 
 
-async def test_of_two_simultaneous_registrations_one_gets_try_again(daemon: Daemon | None) -> None:
+async def test_of_two_simultaneous_registrations_one_gets_try_again(
+    clock: object, daemon: Daemon | None
+) -> None:
     """The registration that has to wait for the cluster gets its response last."""
     answers = await together(*(wire.QDEVICE_REGISTER.encode(name=name) for name in ("one", "two")))
     errors = [wire.STATUS_RESPONSE.decode(answer).error for answer in answers]
