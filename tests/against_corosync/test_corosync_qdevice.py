@@ -58,7 +58,8 @@ QUORATE = "Quorate:          Yes"
 def shown(daemon: Daemon, text: str) -> str:
     def look() -> str:
         output = quorumtool(daemon)
-        return output if text in output else ""
+        # The program makes several calls, so one run can mix the states before and after a change.
+        return output if text in output and output == quorumtool(daemon) else ""
 
     return eventually(look, otherwise=lambda: f"{text!r} in {quorumtool(daemon)}")
 
