@@ -42,6 +42,7 @@ from itertools import product
 from typing import Generic, TypeVar
 
 from tests.real.vqsim import PARTITIONS, Stuck, Vqsim
+from tests.real.waiting import DEADLINE
 from votequorum_ipc.cluster import (
     Cluster,
     Conn,
@@ -192,10 +193,15 @@ class VqsimRun:
 
     vqsim: Vqsim
     is_timed: bool
-    _quiet_since: float = field(default_factory=time.monotonic)
+    _window_since: float | None = None
+    """The earliest time at which a pending last_man_standing window can have started."""
 
     def step(self, step: Step) -> None:
         """Perform one step, and wait until every node has made its quorum decision."""
+        # Without a tie breaker, a window only starts when a node leaves.
+        may_start_window = not isinstance(step, Up) or self.vqsim.config.auto_tie_breaker
+        if may_start_window and self._window_since is None:
+            self._window_since = time.monotonic()
         match step:
             case Up(nodeid, partition):
                 self.vqsim.up(nodeid, partition)
@@ -211,7 +217,7 @@ class VqsimRun:
             case Wait():
                 self._check_pace()
                 self.vqsim.read_for(WINDOW * _MARGIN / 1000)
-                self._quiet_since = time.monotonic()
+                self._window_since = None
         self._check_pace()
 
     def _check_pace(self) -> None:
@@ -219,7 +225,9 @@ class VqsimRun:
 
         In the model, only a `Wait` step takes time, so the other steps must finish well within the window.
         """
-        if self.is_timed and time.monotonic() - self._quiet_since > WINDOW * 0.8 / 1000:
+        if not self.is_timed or self._window_since is None:
+            return
+        if time.monotonic() - self._window_since > WINDOW * 0.8 / 1000:
             raise TooSlow
 
     def view(self) -> View:
@@ -251,15 +259,20 @@ def compare(scenario: Scenario) -> Outcome:
     """
     expected = model_views(scenario)
     outcome = Outcome(Verdict.DIFFERS, f"{scenario}: every attempt was too slow for the timers")
-    for effort in _EFFORTS:
+    efforts = list(_EFFORTS)
+    deadline = time.monotonic() + DEADLINE
+    while efforts:
         try:
-            outcome = _judge(scenario, expected, *effort)
+            outcome = _judge(scenario, expected, *efforts[0])
         except TooSlow:
+            if time.monotonic() > deadline:
+                break
             continue
         except Stuck as stuck:
             outcome = Outcome(Verdict.DIFFERS, f"stuck in {scenario}\n{stuck}")
         if outcome.verdict is not Verdict.DIFFERS:
             break
+        del efforts[0]
     return outcome
 
 
