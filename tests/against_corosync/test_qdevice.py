@@ -58,7 +58,7 @@ TIMEOUT = 1.5
 """quorum.device.timeout of the daemon whose device falls silent, in seconds."""
 
 PATIENCE = 15.0
-"""Both device timeouts for the two-node cluster. This is longer than the nodes need to detect a partition."""
+"""Both device timeouts where they must not expire. This is longer than nodes need to detect a partition."""
 
 
 def device(timeout: float) -> Device:
@@ -91,7 +91,13 @@ def pair(shared_pair: Cluster) -> Cluster:
 @pytest.fixture
 def single(start_daemon: StartDaemon) -> Daemon:
     """One node that needs its device's vote for quorum."""
-    return start_daemon(Config(nodes=(Node(1),), device=device(TIMEOUT)))
+    return start_daemon(Config(nodes=(Node(1),), device=device(PATIENCE)))
+
+
+@pytest.fixture
+def wait_for_cmap(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make devices wait for their settings. By default, they continue without them if cmap is slow."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", DEADLINE)
 
 
 # --- a lease ---
@@ -170,7 +176,9 @@ async def test_when_the_holders_program_is_killed_the_two_sides_are_never_both_q
                 await nodes[node].until_flags(CAST)
             pair.partition([1], [2])
             switch.run(["ip", "route", "add", address(2), "dev", "bridge1"], check=True)
-            assert not (await nodes[1].settled(1) and await nodes[2].settled(2))
+            # Wait for both decisions, because a node reports its old quorum until it has decided.
+            quorate = [await nodes[node].settled(node) for node in nodes]
+            assert not all(quorate)
             holder = await first_quorate(nodes, 1, 2)
             for number in (signal.SIGTERM, signal.SIGKILL):
                 programs[holder].send_signal(number)
@@ -232,11 +240,13 @@ async def test_with_an_exclusive_decision_one_side_continues(pair: Cluster, tmp_
 
             return vote
 
-        async with watch(*pair) as (one, two), devices(*pair, vote=decision):
+        async with watch(*pair) as (one, two), devices(pair[1], vote=decision):
+            # Node 1 must hold the lock before the other device starts.
             await one.until_flags(CAST)
-            await two.until_flags(ALIVE, unset=CAST)
-            pair.partition([1], [2])
-            assert (await one.settled(1), await two.settled(2)) == (True, False)
+            async with devices(pair[2], vote=decision):
+                await two.until_flags(ALIVE, unset=CAST)
+                pair.partition([1], [2])
+                assert (await one.settled(1), await two.settled(2)) == (True, False)
 
 
 async def test_master_wins_is_on_while_a_device_asks_for_it_and_off_afterwards(pair: Cluster) -> None:
@@ -293,8 +303,9 @@ def casts(process: subprocess.Popen[str], count: int) -> tuple[float, float]:
 
 @pytest.mark.parametrize("how", ["killed", "stopped", "hangs"])
 async def test_a_device_that_falls_silent_loses_its_vote_at_the_daemons_timeout(
-    single: Daemon, how: str
+    start_daemon: StartDaemon, how: str
 ) -> None:
+    single = start_daemon(Config(nodes=(Node(1),), device=device(TIMEOUT)))
     with voting(single, *(["4"] if how == "hangs" else [])) as process:
         before, after = casts(process, 4)
         if how != "hangs":
@@ -321,7 +332,8 @@ async def test_a_decision_that_says_no_withdraws_the_vote_and_keeps_the_device_a
     async with watch(single) as (one,), devices(single, vote=lambda _: vote):
         await one.until_flags(ALIVE | CAST)
         answers.append(False)
-        await one.until_flags(ALIVE, unset=CAST)
+        # corosync clears the vote's flag immediately, but decides only when its multicast is delivered.
+        await one.until_flags(ALIVE, unset=CAST | InfoFlags.QUORATE)
         assert not await one.quorate()
         answers.append(True)
         await one.until_flags(ALIVE | CAST)
@@ -446,6 +458,7 @@ async def test_a_device_that_starts_while_the_nodes_wait_for_its_predecessor_ans
             assert len(log_times(pair[1], given_up)) == lost
 
 
+@pytest.mark.usefixtures("wait_for_cmap")
 async def test_a_timeout_changed_while_the_device_runs_takes_effect(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1),), device=device(TIMEOUT))
     node = start_daemon(config)
@@ -566,6 +579,7 @@ async def test_without_corosync_a_device_does_not_wait(single: Daemon) -> None:
         await run_qdevice("device", yes)
 
 
+@pytest.mark.usefixtures("wait_for_cmap")
 async def test_a_daemon_without_a_model_is_refused_with_the_settings_name(shm_daemon: Daemon) -> None:
     with pytest.raises(Access, match=r"quorum\.device\.model"):
         await run_qdevice("device", no)
@@ -600,6 +614,7 @@ def load(node: Daemon, config: Config) -> None:
 
 
 @pytest.mark.parametrize("setting", LOADED_LATER)
+@pytest.mark.usefixtures("wait_for_cmap")
 async def test_the_refusal_of_a_device_that_the_configuration_excludes_names_the_setting(
     start_daemon: StartDaemon, setting: str
 ) -> None:
@@ -613,6 +628,7 @@ async def test_the_refusal_of_a_device_that_the_configuration_excludes_names_the
             await run_qdevice("device", yes)
 
 
+@pytest.mark.usefixtures("wait_for_cmap")
 async def test_modes_loaded_into_a_daemon_with_a_device_do_not_exclude_it(
     start_daemon: StartDaemon,
 ) -> None:
