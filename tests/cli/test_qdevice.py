@@ -192,14 +192,14 @@ def test_wrong_usage_exits_with_64(arguments: list[str]) -> None:
 
 
 class Pipe:
-    """A pipe with a capacity of one page, for use as a process's stdout."""
+    """A pipe for use as a process's stdout."""
 
     def __init__(self) -> None:
         self.reading, self.writing = os.pipe()
-        fcntl.fcntl(self.reading, fcntl.F_SETPIPE_SZ, 4096)
 
     def fill(self) -> None:
-        """Fill the pipe, so that the next write would block."""
+        """Shrink the pipe to one page and fill it, so that the next write would block."""
+        fcntl.fcntl(self.reading, fcntl.F_SETPIPE_SZ, 4096)
         assert os.write(self.writing, b"\n" * 4096) == 4096
 
     def stop_reading(self) -> None:
