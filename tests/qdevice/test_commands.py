@@ -7,14 +7,14 @@ import os
 import shlex
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 import trio
 import trio.testing
 
-from tests.real.waiting import eventually, eventually_async
+from tests.real.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import RingId
 from votequorum_ipc.qdevice import Command, Commands, Outcome, View
 
@@ -32,6 +32,26 @@ def alive(pid: int) -> bool:
     except (FileNotFoundError, ProcessLookupError):
         return False
     return stat.rpartition(")")[2].split()[0] != "Z"
+
+
+async def time_out(command: Command, clock: trio.testing.MockClock, ready: Callable[[], object]) -> Outcome:
+    """Run a command, and make its timeout expire as soon as `ready` returns a true value."""
+
+    async def expire() -> None:
+        await eventually_async(ready)
+        clock.jump(DEADLINE)
+
+    clock.rate = 1
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(expire)
+        return await command.run(view(4 * DEADLINE))
+
+
+def text_of(path: Path) -> str:
+    """Return the contents of a file, or "" if it doesn't exist yet."""
+    if not path.exists():
+        return ""
+    return path.read_text()
 
 
 @pytest.mark.parametrize(
@@ -74,18 +94,26 @@ async def test_a_command_gets_the_membership_and_no_variables_of_the_service_man
     assert not any(line.startswith("NOTIFY_SOCKET") for line in environment)
 
 
-async def test_a_late_command_is_killed_with_its_children(tmp_path: Path) -> None:
+async def test_a_late_command_is_killed_with_its_children(
+    mock_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
     text = f"sleep 1000 & echo $! > {tmp_path}/child; echo $$ > {tmp_path}/parent; wait"
-    outcome = await Command(text, timeout=0.2, shell=True).run(view())
+    command = Command(text, timeout=DEADLINE, shell=True)
+    outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "parent"))
     assert (outcome.succeeded, outcome.detail) == (False, "timed out and was killed")
     for name in ("parent", "child"):
         pid = int((tmp_path / name).read_text())
         await eventually_async(lambda pid=pid: not alive(pid))  # type: ignore[misc]
 
 
-async def test_a_command_that_ignores_sigterm_is_killed_anyway(tmp_path: Path) -> None:
+async def test_a_command_that_ignores_sigterm_is_killed_anyway(
+    mock_clock: trio.testing.MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # On a busy machine, the supervisor may be late with SIGKILL.
+    monkeypatch.setattr("votequorum_ipc._process.supervised._STOP_MARGIN", DEADLINE)
     text = f"trap '' TERM; echo $$ > {tmp_path}/pid; while :; do sleep 0.01; done"
-    outcome = await Command(text, timeout=0.2, shell=True).run(view())
+    command = Command(text, timeout=DEADLINE, shell=True)
+    outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "pid"))
     assert not outcome.succeeded
     assert not alive(int((tmp_path / "pid").read_text()))
 
@@ -113,11 +141,14 @@ async def test_a_success_that_is_noticed_only_after_a_blocked_loop_is_checked_ag
     mock_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
     async def block_until_the_command_has_exited() -> None:
+        (tmp_path / "blocked").touch()
         eventually((tmp_path / "once").exists)
         eventually(command._session._process.poll)
         mock_clock.jump(40)
 
-    command = Command(f"mkdir {tmp_path}/once", timeout=30)  # It succeeds only the first time.
+    # The command succeeds only the first time, and not before the loop is blocked.
+    text = f"until [ -e {tmp_path}/blocked ]; do sleep 0.01; done; mkdir {tmp_path}/once"
+    command = Command(text, timeout=30, shell=True)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(block_until_the_command_has_exited)
         outcome = await command.run(view(1000))
@@ -130,21 +161,24 @@ async def test_a_command_gets_at_most_half_of_the_time_that_is_left() -> None:
 
 
 async def test_a_command_that_cannot_be_killed_is_not_started_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    mock_clock: trio.testing.MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """We disable `send_signal` to simulate a process that is stuck on a hung file system."""
     monkeypatch.setattr("votequorum_ipc._process.tree.send_signal", lambda *_: None)
     fifo = tmp_path / "fifo"
     await trio.run_process(["mkfifo", str(fifo)])
     text = f"echo started >> {tmp_path}/runs; cat {fifo} > {tmp_path}/end"
-    command = Command(text, timeout=0.1, shell=True)
-    assert (await command.run(view())).detail == "timed out and was killed"
+    command = Command(text, timeout=DEADLINE, shell=True)
+    outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "runs"))
+    assert outcome.detail == "timed out and was killed"
     assert "is still running" in (await command.run(view())).detail
     assert (tmp_path / "runs").read_text() == "started\n"
     with fifo.open("w"):
         pass
     await eventually_async((tmp_path / "end").exists)
     monkeypatch.undo()
+    fifo.unlink()
+    fifo.touch()  # The next run doesn't block.
 
     async def again() -> str:
         return (await command.run(view())).detail
