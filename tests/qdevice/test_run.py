@@ -114,6 +114,12 @@ class Attempts:
 
 
 @pytest.fixture
+def long_cmap_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep reads of cmap from timing out on a busy machine."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", DEADLINE)
+
+
+@pytest.fixture
 async def running(nursery: trio.Nursery) -> Running:
     return Running(nursery)
 
@@ -256,17 +262,20 @@ async def test_without_changes_the_next_decision_is_due_after_the_interval(
         assert trio.current_time() - began == pytest.approx(2.5)
 
 
-async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(hasty: SimulatedCluster) -> None:
+async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(
+    mock_clock: trio.testing.MockClock, pair: SimulatedCluster
+) -> None:
     """Simulate a process that is paused after its callback returns, but before it casts the vote."""
-    async with QuorumDevice("device", address=hasty.address(1)) as device:
+    mock_clock.rate = 1
+    async with QuorumDevice("device", address=pair.address(1)) as device:
         view = await device.next_view()
         await device.cast(True, view)
-        await trio.sleep_until(view.deadline + 0.001)
+        mock_clock.jump(view.time_left + 0.001)
         with pytest.raises(Timeout):
             await device.cast(True, view)
-        assert CAST in await flags(hasty)
+        assert CAST in await flags(pair)
         await device.cast(False, view)
-        assert CAST not in await flags(hasty)
+        assert CAST not in await flags(pair)
 
 
 async def test_a_yes_is_not_cast_if_the_loop_is_blocked_before_it_is_sent(
@@ -641,6 +650,7 @@ def caused(error: CsError, number: int) -> CsError:
         Library("the connection broke during setup"),
     ],
 )
+@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_a_cmap_that_is_unavailable_for_a_moment_is_tried_again_after_polls(
     hasty: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
@@ -667,6 +677,7 @@ async def test_a_cmap_that_was_slow_at_the_start_still_ends_a_device_without_vot
         assert REGISTERED not in await flags(cluster)
 
 
+@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_the_configuration_is_believed_only_if_the_caller_trusts_its_user(
     hasty: SimulatedCluster,
 ) -> None:

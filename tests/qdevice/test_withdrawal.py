@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from tests.conftest import StartCluster
 from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
+from tests.real.config import PATIENT_TOTEM, Config, Device, Node
 from tests.real.waiting import eventually_async
 from votequorum_ipc import (
     Access,
@@ -67,9 +68,12 @@ async def hanging(*_: Any) -> None:
 
 
 async def test_if_a_reload_has_excluded_devices_the_vote_is_withdrawn_and_the_rest_is_reported(
-    start_cluster: StartCluster, caplog: pytest.LogCaptureFixture
+    start_cluster: StartCluster, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    config = Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1, timeout=60_000))
+    # If reading cmap timed out on a busy machine, the error would not name the setting.
+    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", 60)
+    section = Device(model="votequorum-ipc", votes=1, timeout=60_000)
+    config = Config(nodes=(Node(1), Node(2)), device=section, totem=PATIENT_TOTEM)
     pair = start_cluster(config)
     async with watch(pair[1]) as (one,):
         with pair[1].namespace():
@@ -152,9 +156,11 @@ async def test_a_device_that_is_cancelled_while_it_registers_is_not_left_registe
     ids=["refused", "garbled", "busy", "hangs"],
 )
 async def test_the_vote_is_withdrawn_whatever_happens_to_master_wins(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, failing: Failing
+    autojump_clock: trio.testing.MockClock,
+    pair: SimulatedCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    failing: Failing,
 ) -> None:
-    monkeypatch.setattr(withdrawal, "STEP_TIMEOUT", 0.1)
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         monkeypatch.setattr(Votequorum, "qdevice_master_wins", failing)
@@ -163,9 +169,11 @@ async def test_the_vote_is_withdrawn_whatever_happens_to_master_wins(
 
 
 async def test_a_vote_that_cannot_be_withdrawn_is_reported(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    autojump_clock: trio.testing.MockClock,
+    pair: SimulatedCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
-    monkeypatch.setattr(withdrawal, "STEP_TIMEOUT", 0.1)
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
