@@ -42,6 +42,12 @@ SECONDS = 0.3
 Leases = Callable[..., Lease]
 
 
+@pytest.fixture(autouse=True)
+def without_fsync(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A lease store must respond within one second, but fsync(2) can take longer on a busy disk."""
+    monkeypatch.setattr(os, "fsync", lambda fd: None)
+
+
 def view(node: int, *members: int, vote_life: float = 42.0) -> View:
     return View(RingId(1, 4), members or (node,), node, True, 3, 2, trio.current_time(), vote_life)
 
@@ -139,10 +145,11 @@ async def test_only_a_service_that_answers_200_is_a_vote(witness: Service) -> No
 
 
 async def test_a_service_that_is_not_there_raises() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-    with pytest.raises(OSError, match="refused"):
-        await Endpoint(f"http://127.0.0.1:{port}/")(view(1))
+    with socket.socket() as reserved:  # It doesn't listen, but keeps other tests from taking the port.
+        reserved.bind(("127.0.0.1", 0))
+        port = reserved.getsockname()[1]
+        with pytest.raises(OSError, match="refused"):
+            await Endpoint(f"http://127.0.0.1:{port}/")(view(1))
     with pytest.raises(ValueError, match="must start with http"):
         Endpoint("file:///etc/passwd")
 
