@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.real.daemon import Daemon
-from tests.real.waiting import eventually_async
+from tests.real.waiting import DEADLINE, eventually_async
 from tests.ways import every_way
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc._util.kernel import boottime
@@ -32,12 +32,9 @@ from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
 
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shorten the lock's quiet period to 1.5 seconds."""
-
-    async def read(*_: object) -> tuple[Terms, str]:
-        return Terms(lease=0.4, stop_within=0.1), ""
-
-    monkeypatch.setattr(lock, "read_terms", read)
+    """Shorten the lock's quiet period to 1.5 seconds, but use a lease that outlasts any scheduling delay."""
+    monkeypatch.setattr(Terms, "quiet_period", 1.5)
+    monkeypatch.setattr(FailoverTimes, "total", DEADLINE)
 
 
 @every_way()
@@ -61,6 +58,7 @@ async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
     shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(lock, "_RESPONSE_TIMEOUT", 1.5)
+    monkeypatch.setattr(FailoverTimes, "total", 0.4)  # This lease has to expire.
     with shm_daemon.frozen():
         async with aclosing(LockPermit("frozen", stop_within=0.1)) as permit:
             assert await permit.next_permission() == Permission(None, "corosync is not responding")
@@ -98,7 +96,7 @@ async def test_the_configuration_is_looked_at_again_after_a_reload(
     shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unsafe(*_: object) -> tuple[Terms, str]:
-        return Terms(lease=0.4, stop_within=0.1), "unsafe"
+        return Terms(lease=DEADLINE, stop_within=0.1), "unsafe"
 
     async with aclosing(LockPermit("reloaded", stop_within=0.1)) as permit, await Cfg.initialize() as cfg:
         while (await permit.next_permission()).deadline is None:
@@ -112,10 +110,9 @@ async def test_the_configuration_is_looked_at_again_after_a_reload(
 
 
 async def test_a_lock_needs_no_new_connection_while_it_is_held(
-    shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This happens if /dev/shm is full. We trigger a reload, so that the permit rereads the configuration."""
-    monkeypatch.setattr(FailoverTimes, "total", 2.0)
     async with aclosing(LockPermit("full", stop_within=0.1)) as permit:
         while (await permit.next_permission()).deadline is None:
             pass

@@ -129,6 +129,10 @@ from votequorum_ipc import run_while_quorate
 async def work(seconds):
     time.sleep(seconds)
 
+# On a busy machine, this process may not get a CPU in time to print the traceback.
+from votequorum_ipc.running import coroutine
+coroutine._TRACEBACK_LEAD_TIME = 1
+
 for seconds, watchdog in ((3, False), (float(sys.argv[2]), True)):
     trio.run(lambda: run_while_quorate(
         work, seconds, address=sys.argv[1], stop_within=0.1, watchdog=watchdog))

@@ -67,6 +67,16 @@ class Script:
 in_each_loop = every_way(without={"blocking": TASKS})
 
 
+@pytest.fixture
+def soon(monkeypatch: pytest.MonkeyPatch) -> float:
+    """Return a deadline that can't pass before the work starts, however long this process is delayed.
+
+    We stop the runner's clock, so the deadline only expires when the wait for a renewal times out.
+    """
+    monkeypatch.setattr("votequorum_ipc.running.runner.boottime", lambda: 0.0)
+    return 0.2
+
+
 @in_each_loop
 async def test_the_end_is_told_after_each_run() -> None:
     permit = Script(NO, YES, YES, NO)
@@ -75,8 +85,8 @@ async def test_the_end_is_told_after_each_run() -> None:
 
 
 @in_each_loop
-async def test_work_ends_when_its_permission_runs_out() -> None:
-    permit = Script(Permission(boottime() + 0.2, "for a moment"))
+async def test_work_ends_when_its_permission_runs_out(soon: float) -> None:
+    permit = Script(Permission(soon, "for a moment"))
     assert await permit.run(None, "done") == "done"
     assert [each for each in permit.heard if each != "starts"] == ["ended", "ended for good", "closed"]
 
@@ -103,17 +113,16 @@ async def test_the_log_tells_why_work_was_ended_from_outside() -> None:
 
 
 @in_each_loop
-async def test_the_log_tells_that_corosync_has_not_answered() -> None:
-    permit = Script(Permission(boottime() + 0.2, "yes"))
+async def test_the_log_tells_that_corosync_has_not_answered(soon: float) -> None:
+    permit = Script(Permission(soon, "yes"))
     await permit.run(None, "done")
     silence = "corosync did not respond in time; the other nodes may continue without this one"
     assert permit.announced[:2] == ["starts: yes", f"stops: {silence}"]
 
 
 @in_each_loop
-async def test_the_log_tells_why_nobody_could_tell_until_the_end() -> None:
-    until = boottime() + 0.2
-    permit = Script(Permission(until, "yes"), Permission(until, "unknown", "it restarts"))
+async def test_the_log_tells_why_nobody_could_tell_until_the_end(soon: float) -> None:
+    permit = Script(Permission(soon, "yes"), Permission(soon, "unknown", "it restarts"))
     await permit.run(None, "done")
     doubt = "unknown: it restarts; the other nodes may continue without this one"
     assert permit.announced[1:3] == ["continues: unknown: it restarts", f"stops: {doubt}"]
