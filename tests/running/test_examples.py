@@ -39,7 +39,8 @@ def test_the_floating_address_is_announced_expires_and_is_removed(cluster3: Clus
                 while not is_announcement(frames.recv(2000), ip):
                     pass
                 assert f"{address} " in shown()
-                assert "valid_lft 5sec" in shown() or "valid_lft 4sec" in shown()
+                # The lifetime counts down between renewals.
+                eventually(lambda: re.search("valid_lft [45]sec", shown()), otherwise=shown)
             finally:
                 script.terminate()
         eventually(lambda: f"{address} " not in shown())
