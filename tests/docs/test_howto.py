@@ -172,6 +172,8 @@ def test_the_device_votes_and_its_status_shows_the_reason(served: Served, tmp_pa
         eventually(
             lambda: "node 1 holds the lease" in run(served.host, "votequorum-ipc", "qdevice", "status").stdout
         )
+    # The vote of a killed device would change the results of other tests that share this cluster.
+    assert run(served.host, "votequorum-ipc", "qdevice", "unregister").returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -188,13 +190,18 @@ def test_the_test_passes(tmp_path: Path, page: str, program: slice) -> None:
 
 
 def test_a_leader_is_followed_by_the_next(served: Served) -> None:
-    program = block("groups")
+    program = "import os; print(os.getpid())\n" + block("groups")
     with running(served.host, program) as second:
+        second_pid = int(second.readline())
         assert second.readline() == "I lead\n"
         with running(served.host, program) as third:
-            assert "leads" in third.readline()
-        # Later processes have higher pids, so the first process remains the leader.
-        assert [second.readline() for _ in range(2)] == ["I lead\n"] * 2
+            third_pid = int(third.readline())
+            # The lowest pid leads. That is the older process, unless pids have wrapped around.
+            leader = min(second_pid, third_pid)
+            for pid, output in ((second_pid, second), (third_pid, third)):
+                expected = "I lead\n" if pid == leader else f"process {leader} on node 1 leads\n"
+                assert output.readline() == expected
+        assert second.readline() == "I lead\n"
 
 
 def test_members_share_a_value_and_newcomers_get_it(served: Served) -> None:
