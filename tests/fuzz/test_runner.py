@@ -87,6 +87,19 @@ def target(session: Callable[[], Any]) -> Target:
     )
 
 
+@pytest.fixture
+def deadline(monkeypatch: pytest.MonkeyPatch) -> clock.Deadline:
+    """The deadline of the next run. It passes when the test calls `expire`, regardless of `minutes`."""
+    deadline = clock.Deadline()
+    monkeypatch.setattr(runner, "Deadline", lambda seconds: deadline)
+    return deadline
+
+
+def expire(deadline: clock.Deadline) -> None:
+    deadline.until = time.monotonic()
+    deadline._arm()
+
+
 def test_a_run_without_failures_counts_its_cases(tmp_path: Path) -> None:
     seen: list[int] = []
     report = fuzz(
@@ -216,13 +229,16 @@ def test_a_flaky_failure_reports_how_often_it_reproduced(tmp_path: Path) -> None
     assert again.saved.failed in (2, 3)
 
 
-def test_a_run_ends_at_its_deadline_whatever_a_session_is_doing(tmp_path: Path) -> None:
+def test_a_run_ends_at_its_deadline_whatever_a_session_is_doing(
+    tmp_path: Path, deadline: clock.Deadline
+) -> None:
     class Dawdling(Learning):
         def learn(self, case: int, until: float) -> tuple[int, str]:
+            expire(deadline)
             while True:
                 time.sleep(0.01)
 
-    report = fuzz(target(Dawdling), minutes=MOMENT, directory=tmp_path)
+    report = fuzz(target(Dawdling), minutes=1, directory=tmp_path)
     [name] = report.failures
     text = failures.path_of("numbers", name, tmp_path).read_text()
     assert "The run reached its time limit before this case was shrunk or repeated." in text
@@ -238,18 +254,21 @@ def test_a_run_ends_at_its_deadline_while_a_session_starts(tmp_path: Path) -> No
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_a_run_ends_although_the_alarm_was_swallowed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_ends_although_the_alarm_was_swallowed(
+    tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
+) -> None:
     class Deaf(Sturdy):
         def check(self, case: int) -> None:
             with contextlib.suppress(clock.OutOfTime):
+                expire(deadline)
                 signal.pause()
+            # Make the case's timeout expire between the first and second alarms.
+            deadline._case_until = time.monotonic()
             signal.pause()
 
-    # Make the case's timeout expire between the first and second alarms.
     monkeypatch.setattr(clock, "GRACE", 0.1)
-    for module in (clock, runner):
-        monkeypatch.setattr(module, "CASE_TIMEOUT", MOMENT * 60 + 0.3)
-    report = fuzz(target(Deaf), minutes=MOMENT, directory=tmp_path)
+    monkeypatch.setattr(clock, "CASE_TIMEOUT", 0.3)  # The delay of the second alarm.
+    report = fuzz(target(Deaf), minutes=1, directory=tmp_path)
     assert (report.cases, report.failures) == (1, [])
 
 
@@ -320,7 +339,7 @@ def test_a_case_that_hangs_is_a_failure(tmp_path: Path, monkeypatch: pytest.Monk
     monkeypatch.setattr(runner, "CASE_TIMEOUT", 0.05)
     monkeypatch.setattr(failures, "CASE_TIMEOUT", 0.05)
     monkeypatch.setattr(runner, "SHRINK_TIMEOUT", 0.5)
-    report = fuzz(target(Endless), minutes=MOMENT, directory=tmp_path)
+    report = fuzz(target(Endless), minutes=1, directory=tmp_path)
     [name] = report.failures
     assert "Hangs: timed out after 0.05 seconds" in failures.path_of("numbers", name, tmp_path).read_text()
 
