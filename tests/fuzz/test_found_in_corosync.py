@@ -19,6 +19,7 @@ from tests.real import installation
 from tests.real.config import Config
 from tests.real.daemon import Daemon
 from tests.real.host import ROOT
+from tests.real.waiting import eventually
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.blocking_backend import run_blocking
 from votequorum_ipc.strategies.mutations import mutation_sites
@@ -124,7 +125,7 @@ from votequorum_ipc.fuzzing import attack
 os.setgroups([])
 os.setresgid(65534, 65534, 65534)
 os.setresuid(65534, 65534, 65534)
-print(attack("@{service}", truncated_file.STEPS))
+print(attack("@{service}", truncated_file.STEPS, patience=30))
 """
 
 
@@ -145,4 +146,5 @@ def test_only_an_authorized_user_can_crash_the_daemon(
     # the Python installation.
     result = daemon.run([sys.executable, "-c", AS_A_USER])
     assert result.stdout.splitlines()[-1].startswith(seen), result
-    assert daemon.alive == (not uids)
+    # A dying daemon closes its sockets before it exits.
+    eventually(lambda: daemon.alive == (not uids), otherwise=daemon.log_tail)
