@@ -52,6 +52,8 @@ ASKED: Final = (
 )
 """The commands whose JSON output we inspect."""
 
+MONITOR_ATTEMPTS: Final = 10
+
 CONFIGURATION: Final = """
 totem {
   version: 2
@@ -248,8 +250,12 @@ def at_work() -> Iterator[str]:
         device = start("qdevice", "run", "--name", "surface", "--json", "--state-dir", folder, *hook, *there)
         device.lines('"vote": true')
         has_hook = f"{COMMAND} monitor --exec" in {*options(app)}
-        monitor = start("monitor", "--json", *there, *(hook if has_hook else ()))
-        monitor.lines('"event": "status"')
+        # `monitor` omits the links from its first line if they are late.
+        for _ in range(MONITOR_ATTEMPTS):
+            monitor = start("monitor", "--json", *there, *(hook if has_hook else ()))
+            if any('"latency_ave"' in line for line in monitor.lines('"event": "status"')):
+                break
+            monitor.close()
         yield from exit_codes("quorate", there)
         file = Path(folder, "corosync.conf")
         file.write_text(CONFIGURATION)
@@ -262,7 +268,7 @@ def at_work() -> Iterator[str]:
         device.close()
         serve.type("down 2 3")
         for event in ("quorum", "qdevice", "link"):
-            monitor.lines(f'"event": "{event}"', seconds=5)
+            monitor.lines(f'"event": "{event}"')
         yield from exit_codes("not quorate", there)
         serve.type("exit")
         yield from keys_of("monitor", monitor.lines('"for": "lost"' if has_hook else '"error"'))
