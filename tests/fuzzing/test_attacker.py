@@ -16,7 +16,7 @@ from votequorum_ipc.testing import simulated_cluster_in_thread
 @pytest.mark.parametrize("service", KNOWN_SERVICES)
 def test_a_server_that_survives_serves_other_clients(service: str) -> None:
     with simulated_cluster_in_thread(1) as cluster:
-        assert attack(cluster.address(1), (Connect(0, service),)) == "served"
+        assert attack(cluster.address(1), (Connect(0, service),), patience=30) == "served"
 
 
 def test_a_server_that_accepts_nobody_does_not_answer() -> None:

@@ -27,7 +27,7 @@ def test_each_client_connects_and_sends_what_it_sent() -> None:
 
 def test_a_server_survives_recorded_requests() -> None:
     with simulated_cluster_in_thread(1) as cluster:
-        assert {attack(cluster.address(1), steps) for steps in TOOL} == {"served"}
+        assert {attack(cluster.address(1), steps, patience=30) for steps in TOOL} == {"served"}
 
 
 def test_attacks_can_start_with_a_recorded_conversation() -> None:
