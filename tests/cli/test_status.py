@@ -244,6 +244,15 @@ async def test_a_status_can_wait_for_members() -> None:
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")
 
 
+def test_a_status_waits_for_members_while_corosync_is_not_running() -> None:
+    address = f"@not-running-{os.getpid()}-{{service}}"
+    result = without_daemon("status", "--address", address, "--wait-for", "1", "--timeout", "0.5")
+    assert (result.returncode, result.stderr) == (
+        1,
+        "votequorum-ipc: timed out after 0.5 s waiting for these nodes to join: 1\n",
+    )
+
+
 def test_a_slow_name_lookup_does_not_hide_the_other_names(monkeypatch: pytest.MonkeyPatch) -> None:
     release = threading.Event()
 

@@ -43,6 +43,14 @@ async def test_a_scope_ends_its_block_and_no_other() -> None:
     await sleep(0.001)
 
 
+@every_way()
+async def test_waiting_for_an_event_can_time_out() -> None:
+    event = backend.current().event()
+    with move_on_after(0.01) as scope:
+        await event.wait()
+    assert scope.cancelled_caught
+
+
 @every_way(uvloop=True)
 async def test_scopes_that_expire_together_both_end() -> None:
     for _ in range(20):

@@ -320,6 +320,11 @@ def _suspend(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None
         # No other thread shares the connection, so we must be in a signal handler that interrupted another
         # call. Waiting for that call would deadlock.
         raise Busy(_REENTRANT_CALL)
+    _sleep_until_woken(waiter, suspended)
+
+
+def _sleep_until_woken(waiter: Hashable, suspended: dict[Any, Callable[[], None]]) -> None:
+    run = _current_run()
     if _runs_with_lock(run.outer, run.lock):
         # A signal handler is closing the handle. The call that it interrupted can't wake us, because that
         # call won't resume until the handler returns. We have to poll instead.
@@ -349,8 +354,13 @@ class _Event:
         return self._is_set
 
     async def wait(self) -> None:
+        run = _current_run()
         while not self._is_set:
-            _suspend(_current_run(), self.waiters)
+            if run.outer is None:
+                # Waiting is valid even if no other thread can set the event, because a deadline may end it.
+                _sleep_until_woken(run, self.waiters)
+            else:
+                _suspend(run, self.waiters)
 
 
 class _Lock:
