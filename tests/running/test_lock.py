@@ -53,6 +53,28 @@ async def test_the_permission_is_renewed_until_the_work_has_ended(shm_daemon: Da
         await permit.release(final=True)
 
 
+async def test_a_lease_that_expires_before_it_is_reported_is_claimed_again(
+    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dispatch = LockGroup.dispatch
+    expired = []
+
+    def dispatch_and_expire(group, contender):
+        dispatch(group, contender)
+        if contender.deadline is not None and not expired:
+            # As if this process had been paused until the end of its first lease.
+            expired.append(contender.deadline)
+            contender.tick(contender.deadline)
+
+    monkeypatch.setattr(LockGroup, "dispatch", dispatch_and_expire)
+    async with aclosing(LockPermit("expired", stop_within=0.1)) as permit:
+        with trio.fail_after(DEADLINE):
+            while (permission := await permit.next_permission()).deadline is None:
+                pass
+        assert permission.deadline > expired[0]
+        await permit.release(final=True)
+
+
 @every_way()
 async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
     shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch

@@ -65,6 +65,8 @@ class LockPermit:
         self._next_tick = 0.0
         self._has_read_terms = False
         self._last_permission: Permission | None = None
+        self._granted = False
+        """Whether the caller has been given permission to run since the last release."""
 
     async def aclose(self) -> None:
         self._contender.on_disconnect(boottime())
@@ -85,9 +87,15 @@ class LockPermit:
         while True:
             if self._contender.fatal_error is not None:
                 raise InvalidParam(self._contender.fatal_error)
+            if self._contender.needs_release and not self._granted:
+                # We won a lease and lost it again before we could report it. The caller never started the
+                # work, so it won't call `release`.
+                self._contender.on_work_stopped(boottime())
             permission = Permission(self._contender.deadline, self._contender.reason)
             if permission != self._last_permission:
                 self._last_permission = permission
+                if permission.deadline is not None:
+                    self._granted = True
                 return permission
             await self._step()
 
@@ -97,6 +105,7 @@ class LockPermit:
         If `final` is true, this waits until the group has been notified or the connection is lost.
         """
         self._last_permission = None
+        self._granted = False
         self._contender.on_work_stopped(boottime(), final=final)
         if not final:
             return

@@ -207,6 +207,11 @@ class Contender:
         return self._leaving and not self._stop_unannounced
 
     @property
+    def needs_release(self) -> bool:
+        """Whether this member has lost its lease, and can't claim the lock again until `on_work_stopped`."""
+        return self.deadline is None and self._work_may_be_running
+
+    @property
     def quorate(self) -> bool | None:
         """Whether the current ring is quorate, or None if votequorum has not decided yet."""
         if self._quorum_decision is None:
