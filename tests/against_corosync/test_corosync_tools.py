@@ -363,6 +363,7 @@ async def test_cmapctl_shows_changes_as_they_happen(host: Host) -> None:
     ],
     ids=["nobody", "uid", "gid", "others"],
 )
+@pytest.mark.real_root
 async def test_other_users_are_accepted_if_the_configuration_lists_them(
     host: Host, transport: Transport, access: AccessRule, allowed: bool
 ) -> None:
