@@ -7,6 +7,7 @@ import errno
 import shutil
 import signal
 from dataclasses import replace
+from functools import partial
 
 import pytest
 import trio
@@ -17,10 +18,11 @@ from tests.real.config import Config, Device, Node
 from tests.real.daemon import Daemon
 from tests.real.switch import address
 from tests.real.waiting import DEADLINE, eventually_async
-from votequorum_ipc import Cmap, CsErrorCode, Quorum, TryAgain, Votequorum
+from votequorum_ipc import Cfg, Cmap, CsErrorCode, Quorum, TryAgain, Votequorum
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.types import ValueType
 from votequorum_ipc.wire import cpg
 
 SILENCE = 0.2
@@ -214,6 +216,7 @@ async def test_a_busy_daemon_rejects_connections_like_one_that_is_starting(host,
     assert str(simulated.value) == str(real.value)
 
 
+@pytest.mark.real_root
 async def test_a_denied_client_sees_what_an_unlisted_user_sees(start_daemon, host):
     command = ["corosync-cmapctl", "-g", "totem.version"]
     expected = await printed(start_daemon(Config()).host, command, uid=65534, gid=65534)
@@ -255,6 +258,39 @@ async def test_the_runtime_totem_keys_match(start_daemon, tmp_path, totem):
         # The simulator models 3.1.7, which doesn't publish this key.
         del expected["runtime.config.totem.interface.0.mcastport"]
     assert len(expected) > 20
+    assert simulated == expected
+
+
+async def test_the_runtime_totem_keys_follow_changes_by_clients(start_daemon, tmp_path):
+    nodes = tuple(Node(nodeid, address=f"127.0.0.{nodeid}") for nodeid in (1, 2, 3))
+    config = Config(nodes=nodes, knet=True, totem={"token": 4000})
+
+    async def change_and_read(address):
+        async with Cmap.initialize(address=address) as cmap, Cfg.initialize(address=address) as cfg:
+            changes = [
+                partial(cmap.set, "totem.token", 5000, ValueType.UINT32),
+                partial(cmap.adjust_int, "totem.token", 1000),
+                partial(cmap.set, "totem.token_coefficient", 100, ValueType.UINT32),
+                partial(cmap.set, "totem.consensus", -1, ValueType.INT64),
+                partial(cmap.set, "totem.knet_compression_level", "high", ValueType.STRING),
+                partial(cmap.delete, "totem.token"),
+                cfg.reload_config,
+            ]
+            states = []
+            for change in changes:
+                await change()
+                states.append(await cmap.items("runtime.config.totem."))
+                states[-1].pop("runtime.config.totem.interface.0.mcastport", None)  # added in 3.1.10
+            # On a reload, corosync derives the links' timers from the token timeout that it is replacing. The
+            # simulator doesn't model that.
+            states[-1] = {key: value for key, value in states[-1].items() if ".interface." not in key}
+            return states
+
+    with start_daemon(config).namespace():
+        expected = await change_and_read(None)
+    async with simulated_cluster(config=parsed(config, tmp_path)) as cluster:
+        simulated = await change_and_read(cluster.address(1))
+    assert [state["runtime.config.totem.token"] for state in expected[:3]] == [5000, 6000, 6100]
     assert simulated == expected
 
 

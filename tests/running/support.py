@@ -69,7 +69,7 @@ class Run:
 
 
 def hurry(cluster: SimulatedClusterProxy) -> None:
-    """Shorten the token timeout, so that a normal failover takes just over two seconds."""
+    """Shorten the token timeout, so that a failover among three nodes takes 3.5 seconds at most."""
     for node in cluster.config.nodeids:
         with Cmap.initialize(address=cluster.address(node)) as cmap:
             cmap.set("totem.token", 10, ValueType.UINT32)

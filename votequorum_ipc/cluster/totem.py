@@ -38,6 +38,11 @@ _ZERO_IS_VALID: Final = frozenset({"token_coefficient", "token_warning"})
 
 _FLAG_DEFAULTS: Final = {"block_unlisted_ips": "yes", "cancel_token_hold_on_retransmit": "no"}
 
+_COMPRESSION_DEFAULTS: Final = {
+    "knet_compression_level": TypedValue(ValueType.INT32, 0),
+    "knet_compression_model": TypedValue(ValueType.STRING, "none"),
+}
+
 _TOKEN_COEFFICIENT: Final = 650
 """The default number of milliseconds that each node beyond the second adds to the token timeout."""
 
@@ -89,20 +94,24 @@ def runtime_keys(
 
     values = {name: TypedValue(ValueType.UINT32, number) for name, number in numbers.items()}
     for name, default in _FLAG_DEFAULTS.items():
-        _, text = keys.get(f"totem.{name}", TypedValue(ValueType.STRING, default))
+        _, text = _setting(keys, name, TypedValue(ValueType.STRING, default))
         values[name] = TypedValue(ValueType.UINT32, int(text == "yes"))
-    values["knet_compression_level"] = keys.get(
-        "totem.knet_compression_level", TypedValue(ValueType.INT32, 0)
-    )
-    values["knet_compression_model"] = keys.get(
-        "totem.knet_compression_model", TypedValue(ValueType.STRING, "none")
-    )
+    for name, typed_default in _COMPRESSION_DEFAULTS.items():
+        values[name] = _setting(keys, name, typed_default)
     return {f"runtime.config.totem.{name}": value for name, value in values.items()}
+
+
+def _setting(keys: Mapping[str, TypedValue], name: str, default: TypedValue) -> TypedValue:
+    """Return a key of the totem section, or `default` if it is not set or has a different type."""
+    value = keys.get(f"totem.{name}", default)
+    if value.type is not default.type:
+        return default
+    return value
 
 
 def _number(keys: Mapping[str, TypedValue], name: str, default: int) -> int:
     """Return a numeric key of the totem section, or `default` if it is not set."""
-    _, value = keys.get(f"totem.{name}", (None, None))
-    if isinstance(value, int) and (value != 0 or name in _ZERO_IS_VALID):
+    type_, value = keys.get(f"totem.{name}", (None, None))
+    if type_ is ValueType.UINT32 and isinstance(value, int) and (value != 0 or name in _ZERO_IS_VALID):
         return value
     return default & MAX_UINT32

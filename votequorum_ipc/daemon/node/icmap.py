@@ -21,7 +21,7 @@ from ...types import ValueType
 from ...wire.cmap import VALUE_MAXLEN
 from ...wire.values import NUMBERS
 from ..limits import MAX_ADDED_KEYS
-from .keys import CmapKeys, Key
+from .keys import CmapKeys, Key, KeyChanges
 
 ChangeCallback = Callable[[str, Key | None, Key | None], None]
 """Called with a key's name, old value and new value. None means that the key does not exist."""
@@ -72,16 +72,18 @@ class Icmap:
     """One node's main key-value store.
 
     Args:
-        derive: A function that computes the keys that depend on the node's configuration and state.
+        derive: A function that computes the keys that depend on the node's configuration and state. Its
+            argument holds the `totem.*` keys that clients have changed since the last reload.
         read_only: Keys that clients cannot change, in addition to `READ_ONLY` and `READ_ONLY_PREFIXES`.
     """
 
-    def __init__(self, derive: Callable[[], CmapKeys], read_only: Collection[str]) -> None:
+    def __init__(self, derive: Callable[[KeyChanges], CmapKeys], read_only: Collection[str]) -> None:
         self._on_change: ChangeCallback | None = None
         self._read_only = READ_ONLY.union(read_only)
         self._derive = derive
         self._derived: CmapKeys = {}
         self._keys: CmapKeys = {}
+        self._totem_changes: dict[str, Key | None] = {}
         self._is_stale = True
 
     def get(self, name: str) -> Key | None:
@@ -115,6 +117,8 @@ class Icmap:
 
     def reload(self) -> None:
         """Restore the keys from the configuration file, discarding changes made by clients."""
+        self._totem_changes.clear()
+        self._is_stale = True
         self._refresh()
         for name in list(self._keys):
             if name.startswith(_RELOADED_PREFIXES) and name not in self._derived:
@@ -128,7 +132,7 @@ class Icmap:
             return
         self._is_stale = False
         old = self._derived
-        new = self._derive()
+        new = self._derive(self._totem_changes)
         for name in _NOT_RELOADED & new.keys() & old.keys():
             new[name] = old[name]
         self._derived = new
@@ -155,14 +159,14 @@ class Icmap:
                 return CsErrorCode.NAME_TOO_LONG
             if len(self._keys) >= len(self._derived) + MAX_ADDED_KEYS:
                 return CsErrorCode.NO_MEMORY
-        self._store(name, key)
+        self._store_for_client(name, key)
         return CsErrorCode.OK
 
     def delete(self, name: str) -> CsErrorCode:
         """Delete a key on behalf of a client (`icmap_delete_r`)."""
         if self.get(name) is None:
             return CsErrorCode.NOT_EXIST
-        self._store(name, None)
+        self._store_for_client(name, None)
         return CsErrorCode.OK
 
     def adjust_int(self, name: str, step: int) -> CsErrorCode:
@@ -174,8 +178,18 @@ class Icmap:
             return CsErrorCode.INVALID_PARAM
         size = len(key.raw)
         value = (int.from_bytes(key.raw, sys.byteorder) + step) % 256**size
-        self._store(name, Key(key.type, value.to_bytes(size, sys.byteorder)))
+        self._store_for_client(name, Key(key.type, value.to_bytes(size, sys.byteorder)))
         return CsErrorCode.OK
+
+    def _store_for_client(self, name: str, key: Key | None) -> None:
+        self._store(name, key)
+        if not name.startswith("totem."):
+            return
+        if key is None and name not in self._derived:
+            self._totem_changes.pop(name, None)
+        else:
+            self._totem_changes[name] = key
+        self.invalidate()
 
     def _store(self, name: str, key: Key | None) -> None:
         old = self._keys.get(name)

@@ -8,7 +8,7 @@ Sources: cmap_keys(7). The types come from `main_config_parser_cb` in exec/corop
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from socket import inet_ntoa
 from typing import Final, NamedTuple
@@ -37,6 +37,9 @@ class Key(NamedTuple):
 
 CmapKeys = dict[str, Key]
 
+KeyChanges = Mapping[str, Key | None]
+"""The new value of each changed key, or None if the key was deleted."""
+
 
 def addresses(node: cluster.NodeConfig) -> dict[int, str]:
     """Return a node's addresses by link number.
@@ -49,8 +52,13 @@ def addresses(node: cluster.NodeConfig) -> dict[int, str]:
     return {0: inet_ntoa(b"\x7f" + host.to_bytes(3))}
 
 
-def config_keys(config: cluster.ClusterConfig, nodeid: int, transport: str) -> CmapKeys:
-    """Return the cmap keys that a node derives from its configuration."""
+def config_keys(
+    config: cluster.ClusterConfig, nodeid: int, transport: str, totem_changes: KeyChanges
+) -> CmapKeys:
+    """Return the cmap keys that a node derives from its configuration.
+
+    `totem_changes` holds the `totem.*` keys that clients have changed. They affect the runtime settings.
+    """
     keys = {
         "totem.transport": TypedValue(ValueType.STRING, "knet"),
         "totem.version": TypedValue(ValueType.UINT32, 2),
@@ -66,7 +74,20 @@ def config_keys(config: cluster.ClusterConfig, nodeid: int, transport: str) -> C
         if node.nodeid == nodeid:
             keys["nodelist.local_node_pos"] = TypedValue(ValueType.UINT32, index)
     keys |= runtime_keys(keys, len(config.nodes), links=addresses(config.node(nodeid)))
+    if totem_changes:
+        # The settings of the links only change on a reload (`totem_change_notify` in exec/totemconfig.c).
+        keys |= runtime_keys(_with_changes(keys, totem_changes), len(config.nodes), links=())
     return {name: Key.of(*value) for name, value in keys.items()}
+
+
+def _with_changes(keys: Mapping[str, TypedValue], changes: KeyChanges) -> dict[str, TypedValue]:
+    changed = dict(keys)
+    for name, key in changes.items():
+        if key is None:
+            changed.pop(name, None)
+        else:
+            changed[name] = TypedValue(key.type, decode_value(key.type, key.raw))
+    return changed
 
 
 class Members:

@@ -10,7 +10,7 @@ from ...types import RingId
 from ..engine import Engine
 from ..network import SimulatedNetwork
 from .icmap import Icmap
-from .keys import CmapKeys, Key, Members, config_keys
+from .keys import CmapKeys, Key, KeyChanges, Members, config_keys
 from .knet import Links
 from .stats import NodeStatistics
 
@@ -65,8 +65,8 @@ class LocalNode:
             self.statistics.record_ring(members)
         self.icmap.invalidate()
 
-    def _derive_keys(self) -> CmapKeys:
-        keys = config_keys(self.config, self.nodeid, self._transport)
+    def _derive_keys(self, totem_changes: KeyChanges) -> CmapKeys:
+        keys = config_keys(self.config, self.nodeid, self._transport, totem_changes)
         keys |= self._members.keys()
         for name, value in self.engine.model.node(self.nodeid).runtime.items():
             keys[name] = Key.of(*value)
