@@ -9,15 +9,17 @@ import re
 import select
 import signal
 import sys
+import termios
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 from tests.cli.command import start, without_daemon
 from tests.cli.forkserver import Started
-from tests.real.waiting import DEADLINE, DeadlineError
+from tests.real.waiting import DEADLINE, DeadlineError, eventually
 from votequorum_ipc.cli.monitor import live
 
 LEAVES_SCREEN = b"\x1b[?1049l"
@@ -43,6 +45,12 @@ class Terminal:
                     self.output += os.read(self.master, 65536)
                 except OSError:  # the other end is closed
                     raise DeadlineError(f"{wanted!r} in {self.output!r}") from None
+
+    def read_to_end(self) -> None:
+        """Read until the program has closed the terminal."""
+        with contextlib.suppress(OSError):
+            while select.select([self.master], [], [], DEADLINE)[0]:
+                self.output += os.read(self.master, 65536)
 
     def press(self, keys: bytes) -> None:
         """Send key presses to the program."""
@@ -70,6 +78,20 @@ def test_the_demo_runs_on_a_terminal_and_leaves_it_as_it_was(end: str) -> None:
             there.process.send_signal(signal.SIGTERM)
         there.read_until(LEAVES_SCREEN)
         assert there.process.wait(DEADLINE) == 0
+
+
+@pytest.mark.parametrize("stop", [signal.SIGSTOP, signal.SIGTSTP], ids=["SIGSTOP", "SIGTSTP"])
+def test_it_restores_the_terminal_after_it_was_stopped_and_continued(stop) -> None:
+    with terminal("monitor", "--live", "--demo") as there:
+        there.read_until(b" QUORATE ")
+        there.process.send_signal(stop)
+        eventually(lambda: "State:\tT" in Path(f"/proc/{there.process.pid}/status").read_text())
+        there.process.send_signal(signal.SIGCONT)
+        there.process.send_signal(signal.SIGTERM)
+        there.read_to_end()
+        assert there.process.wait(DEADLINE) == 0
+        local_modes = termios.tcgetattr(there.master)[3]
+        assert local_modes & termios.ECHO
 
 
 @pytest.mark.parametrize(

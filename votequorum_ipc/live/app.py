@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from types import FrameType
 from typing import ClassVar, Final
 
 from rich.text import Text
@@ -209,6 +210,8 @@ class LiveApp(App[None]):
             yield Pane(draw, name)
 
     def on_mount(self) -> None:
+        if not self.is_headless:
+            _resume_only_after_suspend()
         if self._observer is not None:
             self.run_worker(self._watch(self._observer))
         self.set_interval(1, self.redraw)
@@ -270,6 +273,30 @@ class LiveApp(App[None]):
         else:
             self._message = printable(f"Saved as {svg} and {json.name}")
         self.redraw()
+
+
+def _resume_only_after_suspend() -> None:
+    """Only call textual's SIGCONT handler if its SIGTSTP handler has run.
+
+    textual sets up the terminal again on every SIGCONT. After SIGSTOP, the terminal is still set up, so
+    textual would start a second input thread, and "restore" the terminal to raw mode on exit.
+    """
+    suspend = signal.getsignal(signal.SIGTSTP)
+    resume = signal.getsignal(signal.SIGCONT)
+    if not callable(suspend) or not callable(resume):
+        return
+
+    def on_suspend(number: int, frame: FrameType | None) -> None:
+        signal.signal(signal.SIGCONT, on_resume)
+        suspend(number, frame)
+
+    def on_resume(number: int, frame: FrameType | None) -> None:
+        # After `bg`, this call stops the process again, so keep the handler installed until it returns.
+        resume(number, frame)
+        signal.signal(signal.SIGCONT, signal.SIG_DFL)
+
+    signal.signal(signal.SIGTSTP, on_suspend)
+    signal.signal(signal.SIGCONT, signal.SIG_DFL)
 
 
 def run_on_terminal(app: LiveApp) -> int:
