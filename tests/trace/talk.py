@@ -21,12 +21,16 @@ ANSWER = {
 }
 
 
+def connection_directory() -> str:
+    """Create an empty directory that is named like a connection from this process to itself."""
+    return tempfile.mkdtemp(prefix=f"qb-{os.getpid()}-{os.getpid()}-9-", dir="/dev/shm")
+
+
 class Talk:
     """Plays both the client and corosync on one connection."""
 
-    def __init__(self, service: str = "votequorum", max_msg_size: int = 8192) -> None:
-        prefix = f"qb-{os.getpid()}-{os.getpid()}-9-"
-        self.directory = tempfile.mkdtemp(prefix=prefix, dir="/dev/shm")
+    def __init__(self, service: str = "votequorum", max_msg_size: int = 8192, directory: str = "") -> None:
+        self.directory = directory or connection_directory()
         self.requests, self.answers, self.events = (
             Ring.create(f"{self.directory}/qb-{way}-{service}", max_msg_size)
             for way in ("request", "response", "event")

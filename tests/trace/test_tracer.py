@@ -6,6 +6,7 @@ import contextlib
 import errno
 import os
 import resource
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -19,7 +20,7 @@ from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire.votequorum import GETINFO, QUORUM_NOTIFICATION, SETEXPECTED
 
-from .talk import Talk, of, until
+from .talk import Talk, connection_directory, of, until
 
 NOBODY = 65534
 
@@ -97,6 +98,29 @@ def test_requests_that_corosync_does_not_take_are_told_with_their_time():
         until(tracer, lambda seen: troubles(seen, "resumed accepting requests after "))
 
 
+@pytest.fixture
+def empty_directory():
+    directory = connection_directory()
+    yield directory
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+def test_a_connection_is_traced_even_if_its_rings_appear_late(monkeypatch, empty_directory):
+    monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", DEADLINE)
+    with Tracer(os.getpid()) as tracer:
+        seen = tracer.poll()  # This returns after the tracer has examined the empty directory.
+        with Talk(directory=empty_directory) as talk:
+            talk.call(7)
+            seen += until(tracer, lambda seen: of(seen, GETINFO))
+    assert not troubles(seen, "was refused")
+
+
+def test_a_connection_whose_rings_never_appear_is_reported_as_refused(monkeypatch, empty_directory):
+    monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
+    with Tracer(os.getpid()) as tracer:
+        until(tracer, lambda seen: troubles(seen, "was refused"))
+
+
 def replace_by_link(path: Path) -> None:
     path.rename(f"{path}-moved")
     path.symlink_to(f"{path}-moved")
@@ -158,8 +182,6 @@ def without_noatime(monkeypatch):
 @pytest.mark.parametrize("restrict", [without_inotify, without_scheduler_functions, without_noatime])
 def test_connections_are_traced_without_optional_system_calls(monkeypatch, restrict):
     restrict(monkeypatch)
-    # Unlike corosync, this process has no real-time priority, so creating the rings can take a long time.
-    monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", DEADLINE)
     with Tracer(os.getpid()) as tracer:
         tracer.poll()
         assert tracer.uses_inotify == (restrict is not without_inotify)

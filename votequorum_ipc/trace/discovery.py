@@ -48,13 +48,15 @@ _LAST_RING_FILE: Final = re.compile(_RING_FILES[-1].format(service="([a-z]+)"))
 _DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _FILE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
 
-_RING_CREATION_TIMEOUT: Final = 0.05
-"""Seconds to wait for corosync to create all of a connection's files."""
+_RING_CREATION_TIMEOUT: Final = 5.0
+"""If a connection's files are still incomplete after this many seconds, we assume that it was refused."""
+_FAST_POLL_DURATION: Final = 0.05
+"""Seconds to spend waiting exclusively for a new connection's files. After that, we check periodically."""
 _RING_CREATION_POLL_INTERVAL: Final = 0.00005
 
 _SERVER_CHECK_INTERVAL_MS: Final = 500
 _DIRECTORY_POLL_INTERVAL_MS: Final = 10
-"""How often /dev/shm is listed if inotify is unavailable."""
+"""How often we poll if inotify is unavailable, or if a connection's files are incomplete."""
 
 _SEND_BUFFER_SIZE: Final = 16384
 """The size of the helper process's send buffer, which has space for about twenty connections.
@@ -157,6 +159,8 @@ class _Helper:
         self._connection_name = re.compile(rf"qb-{server_pid}-(?P<client_pid>\d+)-\d+-\w+")
         self._trusted_uids = {0, self._server_directory.stat().st_uid}
         """A connection's directory must be owned either by the client or by one of these users."""
+        self._incomplete: dict[str, float] = {}
+        """The directories whose ring files are still missing, and the time at which to give up on each."""
 
     def run(self) -> None:
         """Report connections until corosync or the tracer exits."""
@@ -169,15 +173,20 @@ class _Helper:
 
         poll = select.poll()
         poll.register(self._tracer, 0)  # Hangups are always reported.
-        timeout = _DIRECTORY_POLL_INTERVAL_MS
         if watch.fd is not None:
             poll.register(watch.fd, select.POLLIN)
-            timeout = _SERVER_CHECK_INTERVAL_MS
         while self._server_directory.exists():
+            timeout = _SERVER_CHECK_INTERVAL_MS
+            if watch.fd is None or self._incomplete:
+                timeout = _DIRECTORY_POLL_INTERVAL_MS
             if self._tracer.fileno() in dict(poll.poll(timeout)):
                 return
             started = time.process_time()
-            for name, is_created in watch.read():
+            changes = list(watch.read())
+            # Check the incomplete connections first, so that we report each one before its removal.
+            for name in list(self._incomplete):
+                self._report_opened(name, is_new=True)
+            for name, is_created in changes:
                 if is_created:
                     self._report_opened(name, is_new=True)
                 elif self._connection_name.fullmatch(name):
@@ -190,11 +199,14 @@ class _Helper:
     def _report_opened(self, name: str, *, is_new: bool) -> None:
         """Send a connection's details and ring files to the tracer.
 
-        Do nothing if `name` is not the directory of a connection.
+        Do nothing if `name` is not the directory of a connection. If the files are incomplete, add the
+        connection to `_incomplete` instead.
         """
         match = self._connection_name.fullmatch(name)
         if not match:
             return
+        wait = 0.0 if name in self._incomplete else _FAST_POLL_DURATION
+        deadline = self._incomplete.pop(name, time.monotonic() + _RING_CREATION_TIMEOUT)
         # Read /proc first, because the client may exit at any time.
         pid = int(match["client_pid"])
         credentials = _credentials(pid)
@@ -209,8 +221,13 @@ class _Helper:
                 stack.callback(os.close, directory)
                 if credentials and os.fstat(directory).st_uid not in {credentials.uid, *self._trusted_uids}:
                     return  # Another user created this directory.
-                service = _wait_for_ring_files(directory)
+                service = _wait_for_ring_files(directory, wait)
                 fds = _open_ring_files(directory, service, stack)
+            except TimeoutError:
+                if time.monotonic() < deadline:
+                    self._incomplete[name] = deadline
+                    return
+                problem = _explain_refusal(credentials)
             except FileNotFoundError:
                 problem = _explain_refusal(credentials)
             except OSError as error:
@@ -242,18 +259,21 @@ def _credentials(pid: int) -> _Credentials | None:
     return _Credentials(status.st_uid, status.st_gid)
 
 
-def _wait_for_ring_files(directory: int) -> str:
+def _wait_for_ring_files(directory: int, timeout: float) -> str:
     """Wait until corosync has created all of a connection's files, and return the name of the service.
 
     Raises:
-        FileNotFoundError: If the files do not appear, which means that corosync refused the connection.
+        FileNotFoundError: If the directory was removed, which means that corosync refused the connection.
+        TimeoutError: If the files are still incomplete after `timeout` seconds.
     """
-    deadline = time.monotonic() + _RING_CREATION_TIMEOUT
-    while os.fstat(directory).st_nlink > 0 and time.monotonic() < deadline:
+    deadline = time.monotonic() + timeout
+    while os.fstat(directory).st_nlink > 0:
         for name in os.listdir(directory):
             match = _LAST_RING_FILE.fullmatch(name)
             if match and os.stat(name, dir_fd=directory, follow_symlinks=False).st_size > 0:
                 return match[1]
+        if time.monotonic() >= deadline:
+            raise TimeoutError
         time.sleep(_RING_CREATION_POLL_INTERVAL)
     raise FileNotFoundError
 
