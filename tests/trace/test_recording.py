@@ -8,6 +8,7 @@ import random
 import shutil
 import subprocess
 import sys
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.conftest import cannot
+from votequorum_ipc._util.printing import utc_text
 from votequorum_ipc.errors import MessageError, NotSupported
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.recording import Recorder, read
@@ -29,6 +31,14 @@ def recorded(path, *seen):
         recorder.add(each)
     recorder.close()
     return path
+
+
+@pytest.mark.parametrize("fraction", [0.0009993, 0.0009997, 0.001, 0.0010002, 0.9999997])
+def test_a_replayed_timestamp_is_printed_like_the_live_one(tmp_path, fraction):
+    at = 1_800_000_000 + fraction
+    [replayed] = read(recorded(tmp_path / "kept", SeenEvent(at, Client(TOOL, "votequorum"), b"event")))
+    expected = datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    assert utc_text(at) == utc_text(replayed.at) == expected
 
 
 def test_everything_seen_comes_back_in_order(tmp_path):

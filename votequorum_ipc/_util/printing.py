@@ -48,9 +48,17 @@ def utc_now() -> str:
 
 def utc_text(at: float) -> str:
     """Format a Unix timestamp as ISO 8601 in UTC, with millisecond precision."""
-    date_and_time = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(at))
-    milliseconds = int(at % 1 * 1000)
-    return f"{date_and_time}.{milliseconds:03}Z"
+    seconds, microseconds = split_timestamp(at)
+    date_and_time = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
+    return f"{date_and_time}.{microseconds // 1000:03}Z"
+
+
+def split_timestamp(at: float) -> tuple[int, int]:
+    """Round a Unix timestamp to microseconds, and return the seconds and microseconds.
+
+    Truncating would be wrong, because the nearest float to a time such as 1.001 may be slightly smaller.
+    """
+    return divmod(round(at * 1_000_000), 1_000_000)
 
 
 def printable(text: str) -> str:

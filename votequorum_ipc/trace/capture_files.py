@@ -12,6 +12,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
+from .._util.printing import split_timestamp
 from ..errors import MessageError, NotSupported
 
 LINK_TYPE: Final = 147
@@ -47,8 +48,8 @@ def file_header() -> bytes:
 
 
 def packet_record(timestamp: float, data: bytes) -> bytes:
-    seconds, fraction = divmod(timestamp, 1)
-    return _PACKET_HEADER.pack(int(seconds), int(fraction * _MICROSECONDS), len(data), len(data)) + data
+    seconds, microseconds = split_timestamp(timestamp)
+    return _PACKET_HEADER.pack(seconds, microseconds, len(data), len(data)) + data
 
 
 def read_packets(path: Path) -> Iterator[tuple[float, bytes]]:

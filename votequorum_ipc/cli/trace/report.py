@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import click
 
+from ..._util.printing import split_timestamp
 from ...dissect import changes, describe
 from ...errors import MessageError
 from ...trace.messages import Client, Program, Seen, SeenCall, SeenEvent, Trouble, message_name
@@ -113,8 +114,8 @@ class TraceLines(Report):
 def _print_line(at: float, program: Program, mark: str, text: str) -> None:
     timestamp = "earlier"
     if at:
-        milliseconds = int(at % 1 * 1000)
-        timestamp = f"{time.strftime('%H:%M:%S', time.localtime(at))}.{milliseconds:03}"
+        seconds, microseconds = split_timestamp(at)
+        timestamp = f"{time.strftime('%H:%M:%S', time.localtime(seconds))}.{microseconds // 1000:03}"
     click.secho(printable(f"{timestamp:12} {program!s:26} {mark} {text}"), fg=_COLORS.get(mark))
 
 
