@@ -11,6 +11,7 @@ import signal
 import sys
 import termios
 import time
+import tty
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -46,11 +47,22 @@ class Terminal:
                 except OSError:  # the other end is closed
                     raise DeadlineError(f"{wanted!r} in {self.output!r}") from None
 
-    def read_to_end(self) -> None:
-        """Read until the program has closed the terminal."""
-        with contextlib.suppress(OSError):
-            while select.select([self.master], [], [], DEADLINE)[0]:
+    def drain(self) -> None:
+        """Read any pending output, so that the program doesn't block."""
+        with contextlib.suppress(OSError):  # the other end is closed
+            while select.select([self.master], [], [], 0)[0]:
                 self.output += os.read(self.master, 65536)
+
+    def is_stopped(self) -> bool:
+        return "State:\tT" in Path(f"/proc/{self.process.pid}/status").read_text()
+
+    def has_echo(self) -> bool:
+        return bool(termios.tcgetattr(self.master)[tty.LFLAG] & termios.ECHO)
+
+    def set_echo(self) -> None:
+        attributes = termios.tcgetattr(self.master)
+        attributes[tty.LFLAG] |= termios.ECHO
+        termios.tcsetattr(self.master, termios.TCSANOW, attributes)
 
     def press(self, keys: bytes) -> None:
         """Send key presses to the program."""
@@ -81,17 +93,19 @@ def test_the_demo_runs_on_a_terminal_and_leaves_it_as_it_was(end: str) -> None:
 
 
 @pytest.mark.parametrize("stop", [signal.SIGSTOP, signal.SIGTSTP], ids=["SIGSTOP", "SIGTSTP"])
-def test_it_restores_the_terminal_after_it_was_stopped_and_continued(stop) -> None:
+@pytest.mark.parametrize("under_a_shell", [False, True])
+def test_the_terminal_is_restored_after_stop_and_continue(stop, under_a_shell) -> None:
     with terminal("monitor", "--live", "--demo") as there:
         there.read_until(b" QUORATE ")
         there.process.send_signal(stop)
-        eventually(lambda: "State:\tT" in Path(f"/proc/{there.process.pid}/status").read_text())
+        eventually(lambda: there.drain() or there.is_stopped())
+        if under_a_shell:
+            there.set_echo()  # A shell restores its own mode when a job stops.
         there.process.send_signal(signal.SIGCONT)
+        eventually(lambda: there.drain() or not there.has_echo(), otherwise="raw mode")
         there.process.send_signal(signal.SIGTERM)
-        there.read_to_end()
-        assert there.process.wait(DEADLINE) == 0
-        local_modes = termios.tcgetattr(there.master)[3]
-        assert local_modes & termios.ECHO
+        eventually(lambda: there.drain() or there.process.poll() is not None, otherwise="an exit")
+        assert (there.process.poll(), there.has_echo()) == (0, True)
 
 
 @pytest.mark.parametrize(

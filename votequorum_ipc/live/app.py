@@ -13,7 +13,6 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from types import FrameType
 from typing import ClassVar, Final
 
 from rich.text import Text
@@ -29,6 +28,7 @@ from ..node.overview import Observer
 from ..types import ClusterStatus, Link, QuorumState, QuorumView
 from . import panes
 from .freshness import INITIAL_VIEW, POLL_INTERVAL, displayed_view
+from .job_control import handle_sigcont
 from .outlook import outlook
 from .saving import save
 from .timeline import Timeline
@@ -211,7 +211,8 @@ class LiveApp(App[None]):
 
     def on_mount(self) -> None:
         if not self.is_headless:
-            _resume_only_after_suspend()
+            loop = asyncio.get_running_loop()
+            handle_sigcont(lambda: loop.call_soon_threadsafe(self.refresh))
         if self._observer is not None:
             self.run_worker(self._watch(self._observer))
         self.set_interval(1, self.redraw)
@@ -275,30 +276,6 @@ class LiveApp(App[None]):
         self.redraw()
 
 
-def _resume_only_after_suspend() -> None:
-    """Only call textual's SIGCONT handler if its SIGTSTP handler has run.
-
-    textual sets up the terminal again on every SIGCONT. After SIGSTOP, the terminal is still set up, so
-    textual would start a second input thread, and "restore" the terminal to raw mode on exit.
-    """
-    suspend = signal.getsignal(signal.SIGTSTP)
-    resume = signal.getsignal(signal.SIGCONT)
-    if not callable(suspend) or not callable(resume):
-        return
-
-    def on_suspend(number: int, frame: FrameType | None) -> None:
-        signal.signal(signal.SIGCONT, on_resume)
-        suspend(number, frame)
-
-    def on_resume(number: int, frame: FrameType | None) -> None:
-        # After `bg`, this call stops the process again, so keep the handler installed until it returns.
-        resume(number, frame)
-        signal.signal(signal.SIGCONT, signal.SIG_DFL)
-
-    signal.signal(signal.SIGTSTP, on_suspend)
-    signal.signal(signal.SIGCONT, signal.SIG_DFL)
-
-
 def run_on_terminal(app: LiveApp) -> int:
     """Run the application until the user quits, and return the exit status.
 
@@ -307,7 +284,10 @@ def run_on_terminal(app: LiveApp) -> int:
 
     async def run() -> None:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, app.exit)
-        await app.run_async()
+        try:
+            await app.run_async()
+        finally:
+            signal.signal(signal.SIGCONT, signal.SIG_DFL)
 
     asyncio.run(run())
     return app.return_code or 0
