@@ -1,6 +1,8 @@
 """Test the strategies and hostile servers with a user-defined service."""
 
+import dataclasses
 import random
+import re
 import struct
 import types
 
@@ -145,7 +147,7 @@ def test_attack_sends_the_given_probe():
 
 
 def store_with(**hints):
-    """Declare a service with a lookup. The values of `hints` are functions of the layouts."""
+    """Declare a key-value service. Each value in `hints` takes the layouts and returns the hint."""
     store = wire.ServiceMessages("store")
     layouts = types.SimpleNamespace(
         ping=store.request("ping", 1),
@@ -161,13 +163,41 @@ def sent(steps):
     return [step.data for step in steps if isinstance(step, Send)]
 
 
-@pytest.mark.parametrize(("error", "served"), [(0, True), (1, True), (12, False), (-22, False)])
-def test_attack_requires_the_declared_probe_to_succeed(error, served):
-    store = store_with(probe=lambda m: m.ping.encode(), default_errors=lambda m: {m.pong: error})
+@pytest.mark.parametrize(
+    ("success_code", "error", "expected"),
+    [
+        (1, 1, "served"),
+        (1, 0, "refused: .*code 0"),
+        (1, 12, "refused: "),
+        (0, 0, "served"),
+        (0, 5, "refused: the probe failed with error 5"),
+        (0, -22, "refused: the probe failed with error -22"),
+    ],
+)
+def test_attack_requires_the_declared_probe_to_succeed(success_code, error, expected):
+    store = store_with(
+        probe=lambda m: m.ping.encode(),
+        success_code=lambda m: success_code,
+        default_errors=lambda m: {m.pong: error},
+    )
     steps = first(attacks(services=[store], damage=False))[:1]
     with hostile_server(ServerScript(services=(store,))) as address:
-        verdict = attack(address, steps, patience=30)
-    assert verdict.partition(":")[0] == ("served" if served else "refused")
+        assert re.match(expected, attack(address, steps, patience=30))
+
+
+def test_an_attack_that_starts_with_a_conversation_has_the_declaration():
+    recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
+    strategy = attacks(services=[shop], conversations=[recorded], damage=False)
+    steps = first(strategy, lambda steps: steps[:2] == recorded)
+    assert steps[0].declaration is shop
+    assert dataclasses.replace(steps[0], service="cmap").declaration is None
+
+
+def test_a_custom_declaration_of_a_corosync_service_inherits_its_probe():
+    mine = wire.ServiceMessages("quorum")
+    failure = Reply(Frame("quorum", "getquorate response", {"error": 12, "quorate": 0}))
+    with hostile_server(ServerScript(actions=(failure,))) as address:
+        assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
 def test_a_printed_counterexample_keeps_the_declaration_and_its_probe():
@@ -195,7 +225,7 @@ def test_attacks_use_known_values_with_a_matching_count():
 @pytest.mark.parametrize(
     ("hints", "message"),
     [
-        ({"known_values": lambda m: {"key": [b"a"]}}, "names the field 'key', but no request of 'store'"),
+        ({"known_values": lambda m: {"key": [b"a"]}}, "no request of 'store' has a field named 'key'"),
         ({"known_values": lambda m: {"layout": b"abc"}}, "must be a non-empty list of values, got b'abc'"),
         ({"known_values": lambda m: {"layout": []}}, "must be a non-empty list of values"),
         ({"exclude": lambda m: [m.pong]}, "exclude may only contain requests"),

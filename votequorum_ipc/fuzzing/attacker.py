@@ -13,14 +13,14 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from ..addresses import locate
-from ..errors import CsError, CsErrorCode, Library, Timeout, error_from_code
+from ..errors import CsError, CsErrorCode, FailedOperation, Library, Timeout, error_from_code
 from ..ipc import connect
 from ..ipc.backend import current
 from ..ipc.blocking_backend import run_blocking
 from ..ipc.handshake import nothing_listens
 from ..strategies.services import Service, service_name
 from ..strategies.steps import Bell, Close, Connect, Handshake, Poke, PokeData, Post, Send, Step, Truncate
-from ..wire import SERVICES, reply_error, service_messages
+from ..wire import SERVICES, FuzzHints, ServiceMessages, reply_error, service_messages
 from .raw import HANDSHAKE_TIMEOUT, RawConnection
 
 SERVED: Final = "served"
@@ -178,21 +178,27 @@ async def _send_probe(address: str | None, service: Service, probe: bytes | None
         if probe is not None:
             await connection.request(probe)
             return
-        probe = _declared_probe(service)
-        if probe is None:
+        hints = _hints(service)
+        if hints.probe is None:
             return
-        # corosync responds with TRY_AGAIN while the nodes synchronize.
-        while (error := reply_error(await connection.request(probe))) == CsErrorCode.TRY_AGAIN:
+        while (error := reply_error(await connection.request(hints.probe))) != hints.success_code:
+            if hints.success_code != CsErrorCode.OK:
+                # The service doesn't use cs_error_t, so we can't interpret the code.
+                raise FailedOperation(f"the probe failed with error {error}")
+            # corosync responds with TRY_AGAIN while the nodes synchronize.
+            if error != CsErrorCode.TRY_AGAIN:
+                raise error_from_code(error)
             await current().sleep(_POLL_INTERVAL)
-        # corosync reports success as CS_OK. Other libqb services often use 0.
-        if error not in (CsErrorCode.OK, 0):
-            raise error_from_code(error)
 
 
-def _declared_probe(service: Service) -> bytes | None:
-    if isinstance(service, str) and service not in SERVICES:
-        return None
-    return service_messages(service).fuzz_hints.probe
+def _hints(service: Service) -> FuzzHints:
+    """Return a service's hints. If they have no probe, fall back to the built-in service of the same name."""
+    if isinstance(service, ServiceMessages) and service.fuzz_hints.probe is not None:
+        return service.fuzz_hints
+    name = service_name(service)
+    if name in SERVICES:
+        return service_messages(name).fuzz_hints
+    return FuzzHints()
 
 
 def _first_service(steps: Sequence[Step]) -> Service:

@@ -23,7 +23,7 @@ from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames_among,
 from .mutations import Lie
 from .printing import Encoded
 from .rings import HEADER_WORDS
-from .services import Services, resolve_services
+from .services import Services, is_built_in, resolve_services
 from .steps import (
     HONEST_SIZE,
     WAYS,
@@ -71,7 +71,7 @@ def attacks(
 
     Raises:
         ValueError: If a service is unknown, `conversations` is empty, `exclude` contains anything other than
-            requests for the given services, or a service's `fuzz_hints` don't match its requests.
+            requests for the given services, or a service's `fuzz_hints` name an unknown request or field.
     """
     declarations = resolve_services(services, KNOWN_SERVICES)
     if conversations is not None and not conversations:
@@ -190,7 +190,7 @@ def _sequences(
 
     starts: st.SearchStrategy[tuple[Step, ...]] = st.tuples(connects)
     if conversations:
-        starts |= _prefixes(conversations)
+        starts |= _prefixes([_with_declarations(steps, services) for steps in conversations])
     return _joined(starts, _step_lists(steps, max_steps), excluded)
 
 
@@ -231,6 +231,18 @@ def _on_open_connections(steps: list[Step]) -> list[Step]:
             continue
         result.append(step)
     return result
+
+
+def _with_declarations(steps: tuple[Step, ...], services: list[ServiceMessages]) -> tuple[Step, ...]:
+    """Attach declarations to recorded `Connect` steps, which only have the name of their service."""
+    by_name = {service.name: service for service in services if not is_built_in(service)}
+    result: list[Step] = []
+    for step in steps:
+        if isinstance(step, Connect) and step.service in by_name:
+            result.append(replace(step, declaration=by_name[step.service]))
+        else:
+            result.append(step)
+    return tuple(result)
 
 
 def _prefixes(conversations: Sequence[tuple[Step, ...]]) -> st.SearchStrategy[tuple[Step, ...]]:
@@ -287,7 +299,7 @@ def _requests_with_known_values(
             fields = fields_with(layout, {field: st.sampled_from(values)})
             strategies.append(st.builds(Frame, st.just(service), st.just(str(layout)), fields))
     if not strategies:
-        raise ValueError(f"known_values names the field {field!r}, but no request of {service.name!r} has it")
+        raise ValueError(f"no request of {service.name!r} has a field named {field!r} (in known_values)")
     return st.one_of(strategies)
 
 

@@ -45,6 +45,9 @@ class Connect(Printed):
         if isinstance(service, ServiceMessages) and not is_built_in(service):
             object.__setattr__(self, "declaration", service)
         object.__setattr__(self, "service", service_name(service))
+        if self.declaration is not None and self.declaration.name != self.service:
+            # This happens with `dataclasses.replace(step, service=...)`.
+            object.__setattr__(self, "declaration", None)
 
 
 @dataclass(frozen=True)

@@ -318,18 +318,21 @@ class FuzzHints:
 
     After an attack, `fuzzing.attack` sends this request to check that the server still works.
     """
+    success_code: int = CS_OK
+    """The `error` value in a successful response to `probe`. Use 0 if the service reports errno values."""
     exclude: Collection[Layout] = ()
     """Requests that `strategies.attacks` must never send, such as a request to shut down."""
     known_values: Mapping[str, Sequence[Any]] = dataclasses.field(default_factory=dict)
     """Values that the server recognizes, by field name, such as the names of existing keys.
 
-    Random values rarely get past a lookup, so `strategies.attacks` also uses these values in requests.
+    Random values rarely get past a lookup, so `strategies.attacks` also uses these values in requests. Each
+    value must be valid in every request that has the field.
     """
     default_errors: Mapping[Layout, int] = dataclasses.field(default_factory=dict)
     """The error codes that `fuzzing.hostile_server` uses for particular responses.
 
-    The server's default response reports success and has zeros in all other fields. List a response here if
-    it would be invalid that way.
+    The server's default response reports success and has zeros in all other fields. List any response
+    for which that would be invalid.
     """
 
 
