@@ -51,7 +51,7 @@ _FILE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
 _RING_CREATION_TIMEOUT: Final = 5.0
 """If a connection's files are still incomplete after this many seconds, we assume that it was refused."""
 _FAST_POLL_DURATION: Final = 0.05
-"""Seconds to spend waiting exclusively for a new connection's files. After that, we check periodically."""
+"""How long to block waiting for a new connection's files before falling back to polling, in seconds."""
 _RING_CREATION_POLL_INTERVAL: Final = 0.00005
 
 _SERVER_CHECK_INTERVAL_MS: Final = 500
@@ -85,6 +85,15 @@ class ConnectionChange(NamedTuple):
 class _Credentials(NamedTuple):
     uid: int
     gid: int
+
+
+class _Arrival(NamedTuple):
+    """What we knew about a client when its connection's directory appeared."""
+
+    credentials: _Credentials | None
+    program: Program
+    deadline: float
+    """When to stop waiting for the ring files."""
 
 
 class Discovery:
@@ -159,8 +168,8 @@ class _Helper:
         self._connection_name = re.compile(rf"qb-{server_pid}-(?P<client_pid>\d+)-\d+-\w+")
         self._trusted_uids = {0, self._server_directory.stat().st_uid}
         """A connection's directory must be owned either by the client or by one of these users."""
-        self._incomplete: dict[str, float] = {}
-        """The directories whose ring files are still missing, and the time at which to give up on each."""
+        self._incomplete: dict[str, _Arrival] = {}
+        """The connections whose ring files are still missing, by directory name."""
 
     def run(self) -> None:
         """Report connections until corosync or the tracer exits."""
@@ -205,12 +214,14 @@ class _Helper:
         match = self._connection_name.fullmatch(name)
         if not match:
             return
-        wait = 0.0 if name in self._incomplete else _FAST_POLL_DURATION
-        deadline = self._incomplete.pop(name, time.monotonic() + _RING_CREATION_TIMEOUT)
-        # Read /proc first, because the client may exit at any time.
-        pid = int(match["client_pid"])
-        credentials = _credentials(pid)
-        client_program = program(pid)
+        arrival = self._incomplete.pop(name, None)
+        wait = 0.0
+        if arrival is None:
+            # Read /proc first, because the client may exit at any time.
+            pid = int(match["client_pid"])
+            arrival = _Arrival(_credentials(pid), program(pid), time.monotonic() + _RING_CREATION_TIMEOUT)
+            wait = _FAST_POLL_DURATION
+        credentials = arrival.credentials
 
         service = ""
         problem = ""
@@ -224,8 +235,8 @@ class _Helper:
                 service = _wait_for_ring_files(directory, wait)
                 fds = _open_ring_files(directory, service, stack)
             except TimeoutError:
-                if time.monotonic() < deadline:
-                    self._incomplete[name] = deadline
+                if time.monotonic() < arrival.deadline:
+                    self._incomplete[name] = arrival
                     return
                 problem = _explain_refusal(credentials)
             except FileNotFoundError:
@@ -235,7 +246,7 @@ class _Helper:
             message = {
                 "type": "opened",
                 "directory": name,
-                "program": asdict(client_program),
+                "program": asdict(arrival.program),
                 "service": service,
                 "is_new": is_new,
                 "problem": problem,
