@@ -273,6 +273,7 @@ async def test_the_runtime_totem_keys_follow_changes_by_clients(start_daemon, tm
                 partial(cmap.set, "totem.token_coefficient", 100, ValueType.UINT32),
                 partial(cmap.set, "totem.consensus", -1, ValueType.INT64),
                 partial(cmap.set, "totem.knet_compression_level", "high", ValueType.STRING),
+                partial(cmap.set, "totem.block_unlisted_ips", "maybe", ValueType.STRING),
                 partial(cmap.delete, "totem.token"),
                 cfg.reload_config,
             ]
@@ -281,7 +282,7 @@ async def test_the_runtime_totem_keys_follow_changes_by_clients(start_daemon, tm
                 await change()
                 states.append(await cmap.items("runtime.config.totem."))
                 states[-1].pop("runtime.config.totem.interface.0.mcastport", None)  # added in 3.1.10
-            # On a reload, corosync derives the links' timers from the token timeout that it is replacing. The
+            # On a reload, corosync derives the links' timers from the old token timeout. The
             # simulator doesn't model that.
             states[-1] = {key: value for key, value in states[-1].items() if ".interface." not in key}
             return states

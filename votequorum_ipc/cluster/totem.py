@@ -57,7 +57,7 @@ def totem_settings(keys: Mapping[str, TypedValue], node_count: int) -> dict[str,
     """Return the effective numeric settings, keyed by their names in the totem section.
 
     Args:
-        keys: The cmap keys that corosync.conf sets.
+        keys: The cmap keys that corosync.conf or a client has set.
         node_count: The number of configured nodes. Larger clusters get a longer token timeout.
     """
     settings = {name: _number(keys, name, default) for name, default in _DEFAULTS.items()}
@@ -80,7 +80,7 @@ def runtime_keys(
     """Return the cmap keys under `runtime.config.totem.`.
 
     Args:
-        keys: The cmap keys that corosync.conf sets.
+        keys: The cmap keys that corosync.conf or a client has set.
         node_count: The number of configured nodes.
         links: The numbers of the configured links.
     """
@@ -95,6 +95,8 @@ def runtime_keys(
     values = {name: TypedValue(ValueType.UINT32, number) for name, number in numbers.items()}
     for name, default in _FLAG_DEFAULTS.items():
         _, text = _setting(keys, name, TypedValue(ValueType.STRING, default))
+        if text not in ("yes", "no"):
+            text = default
         values[name] = TypedValue(ValueType.UINT32, int(text == "yes"))
     for name, typed_default in _COMPRESSION_DEFAULTS.items():
         values[name] = _setting(keys, name, typed_default)
@@ -110,7 +112,7 @@ def _setting(keys: Mapping[str, TypedValue], name: str, default: TypedValue) -> 
 
 
 def _number(keys: Mapping[str, TypedValue], name: str, default: int) -> int:
-    """Return a numeric key of the totem section, or `default` if it is not set."""
+    """Return a numeric key of the totem section, or `default` if it is not set or is not a UINT32."""
     type_, value = keys.get(f"totem.{name}", (None, None))
     if type_ is ValueType.UINT32 and isinstance(value, int) and (value != 0 or name in _ZERO_IS_VALID):
         return value
