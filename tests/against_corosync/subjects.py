@@ -122,7 +122,8 @@ async def client_of(subject: Daemon | None) -> Votequorum:
 
 
 async def flush_totem() -> None:
-    """Wait until the daemon's pending multicasts are delivered: totem delivers this join after them."""
+    """Wait until all pending multicasts are delivered."""
+    # Totem delivers messages in order, so the join acts as a barrier.
     with trio.fail_after(DEADLINE):
         async with await Cpg.initialize() as cpg:
             await cpg.join("barrier")

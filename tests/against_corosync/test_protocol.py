@@ -310,7 +310,7 @@ def test_synchronising_stops_other_services_at_level_2_but_not_votequorum(
         stopped = {"votequorum": 0, "quorum": 2, "cmap": 2}
         eventually(lambda: levels(whole[1]) == stopped, otherwise=lambda: str(levels(whole[1])))
         assert votequorum.getinfo()[0] == CS_OK
-        # Flow control starts before votequorum gets its turn to synchronize.
+        # Flow control starts before votequorum synchronizes.
         events = eventually(votequorum.take, otherwise="votequorum announces the new ring")
         assert [event[0] for event in events] == ["nodelist"]
         assert votequorum.qdevice_poll(b"device", 1, ring) == CsErrorCode.MESSAGE_ERROR

@@ -58,7 +58,7 @@ TIMEOUT = 1.5
 """quorum.device.timeout of the daemon whose device falls silent, in seconds."""
 
 PATIENCE = 15.0
-"""Both device timeouts where they must not expire. This is longer than nodes need to detect a partition."""
+"""The device timeouts for tests in which they must not expire. It exceeds the partition detection time."""
 
 
 def device(timeout: float) -> Device:

@@ -194,7 +194,7 @@ def test_memberships_are_reported_while_the_cluster_waits_for_a_quorum_device_an
     cluster = start_cluster(Config(nodes=three_nodes(), device=device))
     with cluster[1].namespace():
         votequorum = CVotequorum()
-    # A query waits for the decision for two thirds of the patience, and must finish in the remaining third.
+    # A query waits for the decision for two thirds of `--patience`, and must finish in the remaining third.
     # Otherwise, the error is TIMEOUT instead of TRY_AGAIN.
     with votequorum, Monitor(cluster[1], tmp_path, "--patience", "4") as monitor:
         assert votequorum.qdevice_register(b"dev") == CS_OK

@@ -244,7 +244,7 @@ async def test_a_status_can_wait_for_members() -> None:
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")
 
 
-def test_a_status_waits_for_members_while_corosync_is_not_running() -> None:
+def test_wait_for_keeps_waiting_while_corosync_is_not_running() -> None:
     address = f"@not-running-{os.getpid()}-{{service}}"
     result = without_daemon("status", "--address", address, "--wait-for", "1", "--timeout", "0.5")
     assert (result.returncode, result.stderr) == (

@@ -109,7 +109,7 @@ async def test_a_late_command_is_killed_with_its_children(
 async def test_a_command_that_ignores_sigterm_is_killed_anyway(
     mock_clock: trio.testing.MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # On a busy machine, the supervisor may be late with SIGKILL.
+    # On a busy machine, the supervisor may send SIGKILL late.
     monkeypatch.setattr("votequorum_ipc._process.supervised._STOP_MARGIN", DEADLINE)
     text = f"trap '' TERM; echo $$ > {tmp_path}/pid; while :; do sleep 0.01; done"
     command = Command(text, timeout=DEADLINE, shell=True)

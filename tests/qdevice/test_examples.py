@@ -145,7 +145,7 @@ async def test_only_a_service_that_answers_200_is_a_vote(witness: Service) -> No
 
 
 async def test_a_service_that_is_not_there_raises() -> None:
-    with socket.socket() as reserved:  # It doesn't listen, but keeps other tests from taking the port.
+    with socket.socket() as reserved:  # Bind without listening, to reserve the port.
         reserved.bind(("127.0.0.1", 0))
         port = reserved.getsockname()[1]
         with pytest.raises(OSError, match="refused"):

@@ -250,7 +250,7 @@ def at_work() -> Iterator[str]:
         device = start("qdevice", "run", "--name", "surface", "--json", "--state-dir", folder, *hook, *there)
         device.lines('"vote": true')
         has_hook = f"{COMMAND} monitor --exec" in {*options(app)}
-        # `monitor` omits the links from its first line if they are late.
+        # `monitor` omits the links from its first line if querying them takes too long.
         for _ in range(MONITOR_ATTEMPTS):
             monitor = start("monitor", "--json", *there, *(hook if has_hook else ()))
             if any('"latency_ave"' in line for line in monitor.lines('"event": "status"')):

@@ -339,7 +339,7 @@ def _sleep_until_woken(waiter: Hashable, suspended: dict[Any, Callable[[], None]
 
 
 class _Event:
-    """A one-shot event for the threads that share a `RunLock`."""
+    """A one-shot event for one thread, or for the threads that share a `RunLock`."""
 
     def __init__(self) -> None:
         self._is_set = False
@@ -357,7 +357,7 @@ class _Event:
         run = _current_run()
         while not self._is_set:
             if run.outer is None:
-                # Waiting is valid even if no other thread can set the event, because a deadline may end it.
+                # Only a nested call can be reentrant. The outermost call may wait even without a `RunLock`.
                 _sleep_until_woken(run, self.waiters)
             else:
                 _suspend(run, self.waiters)

@@ -75,7 +75,7 @@ def config_keys(
             keys["nodelist.local_node_pos"] = TypedValue(ValueType.UINT32, index)
     keys |= runtime_keys(keys, len(config.nodes), links=addresses(config.node(nodeid)))
     if totem_changes:
-        # The settings of the links only change on a reload (`totem_change_notify` in exec/totemconfig.c).
+        # Link settings only change on a reload (`totem_change_notify` in exec/totemconfig.c).
         keys |= runtime_keys(_with_changes(keys, totem_changes), len(config.nodes), links=())
     return {name: Key.of(*value) for name, value in keys.items()}
 
