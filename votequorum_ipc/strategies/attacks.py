@@ -9,6 +9,7 @@ We never generate requests that are meant to stop the daemon. We also never ask 
 
 from __future__ import annotations
 
+import functools
 import sys
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -77,7 +78,9 @@ def attacks(
     if conversations is not None and not conversations:
         raise ValueError("conversations must not be empty")
     conversations = conversations or ()
-    excluded = _always_excluded(declarations) | _request_ids(declarations, exclude)
+    excluded = _built_in_exclusions() | _request_ids(declarations, exclude)
+    for service in declarations:
+        excluded |= _request_ids([service], service.fuzz_hints.exclude)
 
     mixed = _sequences(most_steps, declarations, conversations, damage, excluded)
     if len(declarations) == 1:
@@ -98,7 +101,7 @@ def without_excluded(
     By default, this removes the requests that the `fuzz_hints` of corosync's services exclude.
     """
     if excluded is None:
-        excluded = _always_excluded([])
+        excluded = _built_in_exclusions()
     open_services: dict[int, str] = {}
     kept: list[Step] = []
     for step in steps:
@@ -134,12 +137,16 @@ def describe(message: Frame | AlmostValid | bytes) -> str:
     return "arbitrary bytes"
 
 
-def _always_excluded(services: list[ServiceMessages]) -> set[tuple[str, int]]:
-    # Include corosync's services even if they weren't selected, because a recorded conversation may use them.
+@functools.cache
+def _built_in_exclusions() -> frozenset[tuple[str, int]]:
+    """Return the requests that corosync's services exclude.
+
+    These apply even if a service wasn't selected, because a recorded conversation may use it.
+    """
     excluded = set()
-    for service in resolve_services(KNOWN_SERVICES) + services:
+    for service in resolve_services(KNOWN_SERVICES):
         excluded |= _request_ids([service], service.fuzz_hints.exclude)
-    return excluded
+    return frozenset(excluded)
 
 
 def _request_ids(services: list[ServiceMessages], requests: Collection[Layout]) -> set[tuple[str, int]]:
@@ -190,7 +197,7 @@ def _sequences(
 
     starts: st.SearchStrategy[tuple[Step, ...]] = st.tuples(connects)
     if conversations:
-        starts |= _prefixes([_with_declarations(steps, services) for steps in conversations])
+        starts |= _prefixes([_with_declarations(recorded, services) for recorded in conversations])
     return _joined(starts, _step_lists(steps, max_steps), excluded)
 
 
