@@ -40,6 +40,7 @@ from tests.real.daemon import Daemon, one_node
 from tests.real.host import Host
 from tests.real.pool import DaemonPool
 from tests.real.switch import SwitchError
+from tests.real.waiting import DEADLINE
 from tests.skipping import cannot, require_real_root, write_summary
 
 StartDaemon = Callable[[Config], Daemon]
@@ -227,3 +228,9 @@ def start_cluster(real_corosync: None, tmp_path_factory: pytest.TempPathFactory)
             return _unless_unbuildable(lambda: clusters.enter_context(whole))
 
         yield start
+
+
+@pytest.fixture
+def long_cmap_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make quorum devices wait for their settings. By default, they continue without them if cmap is slow."""
+    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", DEADLINE)

@@ -94,12 +94,6 @@ def single(start_daemon: StartDaemon) -> Daemon:
     return start_daemon(Config(nodes=(Node(1),), device=device(PATIENCE)))
 
 
-@pytest.fixture
-def wait_for_cmap(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make devices wait for their settings. By default, they continue without them if cmap is slow."""
-    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", DEADLINE)
-
-
 # --- a lease ---
 
 
@@ -458,7 +452,7 @@ async def test_a_device_that_starts_while_the_nodes_wait_for_its_predecessor_ans
             assert len(log_times(pair[1], given_up)) == lost
 
 
-@pytest.mark.usefixtures("wait_for_cmap")
+@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_a_timeout_changed_while_the_device_runs_takes_effect(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1),), device=device(TIMEOUT))
     node = start_daemon(config)
@@ -579,7 +573,7 @@ async def test_without_corosync_a_device_does_not_wait(single: Daemon) -> None:
         await run_qdevice("device", yes)
 
 
-@pytest.mark.usefixtures("wait_for_cmap")
+@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_a_daemon_without_a_model_is_refused_with_the_settings_name(shm_daemon: Daemon) -> None:
     with pytest.raises(Access, match=r"quorum\.device\.model"):
         await run_qdevice("device", no)
@@ -614,7 +608,7 @@ def load(node: Daemon, config: Config) -> None:
 
 
 @pytest.mark.parametrize("setting", LOADED_LATER)
-@pytest.mark.usefixtures("wait_for_cmap")
+@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_the_refusal_of_a_device_that_the_configuration_excludes_names_the_setting(
     start_daemon: StartDaemon, setting: str
 ) -> None:
@@ -628,7 +622,7 @@ async def test_the_refusal_of_a_device_that_the_configuration_excludes_names_the
             await run_qdevice("device", yes)
 
 
-@pytest.mark.usefixtures("wait_for_cmap")
+@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_modes_loaded_into_a_daemon_with_a_device_do_not_exclude_it(
     start_daemon: StartDaemon,
 ) -> None:

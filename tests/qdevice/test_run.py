@@ -114,12 +114,6 @@ class Attempts:
 
 
 @pytest.fixture
-def long_cmap_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Keep reads of cmap from timing out on a busy machine."""
-    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", DEADLINE)
-
-
-@pytest.fixture
 async def running(nursery: trio.Nursery) -> Running:
     return Running(nursery)
 

@@ -67,11 +67,10 @@ async def hanging(*_: Any) -> None:
 # --- with a real corosync ---
 
 
+@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_if_a_reload_has_excluded_devices_the_vote_is_withdrawn_and_the_rest_is_reported(
-    start_cluster: StartCluster, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    start_cluster: StartCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    # If reading cmap timed out on a busy machine, the error would not name the setting.
-    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", 60)
     section = Device(model="votequorum-ipc", votes=1, timeout=60_000)
     config = Config(nodes=(Node(1), Node(2)), device=section, totem=PATIENT_TOTEM)
     pair = start_cluster(config)
