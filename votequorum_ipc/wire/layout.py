@@ -311,6 +311,7 @@ class FuzzHints:
     """Facts about a service that help to fuzz it, but can't be derived from its message layouts.
 
     Assign the hints to `ServiceMessages.fuzz_hints` before you create any strategies for the service.
+    `strategies.attacks` raises `ValueError` if they name a request or field that the service doesn't have.
     """
 
     probe: bytes | None = None
