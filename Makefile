@@ -16,7 +16,7 @@
 # make model-check   the tests marked `thorough`, and 2,000 scenarios of the quorum model against corosync
 # make soak          HISTORIES=10000 simulated histories (40 minutes), then MINUTES=60 of faults on real nodes
 # make system-calls  inject an error into each system call of the client; about ten minutes
-# make age-of-truth  measure how long a partitioned node still reports quorum; about 40 minutes
+# make staleness  measure how long a partitioned node still reports quorum; about 40 minutes
 # make campaigns     check that fuzzing rediscovers the known findings in corosync; about ten minutes
 # make planted-bugs  check that the manual's fuzz tests find the bugs planted in two C programs; about an hour
 # make mutants       mutation testing; MODULES=... SAMPLE=25 SEED=0
@@ -60,7 +60,7 @@ LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connecti
 	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_console.py tests/daemon/test_server.py \
 	tests/test_retry.py
 
-.PHONY: demo test tests quick lowest live-picture soak system-calls age-of-truth campaigns planted-bugs mutants lint pages bench format clean deps \
+.PHONY: demo test tests quick lowest live-picture soak system-calls staleness campaigns planted-bugs mutants lint pages bench format clean deps \
 	model-check compat docs man deb dist pyz
 
 test: tests lint pages
@@ -88,8 +88,8 @@ soak: $(VENV)/.installed deps
 system-calls: $(VENV)/.installed deps
 	$(BIN)/python -m tests.ipc.syscalls $(SYSTEM_CALLS_ARGS)
 
-age-of-truth: $(VENV)/.installed-bench deps
-	$(BIN)/python -m tools.age_of_truth --out build/age-of-truth $(AGE_OF_TRUTH_ARGS)
+staleness: $(VENV)/.installed-bench deps
+	$(BIN)/python -m tools.staleness --out build/staleness $(STALENESS_ARGS)
 
 campaigns: $(VENV)/.installed deps
 	$(BIN)/python -m fuzz.campaigns

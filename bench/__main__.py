@@ -13,7 +13,7 @@ from typing import Final
 
 import click
 
-from tests.real import leftovers, requirements
+from harness import leftovers, requirements
 
 from . import machine
 from .measure import alternate, clients_of_a_daemon

@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon, one_node
-from tests.real.host import ROOT
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon, one_node
+from harness.host import ROOT
 
 from .table import Row
 

@@ -23,9 +23,9 @@ from typing import Final
 
 import trio
 
-from tests.real import requirements
-from tests.real.config import Config
-from tests.real.daemon import one_node
+from harness import requirements
+from harness.config import Config
+from harness.daemon import one_node
 from votequorum_ipc import blocking, watch_quorum
 from votequorum_ipc.ipc import backend
 

@@ -37,7 +37,7 @@ include_patterns = [
     "CONTRIBUTING.md",
     "SECURITY.md",
 ]
-exclude_patterns = [".*", "bench", "build", "contrib", "dist", "tests", "tools", "votequorum_ipc"]
+exclude_patterns = [".*", "bench", "build", "contrib", "dist", "harness", "tests", "tools", "votequorum_ipc"]
 FOR_MAN: Final = globals()["tags"].has("man")
 """Sphinx defines `tags`; `make man` sets this one, and then builds nothing but the man pages."""
 if FOR_MAN:

@@ -132,7 +132,7 @@ def _list(targets: dict[str, Target]) -> None:
 
 
 def _why_no_corosync() -> str | None:
-    from tests.real.requirements import missing
+    from harness.requirements import missing
 
     if not which("strace"):
         return "strace is not installed; it is needed to record the signal that kills a daemon"

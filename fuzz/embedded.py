@@ -16,7 +16,7 @@ from typing import Final, TextIO
 
 import trio
 
-from tests.real import leftovers
+from harness import leftovers
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.fuzzing.processes import process_state
 from votequorum_ipc.testing import simulated_cluster

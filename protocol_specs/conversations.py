@@ -21,10 +21,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from tests.real import requirements
-from tests.real.config import Config
-from tests.real.daemon import Daemon, one_node
-from tests.real.waiting import eventually
+from harness import requirements
+from harness.config import Config
+from harness.daemon import Daemon, one_node
+from harness.waiting import eventually
 from votequorum_ipc.fuzzing import conversations
 from votequorum_ipc.strategies.steps import Step
 from votequorum_ipc.trace.messages import Client, Seen, SeenCall, SeenEvent

@@ -24,12 +24,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, Literal
 
-from tests.real import requirements
-from tests.real.cluster import Cluster, cluster, three_nodes
-from tests.real.config import Config, Device
-from tests.real.cref import CS_OK, CVotequorum
-from tests.real.daemon import Daemon, one_node
-from tests.real.host import Host, abstract_address
+from harness import requirements
+from harness.cluster import Cluster, cluster, three_nodes
+from harness.config import Config, Device
+from harness.cref import CS_OK, CVotequorum
+from harness.daemon import Daemon, one_node
+from harness.host import Host, abstract_address
 from votequorum_ipc.wire.setup import (
     CHUNK_HEADER,
     CONNECTION_REQUEST,

@@ -13,11 +13,11 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final, Self
 
-from tests.real.cluster import Cluster
-from tests.real.cref import CS_OK, CCpg, CMap, CQuorum, CVotequorum
-from tests.real.cref.cpg import group_name
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
+from harness.cluster import Cluster
+from harness.cref import CS_OK, CCpg, CMap, CQuorum, CVotequorum
+from harness.cref.cpg import group_name
+from harness.daemon import Daemon
+from harness.waiting import eventually
 from votequorum_ipc.wire import cpg as cpg_wire
 from votequorum_ipc.wire import reply_error
 from votequorum_ipc.wire.cfg import REPLYTOSHUTDOWN, RINGREENABLE, TRACKSTART

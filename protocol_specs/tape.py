@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
+from harness.daemon import Daemon
+from harness.waiting import eventually
 from votequorum_ipc.trace.ring import WatchedRing
 from votequorum_ipc.wire import SERVICES, Kind, message_id
 

@@ -33,15 +33,15 @@ from typing import Literal
 import pytest
 from hypothesis import settings
 
-from tests.real import installation, leftovers, requirements
-from tests.real.cluster import Cluster, cluster
-from tests.real.config import MANY_VOTES, Config
-from tests.real.daemon import Daemon, one_node
-from tests.real.host import Host
-from tests.real.pool import DaemonPool
-from tests.real.switch import SwitchError
-from tests.real.waiting import DEADLINE
-from tests.skipping import cannot, require_real_root, write_summary
+from harness import installation, leftovers, requirements
+from harness.cluster import Cluster, cluster
+from harness.config import MANY_VOTES, Config
+from harness.daemon import Daemon, one_node
+from harness.host import Host
+from harness.pool import DaemonPool
+from harness.skipping import require_real_root, skip_unavailable, write_summary
+from harness.switch import SwitchError
+from harness.waiting import DEADLINE
 
 StartDaemon = Callable[[Config], Daemon]
 StartCluster = Callable[[Config], Cluster]
@@ -130,7 +130,7 @@ def pytest_pyfunc_call() -> Generator[None, object, object]:
 def real_corosync() -> None:
     """Check that real daemons can be started, and remove any leftovers from earlier runs."""
     if reason := requirements.missing():
-        cannot(reason)
+        skip_unavailable(reason)
     leftovers.reap()
 
 
@@ -146,7 +146,7 @@ def _unless_unbuildable(build: Callable[[], Cluster]) -> Cluster:
     try:
         return build()
     except SwitchError as error:
-        cannot(f"no network can be built between hosts: {error}")
+        skip_unavailable(f"no network can be built between hosts: {error}")
 
 
 def _visited(

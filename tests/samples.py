@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from .real.host import ROOT, Host
-from .real.waiting import DEADLINE
+from harness.host import ROOT, Host
+from harness.waiting import DEADLINE
 
 _ENVIRONMENT: Final = {**os.environ, "PYTHONPATH": str(ROOT)}
 

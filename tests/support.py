@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.real.config import MANY_VOTES
-from tests.real.cref import CS_OK
-from tests.real.waiting import DEADLINE, DeadlineError, eventually_async
+from harness.config import MANY_VOTES
+from harness.cref import CS_OK
+from harness.waiting import DEADLINE, DeadlineError, eventually_async
 from votequorum_ipc import Cmap, CsError, NodeInfo, Quorum, Votequorum
 from votequorum_ipc.ipc.backend import move_on_after, sleep
 

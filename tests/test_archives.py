@@ -15,7 +15,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc.testing import simulated_cluster_in_process
 
 UNITS = {

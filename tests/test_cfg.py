@@ -12,12 +12,12 @@ from dataclasses import dataclass, replace
 import pytest
 import trio
 
+from harness import installation
+from harness.backends import all_backends
+from harness.config import Config, Node
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import StartCluster, StartDaemon
-from tests.real import installation
-from tests.real.config import Config, Node
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually_async
-from tests.ways import every_way
 from votequorum_ipc import (
     Access,
     Busy,
@@ -74,7 +74,7 @@ async def test_links_are_those_of_cfgtool_and_a_link_that_goes_down_is_reported(
         assert (await cfg.node_status_get(2)).reachable
 
 
-@every_way()
+@all_backends()
 async def test_the_text_for_a_nodes_own_links_is_that_of_cfgtool(knet_daemon: Daemon) -> None:
     printed = knet_daemon.run(["corosync-cfgtool", "-s"], check=True).stdout
     async with await Cfg.initialize() as cfg:

@@ -8,11 +8,11 @@ import re
 import pytest
 import trio
 
-from tests.real.config import Config
-from tests.real.cref import CMap
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE
-from tests.ways import every_way, fail_after, settled
+from harness.backends import all_backends, fail_after, settled
+from harness.config import Config
+from harness.cref import CMap
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE
 from votequorum_ipc import Access, InvalidParam, MessageError, NameTooLong, NotExist, NotSupported
 from votequorum_ipc import cmap as cmap_module
 from votequorum_ipc.cmap import Cmap, KeyChange, TrackType, TypedValue, Value
@@ -48,7 +48,7 @@ def shown(daemon: Daemon, *arguments: str) -> dict[str, tuple[str, str]]:
 
 
 @pytest.mark.parametrize(("kind", "value", "letters"), VALUES, ids=lambda value: str(value))
-@every_way()
+@all_backends()
 async def test_each_type_is_written_as_corosync_reads_it(
     shm_daemon: Daemon, kind: ValueType, value: Value, letters: str
 ) -> None:
@@ -64,7 +64,7 @@ async def test_each_type_is_written_as_corosync_reads_it(
 
 
 @pytest.mark.parametrize(("kind", "value", "letters"), VALUES, ids=lambda value: str(value))
-@every_way()
+@all_backends()
 async def test_each_type_is_read_as_corosync_writes_it(
     shm_daemon: Daemon, kind: ValueType, value: Value, letters: str
 ) -> None:
@@ -75,7 +75,7 @@ async def test_each_type_is_read_as_corosync_writes_it(
 
 
 @pytest.mark.parametrize("size", [0, 1, 255, 256, 257, 16 << 10])
-@every_way()
+@all_backends()
 async def test_bytes_of_every_length_come_back(shm_daemon: Daemon, size: int) -> None:
     value = bytes(range(256)) * (size // 256) + bytes(range(size % 256))
     async with await Cmap.initialize() as cmap:
@@ -115,7 +115,7 @@ async def test_an_empty_value_is_not_reported_as_missing(shm_daemon):
     assert {change.type for change in changes} == {ValueType.BINARY}
 
 
-@every_way()
+@all_backends()
 async def test_integers_are_adjusted_and_wrap_as_in_c(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap:
         await cmap.set("example.key", 254, ValueType.UINT8)
@@ -131,7 +131,7 @@ async def test_integers_are_adjusted_and_wrap_as_in_c(shm_daemon: Daemon) -> Non
             await cmap.inc("quorum.provider")
 
 
-@every_way()
+@all_backends()
 async def test_a_refused_write_says_why(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap:
         for call in (
@@ -153,7 +153,7 @@ async def test_a_refused_write_says_why(shm_daemon: Daemon) -> None:
 # --- the statistics ---
 
 
-@every_way()
+@all_backends()
 async def test_the_statistics_are_those_of_cmapctl(knet_daemon: Daemon) -> None:
     async with await Cmap.initialize(map="stats") as stats:
         keys = [key for key in await stats.keys() if not key.startswith("stats.ipcs.service")]
@@ -168,7 +168,7 @@ async def test_the_statistics_are_those_of_cmapctl(knet_daemon: Daemon) -> None:
             assert str(await stats.get(f"{link}.{name}")) == theirs[f"{link}.{name}"][1]
 
 
-@every_way()
+@all_backends()
 async def test_the_two_maps_are_separate_and_the_statistics_can_only_be_cleared(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize(map="stats") as stats:
         with pytest.raises(NotExist):
@@ -193,7 +193,7 @@ async def test_the_two_maps_are_separate_and_the_statistics_can_only_be_cleared(
 # --- following ---
 
 
-@every_way()
+@all_backends()
 async def test_a_prefix_is_followed_and_nothing_else(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap:
         number = await cmap.track_add("example.", ALL | TrackType.PREFIX)
@@ -215,7 +215,7 @@ async def test_a_prefix_is_followed_and_nothing_else(shm_daemon: Daemon) -> None
         await cmap.track_delete(number)
 
 
-@every_way()
+@all_backends()
 async def test_a_cancelled_track_add_leaves_no_tracker(shm_daemon: Daemon) -> None:
     """We cancel while the daemon is stopped, so that its response arrives much later.
 
@@ -287,7 +287,7 @@ async def test_a_key_can_be_replaced_while_another_task_iterates(start_daemon):
             assert await cmap.items("example.") == {"example.key": "new"}
 
 
-@every_way()
+@all_backends()
 async def test_the_names_of_keys_are_complete_whatever_their_number(shm_daemon: Daemon) -> None:
     # Names are requested 32 at a time. Test the counts on either side of that boundary.
     for count in (31, 32, 33):
@@ -301,7 +301,7 @@ async def test_the_names_of_keys_are_complete_whatever_their_number(shm_daemon: 
             assert await cmap.keys("example.") == []
 
 
-@every_way()
+@all_backends()
 async def test_several_keys_are_read_together_and_missing_ones_are_left_out(
     shm_daemon: Daemon,
 ) -> None:

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 from votequorum_ipc import (
     Cfg,
     Cmap,

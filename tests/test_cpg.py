@@ -13,10 +13,10 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import trio
 
-from tests.real.config import Config, Device
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually
-from tests.ways import TASKS, every_way, fail_after, settled, task_group
+from harness.backends import TASKS, all_backends, fail_after, settled, task_group
+from harness.config import Config, Device
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually
 from votequorum_ipc import (
     Cmap,
     Cpg,
@@ -87,7 +87,7 @@ def running(daemon: Daemon, program: str) -> Iterator[subprocess.Popen[bytes]]:
             process.kill()
 
 
-@every_way()
+@all_backends()
 async def test_a_member_sees_itself_join_send_and_leave(daemon: Daemon) -> None:
     with fail_after(DEADLINE):
         async with await Cpg.initialize(deliver_initial_totem_conf=True) as cpg:
@@ -105,7 +105,7 @@ async def test_a_member_sees_itself_join_send_and_leave(daemon: Daemon) -> None:
             assert await cpg.next_event() == CpgConfchg("group", (), {}, {ME: CpgReason.LEAVE})
 
 
-@every_way()
+@all_backends()
 async def test_groups_and_members_are_those_that_cpgtool_prints(daemon: Daemon) -> None:
     names = ["ends with NUL\0", "\udcff not UTF-8", "x" * 128]
     async with contextlib.AsyncExitStack() as stack:
@@ -129,7 +129,7 @@ async def test_groups_and_members_are_those_that_cpgtool_prints(daemon: Daemon) 
             ]
 
 
-@every_way()
+@all_backends()
 async def test_more_groups_than_are_asked_for_at_once_are_listed_once(shm_daemon: Daemon) -> None:
     names = {f"group {number}" for number in range(40)}
     async with contextlib.AsyncExitStack() as stack:
@@ -142,7 +142,7 @@ async def test_more_groups_than_are_asked_for_at_once_are_listed_once(shm_daemon
             assert sorted(await cpg.groups()) == sorted(names)
 
 
-@every_way()
+@all_backends()
 async def test_mistakes_are_named(daemon: Daemon) -> None:
     async with await Cpg.initialize() as cpg:
         for call in (cpg.mcast(b"x"), cpg.leave()):
@@ -163,7 +163,7 @@ async def test_mistakes_are_named(daemon: Daemon) -> None:
 
 
 ECHO = """
-from tests.real.cref import CCpg, CS_OK
+from harness.cref import CCpg, CS_OK
 with CCpg() as c:
     assert c.join(b"group") == CS_OK
     while True:
@@ -175,7 +175,7 @@ with CCpg() as c:
 """A member that uses libcpg, and replies to each message with the same bytes in reverse."""
 
 
-@every_way()
+@all_backends()
 async def test_messages_of_every_length_go_to_and_come_from_a_member_in_c(daemon: Daemon) -> None:
     async with member() as cpg:
         with running(daemon, ECHO):
@@ -190,7 +190,7 @@ async def test_messages_of_every_length_go_to_and_come_from_a_member_in_c(daemon
         assert await cpg.next_event() == CpgConfchg("group", (ME,), {}, {c: CpgReason.PROCDOWN})
 
 
-@every_way()
+@all_backends()
 async def test_a_long_message_is_dropped_whole_when_its_sender_leaves_in_the_middle(daemon: Daemon) -> None:
     async with member() as cpg:
         async with other_member() as other:
@@ -205,7 +205,7 @@ async def test_a_long_message_is_dropped_whole_when_its_sender_leaves_in_the_mid
             assert await cpg.next_event() == CpgMessage("group", OTHER, b"whole")
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(daemon: Daemon) -> None:
     message = random.Random(0).randbytes(5 * WHOLE)
     joins = 0
@@ -230,7 +230,7 @@ async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(
     assert joins
 
 
-@every_way()
+@all_backends()
 async def test_mcast_waits_while_the_daemon_does_not_take_messages(daemon: Daemon) -> None:
     sent = 0
     async with member() as cpg:
@@ -245,7 +245,7 @@ async def test_mcast_waits_while_the_daemon_does_not_take_messages(daemon: Daemo
             assert event.message == number.to_bytes(4) * 8192
 
 
-@every_way()
+@all_backends()
 async def test_messages_that_a_program_does_not_read_are_kept(daemon: Daemon) -> None:
     message = bytes(WHOLE)
     count = MAX_UNREAD_EVENT_BYTES // WHOLE * 2
@@ -269,7 +269,7 @@ with Cpg.initialize() as cpg:
 """
 
 
-@every_way()
+@all_backends()
 async def test_messages_sent_just_before_the_end_are_not_lost_when_the_daemon_is_busy(
     daemon: Daemon,
 ) -> None:
@@ -324,7 +324,7 @@ async def test_mcast_waits_until_the_cluster_has_synchronized(start_daemon):
             assert event.message == b"in time"
 
 
-@every_way()
+@all_backends()
 async def test_leaving_the_block_reports_messages_that_the_daemon_has_not_read(socket_daemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="last 2 messages"):  # noqa: PT012
@@ -384,7 +384,7 @@ async def test_only_one_of_two_concurrent_joins_succeeds(shm_daemon):
         await cpg.leave()
 
 
-@every_way()
+@all_backends()
 async def test_processes_with_the_same_id_in_two_containers_are_members_with_different_ones(daemon: Daemon):
     async with await connect("cpg") as elsewhere, Cpg.initialize() as cpg:
         join = wire.JOIN.encode(group_name="group", pid=ME.pid, flags=0)
@@ -413,7 +413,7 @@ def unanswered(cpg):
     assert scope.cancelled_caught
 
 
-@every_way()
+@all_backends()
 async def test_a_cancelled_call_to_join_or_leave_can_be_repeated(daemon: Daemon):
     async with Cpg.initialize() as cpg:
         with unanswered(cpg):
@@ -427,7 +427,7 @@ async def test_a_cancelled_call_to_join_or_leave_can_be_repeated(daemon: Daemon)
             await cpg.leave()
 
 
-@every_way()
+@all_backends()
 async def test_a_handle_that_has_left_can_join_no_other_group(daemon: Daemon):
     async with member() as cpg:
         await cpg.leave()
@@ -435,7 +435,7 @@ async def test_a_handle_that_has_left_can_join_no_other_group(daemon: Daemon):
             await cpg.join("another")
 
 
-@every_way()
+@all_backends()
 async def test_a_daemon_that_hangs_does_not_hold_up_the_end_of_a_block(daemon: Daemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with fail_after(DEADLINE), contextlib.ExitStack() as stack:
@@ -443,7 +443,7 @@ async def test_a_daemon_that_hangs_does_not_hold_up_the_end_of_a_block(daemon: D
             stack.enter_context(daemon.frozen())
 
 
-@every_way()
+@all_backends()
 async def test_unfinished_messages_of_many_senders_do_not_fill_the_memory(daemon: Daemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg.MAX_UNFINISHED_SIZE", 10_000)
     fields = {"group_name": "group", "nodeid": 1, "msglen": 2000, "type": wire.PARTIAL_FIRST}

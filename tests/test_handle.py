@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.real.config import MANY_VOTES
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually_async
+from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_group
+from harness.config import MANY_VOTES
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually_async
 from tests.support import events_here, give_many_votes
-from tests.ways import TASKS, Recipe, every_way, settled, task_group
 from votequorum_ipc import (
     BadHandle,
     Cmap,
@@ -30,9 +30,9 @@ from votequorum_ipc.ipc.backend import checkpoint, current, move_on_after, sleep
 
 
 @pytest.fixture
-def tracked(many_votes_daemon: Daemon) -> Recipe:
+def tracked(many_votes_daemon: Daemon) -> AsyncFixture:
     """A handle that tracks changes only, and the arguments that its callbacks were called with."""
-    return Recipe(_tracked)
+    return AsyncFixture(_tracked)
 
 
 @contextlib.asynccontextmanager
@@ -65,7 +65,7 @@ def votes(*numbers: int) -> list[object]:
     return [ExpectedVotesNotification(5, MANY_VOTES + number) for number in numbers]
 
 
-@every_way()
+@all_backends()
 async def test_dispatch_all_delivers_what_has_come_and_does_not_wait(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
@@ -77,7 +77,7 @@ async def test_dispatch_all_delivers_what_has_come_and_does_not_wait(
     assert called == votes(2, 3, 4)
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_dispatch_one_delivers_one_and_waits_for_it(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, called = tracked
     async with task_group() as group:
@@ -90,7 +90,7 @@ async def test_dispatch_one_delivers_one_and_waits_for_it(tracked: tuple[Votequo
     assert called == votes(2, 3)
 
 
-@every_way()
+@all_backends()
 async def test_dispatch_one_nonblocking_raises_try_again_without_an_event(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
@@ -102,7 +102,7 @@ async def test_dispatch_one_nonblocking_raises_try_again_without_an_event(
     assert called == votes(2)
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_dispatch_blocking_runs_until_the_handle_is_finalized(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
@@ -115,7 +115,7 @@ async def test_dispatch_blocking_runs_until_the_handle_is_finalized(
         await handle.finalize()
 
 
-@every_way()
+@all_backends()
 async def test_dispatch_takes_the_c_numbers_and_no_others(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     await handle.dispatch(2)  # type: ignore[arg-type]
@@ -123,7 +123,7 @@ async def test_dispatch_takes_the_c_numbers_and_no_others(tracked: tuple[Votequo
         await handle.dispatch(5)  # type: ignore[arg-type]
 
 
-@every_way()
+@all_backends()
 async def test_a_callback_that_finalizes_ends_dispatch_with_a_bad_handle(daemon: Daemon) -> None:
     async def finalize(_: NodelistNotification) -> None:
         await handle.finalize()
@@ -135,7 +135,7 @@ async def test_a_callback_that_finalizes_ends_dispatch_with_a_bad_handle(daemon:
             await handle.dispatch(DispatchFlags.ALL)
 
 
-@every_way()
+@all_backends()
 async def test_an_exception_from_a_callback_reaches_the_dispatcher_and_costs_one_event(
     daemon: Daemon,
 ) -> None:
@@ -149,7 +149,7 @@ async def test_an_exception_from_a_callback_reaches_the_dispatcher_and_costs_one
         assert isinstance(await handle.next_event(), QuorumNotification)
 
 
-@every_way()
+@all_backends()
 async def test_an_event_without_a_callback_counts_and_is_dropped(daemon: Daemon) -> None:
     called: list[object] = []
     async with await Votequorum.initialize(quorum_notify=called.append) as handle:
@@ -160,7 +160,7 @@ async def test_an_event_without_a_callback_counts_and_is_dropped(daemon: Daemon)
         assert [type(event) for event in called] == [QuorumNotification]
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_events_yields_events_in_order(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     received: list[object] = []
@@ -178,7 +178,7 @@ async def test_events_yields_events_in_order(tracked: tuple[Votequorum, list[obj
     assert received == votes(*range(2, 22))
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_finalize_wakes_tasks_that_wait_for_events(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     ended: list[str] = []
@@ -196,7 +196,7 @@ async def test_finalize_wakes_tasks_that_wait_for_events(tracked: tuple[Votequor
     assert ended == ["consumer"] * 3
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_each_event_goes_to_one_of_several_consumers(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     received: list[object] = []
@@ -214,7 +214,7 @@ async def test_each_event_goes_to_one_of_several_consumers(tracked: tuple[Votequ
     assert sorted(received, key=repr) == sorted(votes(*range(2, 22)), key=repr)
 
 
-@every_way()
+@all_backends()
 async def test_the_descriptor_is_readable_exactly_while_an_event_waits(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
@@ -233,7 +233,7 @@ async def test_the_descriptor_is_readable_exactly_while_an_event_waits(
     assert poller.poll(0) == []
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_the_descriptor_wakes_on_an_event_that_comes_later(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
@@ -251,7 +251,7 @@ async def test_the_descriptor_wakes_on_an_event_that_comes_later(
     assert called == votes(2)
 
 
-@every_way()
+@all_backends()
 async def test_the_context_is_the_one_that_the_program_gave(daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         assert handle.context is None
@@ -260,7 +260,7 @@ async def test_the_context_is_the_one_that_the_program_gave(daemon: Daemon) -> N
         assert handle.context is marker
 
 
-@every_way()
+@all_backends()
 async def test_cmap_changes_come_as_events(daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap, await Votequorum.initialize() as votequorum:
         every = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE
@@ -279,7 +279,7 @@ async def test_cmap_changes_come_as_events(daemon: Daemon) -> None:
             await cmap.track_delete(track)
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_dispatch_returns_if_the_handle_is_finalized_at_its_first_checkpoint(shm_daemon):
     async def dispatch():
         group.start(handle.finalize)

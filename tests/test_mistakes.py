@@ -6,8 +6,8 @@ import contextlib
 
 import pytest
 
-from tests.real.daemon import Daemon
-from tests.ways import TASKS, every_way, settled, task_group
+from harness.backends import TASKS, all_backends, settled, task_group
+from harness.daemon import Daemon
 from votequorum_ipc import (
     Cfg,
     Cmap,
@@ -48,7 +48,7 @@ def test_a_blocking_client_that_is_called_says_how_to_open_it(cls: type) -> None
         cls()
 
 
-@every_way()
+@all_backends()
 async def test_arguments_in_the_wrong_place_are_named(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
@@ -59,7 +59,7 @@ async def test_arguments_in_the_wrong_place_are_named(shm_daemon: Daemon) -> Non
         assert (await handle.getinfo()).node_id == 1
 
 
-@every_way()
+@all_backends()
 async def test_waiting_for_events_before_trackstart_warns_and_waits(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with (
@@ -82,7 +82,7 @@ def test_a_warning_points_to_the_line_of_a_blocking_program(simulated_corosync):
     assert warned[0].filename == __file__
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_tasks_that_share_the_events_of_a_handle_are_warned_once(simulated_corosync):
     async def follow():
         async for _ in vq:
@@ -99,7 +99,7 @@ async def test_tasks_that_share_the_events_of_a_handle_are_warned_once(simulated
     assert len(warned) == 1
 
 
-@every_way()
+@all_backends()
 async def test_a_callback_with_the_parameters_of_the_c_function_is_told_what_it_gets(simulated_corosync):
     def quorum_changed(handle, context, quorate, node_list):
         pytest.fail("it cannot be called")
@@ -111,7 +111,7 @@ async def test_a_callback_with_the_parameters_of_the_c_function_is_told_what_it_
     assert "a callback takes one argument: the event" in raised.value.__notes__[0]
 
 
-@every_way()
+@all_backends()
 async def test_a_deadline_given_in_seconds_is_explained(monkeypatch: pytest.MonkeyPatch) -> None:
     async def busy() -> None:
         raise TryAgain("busy")

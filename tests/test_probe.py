@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.real.config import Config
+from harness.config import Config
 from votequorum_ipc import Cfg, Cmap, MessageError, NotSupported, Quorum, Votequorum
 
 VERSION_2_KEY = "runtime.totem.pg.mrp.srp.mtt_rx_token"

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from harness.backends import RUNNERS, TASKS, all_backends, settled, task_group
+from harness.config import Config
+from harness.cref import CVotequorum
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import StartDaemon
-from tests.real.config import Config
-from tests.real.cref import CVotequorum
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually_async
 from tests.support import code_of, nothing_left
-from tests.ways import RUNNERS, TASKS, every_way, settled, task_group
 from votequorum_ipc import (
     BadHandle,
     CsErrorCode,
@@ -35,7 +35,7 @@ def mortal(request: pytest.FixtureRequest, start_daemon: StartDaemon) -> Daemon:
     return start_daemon(Config(transport=request.param))
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_when_the_daemon_is_killed_every_waiting_task_gets_library(mortal: Daemon) -> None:
     with nothing_left():
         with mortal.namespace():
@@ -63,7 +63,7 @@ async def test_when_the_daemon_is_killed_every_waiting_task_gets_library(mortal:
         assert mortal.connections() == []
 
 
-@every_way()
+@all_backends()
 async def test_events_that_the_daemon_delivered_before_it_died_are_not_lost(mortal: Daemon) -> None:
     with mortal.namespace():
         handle = await Votequorum.initialize()
@@ -76,7 +76,7 @@ async def test_events_that_the_daemon_delivered_before_it_died_are_not_lost(mort
             await handle.next_event()
 
 
-@every_way()
+@all_backends()
 async def test_a_daemon_that_stops_cleanly_removes_its_files_itself(mortal: Daemon) -> None:
     with mortal.namespace():
         handle = await Votequorum.initialize()
@@ -88,7 +88,7 @@ async def test_a_daemon_that_stops_cleanly_removes_its_files_itself(mortal: Daem
     await eventually_async(lambda: list(Path("/dev/shm").glob(f"qb-{pid}-{os.getpid()}-*")) == [])
 
 
-@every_way()
+@all_backends()
 async def test_a_connection_to_a_hanging_daemon_leaves_the_same_as_the_c_library(
     mortal: Daemon,
 ) -> None:
@@ -104,9 +104,9 @@ async def test_a_connection_to_a_hanging_daemon_leaves_the_same_as_the_c_library
         assert (first.exists() or second.exists()) == bool(left_by_theirs)
 
 
-@pytest.mark.parametrize("way", RUNNERS)
+@pytest.mark.parametrize("backend_name", RUNNERS)
 def test_a_forgotten_connection_is_freed_even_if_its_warning_is_an_error(
-    mortal: Daemon, monkeypatch: pytest.MonkeyPatch, way: str
+    mortal: Daemon, monkeypatch: pytest.MonkeyPatch, backend_name: str
 ) -> None:
     complaints: list[object] = []
     monkeypatch.setattr(sys, "unraisablehook", lambda complaint: complaints.append(complaint.exc_value))
@@ -119,11 +119,11 @@ def test_a_forgotten_connection_is_freed_even_if_its_warning_is_an_error(
 
     with nothing_left(), mortal.namespace(), warnings.catch_warnings():
         warnings.simplefilter("error")
-        RUNNERS[way](forget)
+        RUNNERS[backend_name](forget)
     assert [type(complaint) for complaint in complaints] == [ResourceWarning]
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_finalize_ends_waiting_calls_and_events_with_a_bad_handle(mortal: Daemon) -> None:
     with nothing_left():
         with mortal.namespace():
@@ -143,7 +143,7 @@ async def test_finalize_ends_waiting_calls_and_events_with_a_bad_handle(mortal: 
     await eventually_async(lambda: mortal.connections() == [])
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_a_cancelled_call_ends_as_cancelled_though_its_handle_is_finalized_first(
     mortal: Daemon,
 ) -> None:
@@ -159,7 +159,7 @@ async def test_a_cancelled_call_ends_as_cancelled_though_its_handle_is_finalized
             await shielded(DEADLINE, handle.finalize)
 
 
-@every_way()
+@all_backends()
 async def test_leaving_the_block_after_finalize_is_fine_and_a_second_finalize_is_not(mortal: Daemon) -> None:
     with mortal.namespace():
         async with await Quorum.initialize() as handle:
@@ -169,7 +169,7 @@ async def test_leaving_the_block_after_finalize_is_fine_and_a_second_finalize_is
     await eventually_async(lambda: mortal.connections() == [])
 
 
-@every_way()
+@all_backends()
 async def test_a_forgotten_handle_warns_and_is_freed(mortal: Daemon) -> None:
     with nothing_left():
         with mortal.namespace():

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import votequorum_ipc
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 from tests.running.support import hurry
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 

@@ -24,10 +24,10 @@ from typing import Any, Literal
 import trio
 import trio.testing
 
-from tests.real import leftovers
-from tests.real.config import MANY_VOTES, Config
-from tests.real.daemon import Daemon, one_node
-from tests.real.host import ROOT
+from harness import leftovers
+from harness.config import MANY_VOTES, Config
+from harness.daemon import Daemon, one_node
+from harness.host import ROOT
 from tests.support import code_of, give_many_votes
 from votequorum_ipc import TrackFlags, Votequorum, watch_quorum
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, Connection, connect, exchange

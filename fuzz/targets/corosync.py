@@ -12,7 +12,7 @@ A case is a sequence of steps. A step can:
 After each sequence, a well-behaved client sends a query, first while the attacker's connections are
 open and again after they are closed. The case fails if the daemon dies, hangs, or refuses that client.
 
-The daemon runs in its own namespaces (`tests/real`) with a memory limit, and is restarted when it dies. If a
+The daemon runs in its own namespaces (`harness`) with a memory limit, and is restarted when it dies. If a
 daemon fails after it has handled several sequences, we retry the last sequence on fresh daemons. If they
 survive, the failure may depend on earlier sequences, so we replay everything that the failed daemon received.
 If that doesn't reproduce the failure either, we write those steps to `unrepeated.txt`.
@@ -35,11 +35,11 @@ from fuzz.edges import Edges, edges_of_daemons
 from fuzz.findings import resembled
 from fuzz.known import Known, signature, without_damage
 from fuzz.target import Target
+from harness import leftovers
+from harness.config import Config, Device
+from harness.daemon import Daemon
+from harness.host import Host
 from protocol_specs import conversations
-from tests.real import leftovers
-from tests.real.config import Config, Device
-from tests.real.daemon import Daemon
-from tests.real.host import Host
 from votequorum_ipc.errors import CsError, Timeout
 from votequorum_ipc.fuzzing.attacker import Attacker, is_served
 from votequorum_ipc.strategies.attacks import attacks

@@ -22,9 +22,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule
 
 from fuzz.target import Target
-from tests.real import leftovers
-from tests.real.config import Config, Device
-from tests.real.daemon import Daemon, one_node
+from harness import leftovers
+from harness.config import Config, Device
+from harness.daemon import Daemon, one_node
 from votequorum_ipc import CsError, RingId
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig
 from votequorum_ipc.fuzzing.calling import AnyClient, Caller, client_of

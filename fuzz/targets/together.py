@@ -25,9 +25,9 @@ from fuzz.edges import Edges, edges_of_daemons
 from fuzz.known import Known, signature
 from fuzz.target import Target
 from fuzz.targets.corosync import TRIALS, CorosyncFailed, Died, end_of_log, failure_of, limit_memory
-from tests.real import leftovers
-from tests.real.cluster import Cluster, cluster, three_nodes
-from tests.real.config import Config, Device
+from harness import leftovers
+from harness.cluster import Cluster, cluster, three_nodes
+from harness.config import Config, Device
 from votequorum_ipc.addresses import KNOWN_SERVICES
 from votequorum_ipc.fuzzing.attacker import Attacker
 from votequorum_ipc.strategies.attacks import describe, without_excluded

@@ -41,8 +41,8 @@ from functools import partial
 from itertools import product
 from typing import Generic, TypeVar
 
-from tests.real.vqsim import PARTITIONS, Stuck, Vqsim
-from tests.real.waiting import DEADLINE
+from harness.vqsim import PARTITIONS, Stuck, Vqsim
+from harness.waiting import DEADLINE
 from votequorum_ipc.cluster import (
     Cluster,
     Conn,

@@ -34,12 +34,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from harness.cluster import Cluster as RealCluster
+from harness.cluster import cluster
+from harness.config import Config, Node
+from harness.vqsim import Vqsim
+from harness.waiting import DeadlineError, eventually
 from tests.cluster import bench
-from tests.real.cluster import Cluster as RealCluster
-from tests.real.cluster import cluster
-from tests.real.config import Config, Node
-from tests.real.vqsim import Vqsim
-from tests.real.waiting import DeadlineError, eventually
 from votequorum_ipc.cluster import Cluster, ClusterConfig, TieBreaker
 
 from . import scenarios

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from types import TracebackType
 
-from tests.real.waiting import eventually
+from harness.waiting import eventually
 
 PREINIT, INIT, SET_OPTION, NODE_LIST, ASK_FOR_VOTE, VOTE_INFO_REPLY = 0, 3, 6, 10, 12, 15
 SERVER_ERROR, ECHO_REQUEST, ECHO_REPLY, NODE_LIST_REPLY, ASK_FOR_VOTE_REPLY, VOTE_INFO = 5, 8, 9, 11, 13, 14

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.real.config import Config
-from tests.real.cref import CMap
-from tests.real.daemon import Daemon
-from tests.real.host import Host
-from tests.real.installation import program
-from tests.real.waiting import eventually
+from harness.config import Config
+from harness.cref import CMap
+from harness.daemon import Daemon
+from harness.host import Host
+from harness.installation import program
+from harness.waiting import eventually
 
 ADDRESSES = (
     *(f"10.77.{link}.{node}" for link in range(3) for node in range(1, 7)),

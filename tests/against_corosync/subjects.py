@@ -15,10 +15,10 @@ from typing import Literal
 import pytest
 import trio
 
-from tests.real.config import Config, Device
-from tests.real.daemon import Daemon
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE
+from harness.config import Config, Device
+from harness.daemon import Daemon
+from harness.host import Host
+from harness.waiting import DEADLINE
 from votequorum_ipc import Cpg, Votequorum
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, Latency, NodeConfig
 from votequorum_ipc.cluster.options import quorum_settings

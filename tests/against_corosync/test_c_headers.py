@@ -12,7 +12,7 @@ from pathlib import Path
 import construct as c
 import pytest
 
-from tests.conftest import cannot
+from harness.skipping import skip_unavailable
 from votequorum_ipc import Exist, Votequorum
 from votequorum_ipc.cmap import TrackType
 from votequorum_ipc.testing import simulated_cluster
@@ -95,7 +95,7 @@ def c_values(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> d
     """The values of the expressions, computed by a C compiler."""
     compiler = shutil.which("cc") or shutil.which("gcc") or ""
     if not compiler:
-        cannot("no C compiler is installed (Debian's package gcc)")
+        skip_unavailable("no C compiler is installed (Debian's package gcc)")
     directory: Path = tmp_path_factory.mktemp("c")
     lines = [f'    printf("%lld\\n", (long long)({expression}));' for expression in EXPECTED]
     source = directory / "values.c"

@@ -13,12 +13,12 @@ from typing import Any, Literal
 import pytest
 import trio
 
+from harness.config import Config, Device, Node
+from harness.cref import CS_OK, CMap, CQuorum, CVotequorum
+from harness.host import Host
+from harness.waiting import eventually
 from tests.against_corosync.subjects import as_model, each_transport, served
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Device, Node
-from tests.real.cref import CS_OK, CMap, CQuorum, CVotequorum
-from tests.real.host import Host
-from tests.real.waiting import eventually
 from votequorum_ipc.cluster import ClusterConfig
 
 Transport = Literal["shm", "socket"]

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from tests.real.config import MANY_VOTES
-from tests.real.cref import CS_OK, CMap, CQuorum, CVotequorum
-from tests.real.cref.votequorum import knows_extra_info
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually_async
+from harness.backends import AsyncFixture, all_backends
+from harness.config import MANY_VOTES
+from harness.cref import CS_OK, CMap, CQuorum, CVotequorum
+from harness.cref.votequorum import knows_extra_info
+from harness.daemon import Daemon
+from harness.waiting import eventually_async
 from tests.support import as_c, code_of, events_here
-from tests.ways import Recipe, every_way
 from votequorum_ipc import (
     BadHandle,
     Cmap,
@@ -49,19 +49,19 @@ async def _both() -> AsyncIterator[tuple[Votequorum, CVotequorum]]:
 
 
 @pytest.fixture
-def both(daemon: Daemon) -> Recipe:
+def both(daemon: Daemon) -> AsyncFixture:
     """Our handle and the C library's, on the same daemon."""
-    return Recipe(_both)
+    return AsyncFixture(_both)
 
 
 @pytest.fixture
-def both_of_many_votes(many_votes_daemon: Daemon) -> Recipe:
+def both_of_many_votes(many_votes_daemon: Daemon) -> AsyncFixture:
     """Like `both`, but on a daemon whose expected votes can be changed."""
-    return Recipe(_both)
+    return AsyncFixture(_both)
 
 
 @pytest.mark.parametrize("nodeid", [0, 1])
-@every_way()
+@all_backends()
 async def test_getinfo_gives_what_the_c_library_gives(
     both: tuple[Votequorum, CVotequorum], nodeid: int
 ) -> None:
@@ -69,7 +69,7 @@ async def test_getinfo_gives_what_the_c_library_gives(
     assert (CS_OK, as_c(await ours.getinfo(nodeid))) == theirs.getinfo(nodeid)
 
 
-@every_way()
+@all_backends()
 async def test_getinfo_of_an_unknown_node_does_not_exist(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, theirs = both
     with pytest.raises(NotExist, match="4294967295"):
@@ -117,7 +117,7 @@ REFUSED: dict[str, tuple[Callable[[Votequorum], Any], Callable[[CVotequorum], in
 
 
 @pytest.mark.parametrize("name", REFUSED)
-@every_way()
+@all_backends()
 async def test_a_refused_call_has_the_c_librarys_code(
     both: tuple[Votequorum, CVotequorum], name: str
 ) -> None:
@@ -126,7 +126,7 @@ async def test_a_refused_call_has_the_c_librarys_code(
     assert (await code_of(our_call(ours)), their_call(theirs)) == (code, code)
 
 
-@every_way()
+@all_backends()
 async def test_setexpected_and_setvotes_change_what_the_c_library_sees(
     both: tuple[Votequorum, CVotequorum],
 ) -> None:
@@ -139,7 +139,7 @@ async def test_setexpected_and_setvotes_change_what_the_c_library_sees(
     assert theirs.getinfo(1) == (CS_OK, as_c(info))
 
 
-@every_way()
+@all_backends()
 async def test_extra_info_is_unknown_up_to_3_1_10(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, _ = both
     if knows_extra_info():
@@ -152,7 +152,7 @@ async def test_extra_info_is_unknown_up_to_3_1_10(both: tuple[Votequorum, CVoteq
 
 
 @pytest.mark.parametrize("data", [b"12345", b"\0" * 8, bytes(range(256)) * 16, b""], ids=len)
-@every_way()
+@all_backends()
 async def test_a_newer_daemon_returns_the_extra_info_that_was_set(
     both: tuple[Votequorum, CVotequorum], data: bytes
 ) -> None:
@@ -165,7 +165,7 @@ async def test_a_newer_daemon_returns_the_extra_info_that_was_set(
 
 
 @pytest.mark.parametrize("flags", list(TrackFlags))
-@every_way()
+@all_backends()
 async def test_trackstart_sends_the_events_that_the_c_library_gets(
     both_of_many_votes: tuple[Votequorum, CVotequorum], flags: TrackFlags
 ) -> None:
@@ -198,7 +198,7 @@ def _as_c_event(event: Any) -> tuple[Any, ...]:
             return ("expectedvotes", event.context, event.expected_votes)
 
 
-@every_way()
+@all_backends()
 async def test_a_second_trackstart_exists_and_sends_the_state_again(
     both: tuple[Votequorum, CVotequorum],
 ) -> None:
@@ -211,7 +211,7 @@ async def test_a_second_trackstart_exists_and_sends_the_state_again(
     assert len(expected) == 4
 
 
-@every_way()
+@all_backends()
 async def test_after_trackstop_no_event_comes(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, theirs = both
     await ours.trackstart(flags=TrackFlags.CHANGES_ONLY)
@@ -223,7 +223,7 @@ async def test_after_trackstop_no_event_comes(both: tuple[Votequorum, CVotequoru
 
 
 @pytest.mark.parametrize("model", [0, 1])
-@every_way()
+@all_backends()
 async def test_the_quorum_service_gives_what_the_c_library_gives(daemon: Daemon, model: Any) -> None:
     with CQuorum(model=model) as theirs:
         async with await Quorum.initialize(model=model) as ours:
@@ -239,14 +239,14 @@ async def test_the_quorum_service_gives_what_the_c_library_gives(daemon: Daemon,
             assert (await code_of(ours.trackstop()), theirs.trackstop()) == (CS_OK, CS_OK)
 
 
-@every_way()
+@all_backends()
 async def test_an_unknown_model_is_an_invalid_parameter() -> None:
     with pytest.raises(InvalidParam, match="model must be 0 or 1"):
         await Quorum.initialize(model=2)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("name", ["", "n" * 255, "ä" * 128, "with\0nul"])
-@every_way()
+@all_backends()
 async def test_a_devices_name_is_checked_before_anything_is_sent(
     both: tuple[Votequorum, CVotequorum], name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -275,7 +275,7 @@ async def test_extra_info_is_measured_in_bytes(shm_daemon):
 
 
 @pytest.mark.parametrize("name", ["d", LONGEST, "Gerät"])
-@every_way()
+@all_backends()
 async def test_a_devices_name_may_have_1_to_254_bytes(
     both: tuple[Votequorum, CVotequorum], name: str
 ) -> None:
@@ -286,7 +286,7 @@ async def test_a_devices_name_may_have_1_to_254_bytes(
 
 
 @pytest.mark.parametrize("number", [-1, 1 << 32])
-@every_way()
+@all_backends()
 async def test_a_number_that_no_field_holds_is_an_invalid_parameter(
     both: tuple[Votequorum, CVotequorum], number: int
 ) -> None:
@@ -298,7 +298,7 @@ async def test_a_number_that_no_field_holds_is_an_invalid_parameter(
     assert (await ours.getinfo()).node_id == 1
 
 
-@every_way()
+@all_backends()
 async def test_every_call_of_a_finalized_handle_is_a_bad_handle(daemon: Daemon) -> None:
     votequorum = await Votequorum.initialize()
     await votequorum.finalize()
@@ -316,7 +316,7 @@ async def test_every_call_of_a_finalized_handle_is_a_bad_handle(daemon: Daemon) 
         votequorum.fileno()
 
 
-@every_way()
+@all_backends()
 async def test_cmap_reads_and_lists_what_the_c_library_does(daemon: Daemon) -> None:
     with CMap() as theirs:
         async with await Cmap.initialize() as ours:
@@ -333,7 +333,7 @@ async def test_cmap_reads_and_lists_what_the_c_library_does(daemon: Daemon) -> N
                 await ours.get("no.such.key")
 
 
-@every_way()
+@all_backends()
 async def test_cmap_reads_a_value_longer_than_its_first_buffer(daemon: Daemon) -> None:
     value = "v" * 4000
     with CMap() as theirs:
@@ -342,7 +342,7 @@ async def test_cmap_reads_a_value_longer_than_its_first_buffer(daemon: Daemon) -
             assert await ours.get("test.long") == value
 
 
-@every_way()
+@all_backends()
 async def test_cmap_reads_a_value_that_grows_between_the_requests_for_its_length_and_its_content(
     daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -369,7 +369,7 @@ async def test_cmap_reads_a_value_that_grows_between_the_requests_for_its_length
                 await ours.get("test.growing")
 
 
-@every_way()
+@all_backends()
 async def test_cmap_reads_and_reports_values_of_the_maximum_length(daemon: Daemon) -> None:
     longest = "v" * (16 * 1024 - 1)
     with CMap() as theirs:
@@ -383,7 +383,7 @@ async def test_cmap_reads_and_reports_values_of_the_maximum_length(daemon: Daemo
             assert (change.track, change.old, change.new) == (track, "a" + longest[1:], "b" + longest[1:])
 
 
-@every_way()
+@all_backends()
 async def test_cfg_knows_this_node_and_its_address(daemon: Daemon) -> None:
     async with await Cfg.initialize() as cfg:
         assert await cfg.local_get() == 1

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import cannot
+from harness.skipping import skip_unavailable
 from votequorum_ipc.check import Bounds, DeviceKind, check
 from votequorum_ipc.check.scenario import depends_on_message_order
 from votequorum_ipc.check.vqsim_process import why_unavailable
@@ -38,7 +38,7 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None, int | None]] = {
 def vqsim_available() -> None:
     """Skip the test if vqsim is unavailable, or fail if vqsim is required."""
     if reason := why_unavailable():
-        cannot(f"corosync-vqsim: {reason}")
+        skip_unavailable(f"corosync-vqsim: {reason}")
 
 
 @pytest.mark.parametrize("name", CONFIGS)

@@ -12,13 +12,13 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from tests.conftest import cannot
-from tests.real import installation
-from tests.real.config import ENCRYPTED_TOTEM, Config
-from tests.real.daemon import Daemon
-from tests.real.host import Host
-from tests.real.switch import Switch, SwitchError
-from tests.real.waiting import eventually
+from harness import installation
+from harness.config import ENCRYPTED_TOTEM, Config
+from harness.daemon import Daemon
+from harness.host import Host
+from harness.skipping import skip_unavailable
+from harness.switch import Switch, SwitchError
+from harness.waiting import eventually
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.check.migration import plan_migration
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
@@ -178,7 +178,7 @@ def operator(real_corosync, tmp_path):
         try:
             switch = Switch(tmp_path / "switch", hosts)
         except SwitchError as error:
-            cannot(f"cannot build a network between hosts: {error}")
+            skip_unavailable(f"cannot build a network between hosts: {error}")
         stack.callback(switch.close)
         daemons = {}
         for machine, host in hosts.items():

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.waiting import eventually
 from tests.conftest import StartCluster
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.waiting import eventually
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.check import Bounds, DeviceKind, StoryStep, check
 from votequorum_ipc.check.events import Network, Start, Votes, Window

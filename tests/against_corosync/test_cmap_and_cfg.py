@@ -15,13 +15,13 @@ from typing import Any, Literal
 import pytest
 import trio
 
+from harness import installation
+from harness.config import Config, Node
+from harness.host import Host
+from harness.waiting import DEADLINE
 from tests.against_corosync.subjects import as_model, each_transport, flush_totem, served
 from tests.conftest import StartDaemon
 from tests.daemon.events import delivered
-from tests.real import installation
-from tests.real.config import Config, Node
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE
 from votequorum_ipc import Cmap, CsError, Votequorum
 from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.cluster.options import KEYS_AT_START

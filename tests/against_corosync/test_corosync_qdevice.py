@@ -9,12 +9,12 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
+from harness.host import ROOT, Process
+from harness.waiting import eventually
 from tests.conftest import StartDaemon
 from tests.qdevice.support import need
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT, Process
-from tests.real.waiting import eventually
 
 QNETD = {"host": "127.0.0.1", "tls": "off", "algorithm": "ffsplit"}
 

@@ -14,6 +14,12 @@ from typing import Literal
 import pytest
 import trio
 
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
+from harness.host import Host
+from harness.skipping import skip_unavailable
+from harness.waiting import DEADLINE, eventually_async
 from tests.against_corosync.subjects import (
     Argv,
     Printed,
@@ -24,12 +30,7 @@ from tests.against_corosync.subjects import (
     printed,
     served,
 )
-from tests.conftest import StartCluster, StartDaemon, cannot
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE, eventually_async
+from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc import NodelistNotification, TrackFlags, Votequorum
 from votequorum_ipc.daemon import AccessRule, Simulation
 
@@ -302,7 +303,7 @@ class _Monitor:
 
 async def test_notifyd_reports_nodes_links_quorum_and_clients(host: Host) -> None:
     if shutil.which("corosync-notifyd") is None:
-        cannot("corosync-notifyd is not installed")
+        skip_unavailable("corosync-notifyd is not installed")
     config = as_model(Config(nodes=(Node(1), Node(2), Node(3))))
     command = host.command(["stdbuf", "-oL", "corosync-notifyd", "-f", "-o"])
     start = partial(trio.run_process, command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)

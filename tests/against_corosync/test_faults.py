@@ -12,12 +12,12 @@ from functools import partial
 import pytest
 import trio
 
+from harness import installation
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
+from harness.switch import address
+from harness.waiting import DEADLINE, eventually_async
 from tests.against_corosync.subjects import as_model, printed, served
-from tests.real import installation
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.switch import address
-from tests.real.waiting import DEADLINE, eventually_async
 from votequorum_ipc import Cfg, Cmap, CsErrorCode, Quorum, TryAgain, Votequorum
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.ipc import connect

@@ -15,12 +15,12 @@ from typing import Any, Literal
 import pytest
 import trio
 
+from harness.config import Config, Node
+from harness.cref import CS_OK, CCpg, in_thread
+from harness.host import Host
+from harness.waiting import DEADLINE
 from tests.against_corosync.subjects import as_model, each_transport, printed, served
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Node
-from tests.real.cref import CS_OK, CCpg, in_thread
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE
 from votequorum_ipc import CpgReason
 from votequorum_ipc.cluster import ClusterConfig
 from votequorum_ipc.ipc import Connection, connect

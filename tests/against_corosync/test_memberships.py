@@ -12,10 +12,10 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
+from harness.cluster import Cluster, three_nodes
+from harness.config import Config, Device
+from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import StartCluster
-from tests.real.cluster import Cluster, three_nodes
-from tests.real.config import Config, Device
-from tests.real.waiting import DEADLINE, eventually_async
 from tests.support import code_of
 from votequorum_ipc import (
     CsErrorCode,

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import Config, Node
+from harness.waiting import eventually
 from tests.conftest import StartCluster
-from tests.real.config import Config, Node
-from tests.real.waiting import eventually
 from votequorum_ipc.cluster.cluster import usually_speaks_first
 
 from .observed import Following, Ring, in_order, rings_in

@@ -14,12 +14,12 @@ from typing import Any, Self
 
 import pytest
 
+from harness.config import Config, Device, Node
+from harness.cref import CS_OK, CMap, CQuorum, CVotequorum
+from harness.cref.votequorum import knows_extra_info
+from harness.daemon import Daemon
+from harness.waiting import eventually
 from tests.conftest import StartCluster, StartDaemon
-from tests.real.config import Config, Device, Node
-from tests.real.cref import CS_OK, CMap, CQuorum, CVotequorum
-from tests.real.cref.votequorum import knows_extra_info
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
 from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.ring.buffer import Ring
 from votequorum_ipc.wire import reply_error

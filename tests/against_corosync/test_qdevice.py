@@ -16,6 +16,12 @@ from pathlib import Path
 import pytest
 import trio
 
+from harness.cluster import Cluster, cluster, three_nodes
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
+from harness.host import ROOT, Host
+from harness.switch import address
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartCluster, StartDaemon, _unless_unbuildable
 from tests.qdevice.support import (
     ALIVE,
@@ -32,12 +38,6 @@ from tests.qdevice.support import (
     watch,
     yes,
 )
-from tests.real.cluster import Cluster, cluster, three_nodes
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT, Host
-from tests.real.switch import address
-from tests.real.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import (
     Access,
     Cmap,

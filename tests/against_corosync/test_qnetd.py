@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import cannot
+from harness.skipping import skip_unavailable
 from votequorum_ipc.check.devices import DeviceKind, DeviceModel, Groups
 from votequorum_ipc.types import TieBreaker
 
@@ -41,7 +41,7 @@ def test_each_of_its_votes_is_one_that_the_model_expects(
     kind: str, nodes: int, keeps: bool, tie_breaker: str, steps: int, tmp_path: Path
 ) -> None:
     if why_unavailable:
-        cannot(why_unavailable)
+        skip_unavailable(why_unavailable)
     nodeids = tuple(range(1, nodes + 1))
     model = DeviceModel(DeviceKind(kind), nodeids, TIES[tie_breaker], keeps_active=keeps)
     chance = random.Random(f"{kind} {tie_breaker} {keeps}")

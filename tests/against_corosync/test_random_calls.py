@@ -16,13 +16,13 @@ from typing import Any, Literal
 import pytest
 import trio
 
+from harness.config import PATIENT_TOTEM, Config, Device, Node
+from harness.daemon import Daemon
+from harness.host import Host
+from harness.waiting import DEADLINE
 from tests.against_corosync.subjects import as_model, served
 from tests.conftest import StartCluster, StartDaemon
 from tests.daemon.events import delivered
-from tests.real.config import PATIENT_TOTEM, Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE
 from votequorum_ipc import CsError, Quorum, RingId, TrackFlags, Votequorum
 
 Transport = Literal["shm", "socket"]

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.real import installation
+from harness import installation
 from votequorum_ipc.cluster import Cluster, ConfigurationError, GetInfo, Response, ServiceKind
 from votequorum_ipc.cluster.corosync_conf import CorosyncConf, parse_corosync_conf
 from votequorum_ipc.types import NodeInfo

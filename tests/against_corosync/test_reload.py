@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
+from harness.host import Host
 from tests.against_corosync.subjects import as_model, flush_totem, served
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.host import Host
 from votequorum_ipc import Cmap, CsError, Library, Quorum, TrackFlags, Votequorum, cluster_status
 from votequorum_ipc.node.explain import why_not_quorate
 from votequorum_ipc.testing import configuration, simulated_cluster

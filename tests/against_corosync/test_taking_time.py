@@ -8,11 +8,11 @@ import pytest
 import trio
 import trio.testing
 
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE
 from tests.against_corosync.subjects import as_model, served
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE
 from votequorum_ipc import CsError, CsErrorCode, Votequorum
 from votequorum_ipc.cluster import Latency
 from votequorum_ipc.ipc import connect

@@ -9,8 +9,8 @@ from __future__ import annotations
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from tests.conftest import cannot
-from tests.real.vqsim import Vqsim
+from harness.skipping import skip_unavailable
+from harness.vqsim import Vqsim
 from votequorum_ipc.check.vqsim_process import why_unavailable
 from votequorum_ipc.cluster import ClusterConfig, DeviceConfig, NodeConfig, TieBreaker
 from votequorum_ipc.strategies.clusters import starts
@@ -41,7 +41,7 @@ DEVICE = DeviceConfig(votes=1, timeout=DEVICE_TIMEOUT, sync_timeout=DEVICE_SYNC_
 def vqsim_available() -> None:
     """Skip the test if vqsim is unavailable, or fail if vqsim is required."""
     if reason := why_unavailable():
-        cannot(f"corosync-vqsim: {reason}")
+        skip_unavailable(f"corosync-vqsim: {reason}")
 
 
 def all_up(config: ClusterConfig, *steps: Step) -> Scenario:

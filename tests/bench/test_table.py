@@ -10,7 +10,7 @@ import pytest
 
 from bench.__main__ import alternate
 from bench.table import ROWS, table, write_into_page
-from tests.real.host import ROOT
+from harness.host import ROOT
 
 
 def test_a_ratio_is_taken_within_each_round() -> None:

@@ -19,12 +19,12 @@ import pytest
 import trio
 
 import votequorum_ipc
+from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
+from harness.config import MANY_VOTES
+from harness.daemon import Daemon
+from harness.waiting import eventually
 from tests.ipc.signals import signal_while_waiting
-from tests.real.config import MANY_VOTES
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
 from tests.support import nothing_left
-from tests.ways import LOOPS_IMPORTED, WATCH_IMPORTS
 from votequorum_ipc import (
     Busy,
     DispatchFlags,

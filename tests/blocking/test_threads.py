@@ -16,8 +16,8 @@ from unittest import mock
 
 import pytest
 
+from harness.waiting import DEADLINE, eventually
 from tests.ipc.served import AT_ONCE, number_in, request, served_elsewhere
-from tests.real.waiting import DEADLINE, eventually
 from tests.support import nothing_left
 from votequorum_ipc import BadHandle, CpgMessage, DispatchFlags, Timeout, TrackFlags, TrackType, ValueType
 from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum

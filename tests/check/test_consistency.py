@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import Config, Node
+from harness.waiting import eventually
 from tests.check.configurations import SPELLED_OUT_DEFAULTS, conf, interface, run, with_totem, write
 from tests.conftest import StartCluster
-from tests.real.config import Config, Node
-from tests.real.waiting import eventually
 from votequorum_ipc.check.consistency import differences
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 

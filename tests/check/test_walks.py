@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.conftest import cannot
+from harness.skipping import skip_unavailable
 from votequorum_ipc.check import Reachability, check
 from votequorum_ipc.check.vqsim_process import why_unavailable
 from votequorum_ipc.cluster import ClusterConfig
@@ -29,7 +29,7 @@ def test_a_walk_in_the_model_meets_no_split_brain(name: str) -> None:
 @pytest.mark.parametrize("name", ["three", "four waiting"])
 def test_a_walk_in_vqsim_meets_no_split_brain(name: str) -> None:
     if reason := why_unavailable():
-        cannot(f"corosync-vqsim: {reason}")
+        skip_unavailable(f"corosync-vqsim: {reason}")
     walk_in_vqsim(SAFE[name], 20, name)
 
 

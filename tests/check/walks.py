@@ -15,7 +15,7 @@ import random
 import sys
 from collections.abc import Callable, Collection, Iterable
 
-from tests.real.vqsim import Vqsim
+from harness.vqsim import Vqsim
 from votequorum_ipc.check.vqsim_process import why_unavailable
 from votequorum_ipc.cluster import Cluster, ClusterConfig, NodeConfig, TieBreaker
 

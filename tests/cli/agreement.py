@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
+from harness.daemon import Daemon
+from harness.waiting import eventually
 
 from . import quorumtool
 from .command import status, votequorum_ipc

@@ -19,9 +19,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, Any, Self
 
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT, Host
-from tests.real.waiting import DEADLINE, DeadlineError, eventually
+from harness.daemon import Daemon
+from harness.host import ROOT, Host
+from harness.waiting import DEADLINE, DeadlineError, eventually
 
 from .forkserver import ForkServer, Started
 

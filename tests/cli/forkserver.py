@@ -31,10 +31,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, NoReturn, Self
 
-from tests.real.host import ROOT, Host
-from tests.real.leftovers import remove_files
-from tests.real.namespace import CLONE_NEWNET
-from tests.skipping import require_real_root
+from harness.host import ROOT, Host
+from harness.leftovers import remove_files
+from harness.namespace import CLONE_NEWNET
+from harness.skipping import require_real_root
 
 _CLONE_NEWNS = 0x00020000  # linux/sched.h
 _LARGEST_ORDER = 1 << 17

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from tests.real.daemon import Daemon
+from harness.daemon import Daemon
 
 Shape = dict[str, Any]
 

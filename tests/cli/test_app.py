@@ -19,12 +19,12 @@ import pytest
 from click.testing import CliRunner
 
 import votequorum_ipc as library
+from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
+from harness.config import Config
+from harness.daemon import Daemon
+from harness.host import ROOT
+from harness.waiting import DEADLINE
 from tests.conftest import StartDaemon
-from tests.real.config import Config
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE
-from tests.ways import LOOPS_IMPORTED, WATCH_IMPORTS
 from votequorum_ipc.cli.app import COMMANDS, app
 from votequorum_ipc.cli.common import json_text, printable
 from votequorum_ipc.testing import ClusterConfig, NodeConfig, simulated_cluster_in_thread

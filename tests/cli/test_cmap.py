@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.cli.cmap import TYPE_NAMES, value_json, value_text
 
 from .command import COMMAND, ENVIRONMENT, Result, start, votequorum_ipc, without_daemon

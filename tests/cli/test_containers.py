@@ -9,9 +9,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from harness.config import Config
+from harness.daemon import Daemon
 from tests.conftest import StartDaemon
-from tests.real.config import Config
-from tests.real.daemon import Daemon
 
 from .command import COMMAND, ENVIRONMENT
 

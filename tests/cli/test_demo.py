@@ -9,7 +9,7 @@ from subprocess import PIPE
 
 import pytest
 
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 
 from .command import COMMAND, ENVIRONMENT, start, without_daemon
 

@@ -11,10 +11,10 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from harness.config import Config, Device, Node
+from harness.cref import CS_OK, CVotequorum
+from harness.waiting import eventually
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Device, Node
-from tests.real.cref import CS_OK, CVotequorum
-from tests.real.waiting import eventually
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cli.health import FIGURES, HealthState, judged
 from votequorum_ipc.cli.health.ranges import allows

@@ -12,14 +12,14 @@ from typing import cast
 
 import pytest
 
+from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
+from harness.cluster import Cluster
+from harness.config import PLAIN_TOTEM, Config, Node
+from harness.daemon import Daemon
+from harness.faulty_cable import CUT, SOUND, Faults, FaultyCable
+from harness.waiting import eventually
 from tests.conftest import StartCluster, StartDaemon
 from tests.exporter.scraping import Scrape, parsed, value
-from tests.real.cluster import Cluster
-from tests.real.config import PLAIN_TOTEM, Config, Node
-from tests.real.daemon import Daemon
-from tests.real.faulty_cable import CUT, SOUND, Faults, FaultyCable
-from tests.real.waiting import eventually
-from tests.ways import LOOPS_IMPORTED, WATCH_IMPORTS
 from votequorum_ipc import ClusterStatus, Cmap, QuorumType, RingId
 from votequorum_ipc.cli.common import tables
 from votequorum_ipc.node.explain import connectivity_remarks

@@ -19,12 +19,12 @@ from typing import Any
 import click
 import pytest
 
+from harness.cluster import Cluster, three_nodes
+from harness.config import Config, Device
+from harness.cref import CS_OK, CQuorum, CVotequorum
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartCluster, StartDaemon
-from tests.real.cluster import Cluster, three_nodes
-from tests.real.config import Config, Device
-from tests.real.cref import CS_OK, CQuorum, CVotequorum
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually
 from votequorum_ipc.cli import monitor
 from votequorum_ipc.node.notices import notice
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from tests.real.waiting import DEADLINE, eventually
+from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cluster import DeviceConfig

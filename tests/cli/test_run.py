@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from harness.host import ROOT
+from harness.waiting import DEADLINE
 from tests.cli.command import COMMAND, ENVIRONMENT, without_daemon
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE
 from tests.running.support import STUBBORN, Run, hurry
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 

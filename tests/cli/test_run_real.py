@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from harness.cluster import Cluster, three_nodes
+from harness.config import Config
 from tests.conftest import StartCluster
-from tests.real.cluster import Cluster, three_nodes
-from tests.real.config import Config
 from tests.running.support import Run
 
 WORKS = ["--", "sh", "-c", "echo works; exec sleep 1000"]

@@ -19,11 +19,11 @@ import pytest
 import trio
 import trio.testing
 
+from harness.config import Config, Device, Node
+from harness.host import Host
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.against_corosync.subjects import comparable
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Device, Node
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import RingId, Votequorum
 from votequorum_ipc.blocking import Cmap
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum

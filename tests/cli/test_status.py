@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 import trio
 
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.cref import CS_OK, CQuorum
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartCluster, StartDaemon
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.cref import CS_OK, CQuorum
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually
 from votequorum_ipc import (
     ClusterStatus,
     Cpg,

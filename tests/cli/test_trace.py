@@ -16,9 +16,9 @@ from typing import Self
 import pytest
 from click.testing import CliRunner
 
+from harness.skipping import skip_unavailable
+from harness.waiting import eventually
 from protocol_specs.conversations import DIRECTORY
-from tests.conftest import cannot
-from tests.real.waiting import eventually
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.daemon import simulation
@@ -110,7 +110,7 @@ def test_a_recording_is_not_written_over_itself(tmp_path):
 @pytest.fixture(scope="module")
 def tshark_with_lua(tmp_path_factory):
     if not shutil.which("tshark"):
-        cannot("tshark is not installed")
+        skip_unavailable("tshark is not installed")
     script = tmp_path_factory.mktemp("lua") / "probe.lua"
     script.write_text('print("the script ran")')
     argv = ["tshark", "-X", f"lua_script:{script}", "-r", DIRECTORY / "quorumtool.pcap.gz", "-c", "1"]

@@ -8,13 +8,13 @@ import subprocess
 
 import pytest
 
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.cref import CS_OK, CQuorum, CVotequorum
+from harness.switch import address
+from harness.waiting import DEADLINE, eventually
 from tests.cli.command import Result, start, status, votequorum_ipc
 from tests.conftest import StartCluster
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.cref import CS_OK, CQuorum, CVotequorum
-from tests.real.switch import address
-from tests.real.waiting import DEADLINE, eventually
 
 NOBODY = "02:00:00:00:00:99"
 

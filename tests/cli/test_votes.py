@@ -6,11 +6,11 @@ import json
 
 import pytest
 
+from harness.cluster import Cluster
+from harness.config import Config
+from harness.daemon import Daemon
+from harness.waiting import eventually
 from tests.conftest import StartDaemon
-from tests.real.cluster import Cluster
-from tests.real.config import Config
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
 
 from . import quorumtool
 from .agreement import assert_agrees

@@ -13,9 +13,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from harness.cluster import three_nodes
+from harness.config import Config, Device, Node
 from tests.against_corosync.subjects import as_model
-from tests.real.cluster import three_nodes
-from tests.real.config import Config, Device, Node
 from votequorum_ipc import Cmap
 from votequorum_ipc.cluster import ConfigurationError, TieBreaker
 from votequorum_ipc.cluster.corosync_conf import AS_SIMULATED, CorosyncConf, parse_corosync_conf, totem

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
+from harness.config import Config
+from harness.waiting import eventually_async
 from tests.conftest import StartDaemon
 from tests.daemon.test_hostile import Liar, words
-from tests.real.config import Config
-from tests.real.waiting import eventually_async
 from votequorum_ipc.ipc.handshake import set_up
 
 DEADLY: dict[str, Callable[[Liar], Any]] = {

@@ -22,7 +22,7 @@ import trio
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.real.waiting import DEADLINE, eventually_async
+from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc import CsError, Votequorum
 from votequorum_ipc.addresses import abstract
 from votequorum_ipc.daemon import listener

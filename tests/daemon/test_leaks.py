@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import trio
 
-from tests.real.waiting import DEADLINE, eventually_async
+from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc import Cmap, Quorum, TrackFlags, Votequorum
 from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.daemon.server import TRANSPORTS

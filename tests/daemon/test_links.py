@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 from votequorum_ipc import Access, Cmap, InvalidParam
 from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.cmap import TrackType

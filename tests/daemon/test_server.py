@@ -13,7 +13,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 from votequorum_ipc import Busy, InvalidParam, Library, NotExist, TryAgain
 from votequorum_ipc.addresses import abstract
 from votequorum_ipc.daemon import (

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc.cli.app import app
 
 TEXT = (ROOT / "docs" / "checking.md").read_text()

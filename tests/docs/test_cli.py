@@ -13,9 +13,9 @@ from typing import Any, get_args
 
 import pytest
 
+from harness.daemon import Daemon
+from harness.host import ROOT
 from tests.cli.command import COMMAND, ENVIRONMENT, status, votequorum_ipc, without_daemon
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
 from votequorum_ipc import InfoFlags, Library, NodeInfo, NodeState, QuorumType, RingId
 from votequorum_ipc.cli import serve
 from votequorum_ipc.cli.app import COMMANDS

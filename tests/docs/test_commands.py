@@ -18,7 +18,7 @@ from typing import Final
 import click
 import pytest
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc.cli.app import app
 
 PAGES: Final = sorted(

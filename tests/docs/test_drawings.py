@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 
 
 def _tool(name: str) -> ModuleType:

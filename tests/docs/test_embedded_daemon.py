@@ -8,9 +8,9 @@ import subprocess
 import sys
 import time
 
-from tests.real import leftovers
-from tests.real.host import ROOT, Host
-from tests.real.waiting import eventually
+from harness import leftovers
+from harness.host import ROOT, Host
+from harness.waiting import eventually
 from tests.samples import program_on
 
 TEXT = (ROOT / "docs" / "reference" / "api" / "daemon.md").read_text()

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 from tests.samples import pytest_on
 from votequorum_ipc.strategies import Happening
 

@@ -16,9 +16,9 @@ from typing import IO, NamedTuple
 
 import pytest
 
-from tests.real import leftovers
-from tests.real.host import ROOT, Host
-from tests.real.waiting import DEADLINE, eventually
+from harness import leftovers
+from harness.host import ROOT, Host
+from harness.waiting import DEADLINE, eventually
 from tests.samples import pytest_on
 
 HOWTO = ROOT / "docs" / "howto"

@@ -9,8 +9,8 @@ import signal
 import sys
 from pathlib import Path
 
-from tests.real.host import ROOT, Host
-from tests.real.waiting import eventually
+from harness.host import ROOT, Host
+from harness.waiting import eventually
 
 
 def test_one_of_three_simulated_nodes_runs_the_command(real_corosync: None, tmp_path: Path) -> None:

@@ -17,14 +17,14 @@ from typing import Any
 import pytest
 import trio
 
+from harness import leftovers
+from harness.config import Config, Device
+from harness.daemon import Daemon
+from harness.host import ROOT
+from harness.waiting import DEADLINE, eventually
 from tests.cli.command import ENVIRONMENT, status, without_daemon
 from tests.conftest import StartDaemon
 from tests.qdevice.support import CAST, REGISTERED
-from tests.real import leftovers
-from tests.real.config import Config, Device
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE, eventually
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.config import Config, Device
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT, Host
-from tests.real.waiting import eventually
+from harness.config import Config, Device
+from harness.daemon import Daemon
+from harness.host import ROOT, Host
+from harness.waiting import eventually
 from tests.samples import program_on, pytest_on
 from votequorum_ipc.blocking import Votequorum
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 import votequorum_ipc
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc import errors, types
 from votequorum_ipc.addresses import KNOWN_SERVICES
 from votequorum_ipc.cluster.options import KEY_TYPES

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 
 PAGES = [
     ROOT / "README.md",

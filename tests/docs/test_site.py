@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc.cli.app import COMMANDS
 
 pytest.importorskip("sphinx")

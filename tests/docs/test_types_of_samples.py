@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.host import ROOT
 from tests.docs.test_samples import PAGES
-from tests.real.host import ROOT
 
 pytest.importorskip("mypy")
 

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests.real.config import Config, Device
-from tests.real.host import ROOT
+from harness.config import Config, Device
+from harness.host import ROOT
 
 EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.config import Config
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE, eventually
+from harness.config import Config
+from harness.host import ROOT
+from harness.waiting import DEADLINE, eventually
 
 FASTAPI_GUIDE, FLASK_GUIDE = re.findall(
     r"```python\n(.*?)```", (ROOT / "docs" / "howto" / "web-service.md").read_text(), re.DOTALL

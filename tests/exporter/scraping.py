@@ -9,9 +9,9 @@ from collections.abc import Iterator
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from harness.host import Host
+from harness.waiting import DEADLINE
 from tests.cli.command import start
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE
 
 PREFIX = "ha_cluster_corosync_"
 

@@ -24,10 +24,10 @@ import pytest
 import trio
 from prometheus_client import generate_latest
 
+from harness.config import Config, Node
+from harness.waiting import DEADLINE, eventually
 from tests.cli.command import NOBODY, as_nobody, start, without_daemon
 from tests.conftest import StartCluster, StartDaemon
-from tests.real.config import Config, Node
-from tests.real.waiting import DEADLINE, eventually
 from votequorum_ipc import CsError, RingId, TryAgain
 from votequorum_ipc.addresses import KNOWN_SERVICES, locate
 from votequorum_ipc.exporter.collector import CorosyncCollector

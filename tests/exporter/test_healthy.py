@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from harness.cluster import Cluster
+from harness.config import PATIENT_TOTEM, Config, Device, Node
 from tests.conftest import StartCluster
 from tests.qdevice.support import ALIVE, devices, no, yes
-from tests.real.cluster import Cluster
-from tests.real.config import PATIENT_TOTEM, Config, Device, Node
 from tools.monitoring.document import alerts
 from votequorum_ipc.cli.health import FIGURES, Health, judged
 from votequorum_ipc.exporter.collector import CorosyncCollector

@@ -19,8 +19,8 @@ from typing import Any
 import pytest
 import trio
 
-from tests.real.host import ROOT
-from tests.real.waiting import eventually
+from harness.host import ROOT
+from harness.waiting import eventually
 from tools.monitoring.document import ALERTS, DOCUMENT, NAME, alerts, document
 from votequorum_ipc.exporter.metrics import METRICS
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster

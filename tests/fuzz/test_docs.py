@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import Phase, settings
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc.strategies import cases
 
 QUICK = settings(phases=[Phase.generate, Phase.shrink], database=None, derandomize=True)

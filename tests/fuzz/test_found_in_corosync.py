@@ -14,12 +14,12 @@ from fuzz.findings import findings
 from fuzz.findings.corosync_3_1_7 import truncated_file_twice
 from fuzz.targets import corosync
 from fuzz.targets.corosync import Corosync, Died, Hung, Refused
+from harness import installation
+from harness.config import Config
+from harness.daemon import Daemon
+from harness.host import ROOT
+from harness.waiting import eventually
 from tests.conftest import StartDaemon
-from tests.real import installation
-from tests.real.config import Config
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
-from tests.real.waiting import eventually
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.blocking_backend import run_blocking
 from votequorum_ipc.strategies.mutations import mutation_sites

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import seed
 
 from fuzz import planted
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc.fuzzing import ProgramFailed
 from votequorum_ipc.strategies import cases
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
-from tests.real.waiting import eventually_async
+from harness.waiting import eventually_async
 from tests.support import holdings
 from votequorum_ipc import DispatchFlags, Quorum, Votequorum
 

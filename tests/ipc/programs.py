@@ -6,8 +6,8 @@ import os
 import subprocess
 import sys
 
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
+from harness.daemon import Daemon
+from harness.host import ROOT
 
 Result = subprocess.CompletedProcess[str]
 

@@ -75,7 +75,7 @@ class Held(Service):
                 client.notify(response(EVENT, number))
 
 
-class Elsewhere:
+class ServerThread:
     """The service, its address, and a way to call functions in its thread."""
 
     def __init__(self, service: Held, address: str, token: trio.lowlevel.TrioToken) -> None:
@@ -120,8 +120,8 @@ def serving_in_thread(
 
 
 @contextlib.contextmanager
-def served_elsewhere(transport: TransportName) -> Iterator[Elsewhere]:
+def served_elsewhere(transport: TransportName) -> Iterator[ServerThread]:
     """`Held` in another thread."""
     service, address = Held(), f"@held-{secrets.token_hex(8)}"
     with serving_in_thread(service, address, transport) as token:
-        yield Elsewhere(service, address, token)
+        yield ServerThread(service, address, token)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from tests.real.waiting import eventually
+from harness.waiting import eventually
 
 
 @contextlib.contextmanager

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import trio
 
-from tests.ipc.served import AT_ONCE, Elsewhere, number_in, request, served_elsewhere
-from tests.real.waiting import DEADLINE, eventually
-from tests.ways import RUNNERS, TASKS, every_way, settled, task_group
+from harness.backends import RUNNERS, TASKS, all_backends, settled, task_group
+from harness.waiting import DEADLINE, eventually
+from tests.ipc.served import AT_ONCE, ServerThread, number_in, request, served_elsewhere
 from votequorum_ipc import BadHandle, CsError, Library, Votequorum
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc import Connection, backend, blocking_backend, connect, wait_for_any
@@ -24,7 +24,7 @@ from votequorum_ipc.ipc.tasks import run_with_background_task
 FOREVER = 10**6
 
 
-@every_way(uvloop=True)
+@all_backends(uvloop=True)
 async def test_a_scope_ends_its_block_and_no_other() -> None:
     start = current_time()
     with move_on_after(FOREVER) as outer, move_on_after(0.01) as inner:
@@ -43,7 +43,7 @@ async def test_a_scope_ends_its_block_and_no_other() -> None:
     await sleep(0.001)
 
 
-@every_way()
+@all_backends()
 async def test_waiting_for_an_event_can_time_out() -> None:
     event = backend.current().event()
     with move_on_after(0.01) as scope:
@@ -51,7 +51,7 @@ async def test_waiting_for_an_event_can_time_out() -> None:
     assert scope.cancelled_caught
 
 
-@every_way(uvloop=True)
+@all_backends(uvloop=True)
 async def test_scopes_that_expire_together_both_end() -> None:
     for _ in range(20):
         with move_on_after(0.001) as outer:
@@ -62,7 +62,7 @@ async def test_scopes_that_expire_together_both_end() -> None:
     await sleep(0.001)
 
 
-@every_way(uvloop=True)
+@all_backends(uvloop=True)
 async def test_a_timeout_of_zero_ends_the_block_at_its_first_wait() -> None:
     reached = []
     with move_on_after(0) as scope:
@@ -72,7 +72,7 @@ async def test_a_timeout_of_zero_ends_the_block_at_its_first_wait() -> None:
     assert reached == ["the block"]
 
 
-@every_way(uvloop=True)
+@all_backends(uvloop=True)
 async def test_a_shield_delays_an_outer_deadline_but_none_inside() -> None:
     done = []
 
@@ -92,7 +92,7 @@ async def test_a_shield_delays_an_outer_deadline_but_none_inside() -> None:
     await sleep(0.001)
 
 
-@every_way(uvloop=True)
+@all_backends(uvloop=True)
 async def test_a_shielded_function_raises_its_own_error() -> None:
     async def fail() -> None:
         await sleep(0.001)
@@ -121,8 +121,8 @@ def test_the_end_of_asyncio_run_does_not_cut_short_a_shielded_function() -> None
     assert done == ["to its end"]
 
 
-@pytest.mark.parametrize("way", ["asyncio", "uvloop"])
-def test_a_cancellation_from_outside_is_never_swallowed(way: str) -> None:
+@pytest.mark.parametrize("backend_name", ["asyncio", "uvloop"])
+def test_a_cancellation_from_outside_is_never_swallowed(backend_name: str) -> None:
     passed = []
     was_cancelled = asyncio.Event()
 
@@ -165,36 +165,36 @@ def test_a_cancellation_from_outside_is_never_swallowed(way: str) -> None:
             await shielded_too_long()
         await asyncio.sleep(0)
 
-    RUNNERS[way](main)
+    RUNNERS[backend_name](main)
 
 
-@every_way(uvloop=True)
-async def test_a_wait_may_be_longer_than_the_kernel_allows(elsewhere: Elsewhere) -> None:
-    async with await connect("held", address=elsewhere.address) as connection:
-        elsewhere.soon(lambda: elsewhere.service.clients[0].notify(bytes(24)))
+@all_backends(uvloop=True)
+async def test_a_wait_may_be_longer_than_the_kernel_allows(server_thread: ServerThread) -> None:
+    async with await connect("held", address=server_thread.address) as connection:
+        server_thread.soon(lambda: server_thread.service.clients[0].notify(bytes(24)))
         with move_on_after(100 * 86400):
             assert await connection.next_event() == bytes(24)
 
 
 @pytest.fixture(params=TRANSPORTS)
-def elsewhere(request: pytest.FixtureRequest) -> Any:
+def server_thread(request: pytest.FixtureRequest) -> Any:
     """A service in another thread, over each transport in turn."""
-    with served_elsewhere(request.param) as elsewhere:
-        yield elsewhere
+    with served_elsewhere(request.param) as server_thread:
+        yield server_thread
 
 
-@every_way(uvloop=True)
-async def test_waiting_for_any_of_several_connections_takes_no_event(elsewhere: Elsewhere) -> None:
-    connections = [await connect("held", address=elsewhere.address) for _ in range(3)]
+@all_backends(uvloop=True)
+async def test_waiting_for_any_of_several_connections_takes_no_event(server_thread: ServerThread) -> None:
+    connections = [await connect("held", address=server_thread.address) for _ in range(3)]
     first, second, third = connections
     assert not await wait_for_any(connections, 0.01)
-    elsewhere.soon(lambda: elsewhere.service.clients[1].notify(bytes(24)))
+    server_thread.soon(lambda: server_thread.service.clients[1].notify(bytes(24)))
     assert await wait_for_any(connections, DEADLINE)
     assert [each.queued_events() for each in connections] == [0, 1, 0]
     assert await wait_for_any(connections)
     assert await second.next_event() == bytes(24)
     assert not await wait_for_any(connections, 0)
-    elsewhere.soon(lambda: elsewhere.service.clients[2].close())
+    server_thread.soon(lambda: server_thread.service.clients[2].close())
     assert await wait_for_any(connections, DEADLINE)
     with pytest.raises(Library):
         await third.next_event()
@@ -206,12 +206,12 @@ async def test_waiting_for_any_of_several_connections_takes_no_event(elsewhere: 
     assert await wait_for_any([first])
 
 
-@every_way(without={"blocking": TASKS}, uvloop=True)
-async def test_waiting_for_any_disturbs_no_call_and_no_other_waiter(elsewhere: Elsewhere) -> None:
+@all_backends(without={"blocking": TASKS}, uvloop=True)
+async def test_waiting_for_any_disturbs_no_call_and_no_other_waiter(server_thread: ServerThread) -> None:
     events: list[int] = []
     async with (
-        await connect("held", address=elsewhere.address) as first,
-        await connect("held", address=elsewhere.address) as second,
+        await connect("held", address=server_thread.address) as first,
+        await connect("held", address=server_thread.address) as second,
     ):
 
         async def watch() -> None:
@@ -232,16 +232,18 @@ async def test_waiting_for_any_disturbs_no_call_and_no_other_waiter(elsewhere: E
                 for _ in range(3):
                     group.start(ask, connection)
             for _ in range(30):
-                elsewhere.soon(elsewhere.service.announce)
+                server_thread.soon(server_thread.service.announce)
                 await settled()
     assert events == [0] * 60
 
 
-@every_way(without={"blocking": TASKS}, uvloop=True)
-async def test_waiting_for_any_can_be_cancelled_and_leaves_nothing_behind(elsewhere: Elsewhere) -> None:
+@all_backends(without={"blocking": TASKS}, uvloop=True)
+async def test_waiting_for_any_can_be_cancelled_and_leaves_nothing_behind(
+    server_thread: ServerThread,
+) -> None:
     async with (
-        await connect("held", address=elsewhere.address) as first,
-        await connect("held", address=elsewhere.address) as second,
+        await connect("held", address=server_thread.address) as first,
+        await connect("held", address=server_thread.address) as second,
     ):
         for _ in range(20):
             async with task_group() as group:
@@ -250,11 +252,11 @@ async def test_waiting_for_any_can_be_cancelled_and_leaves_nothing_behind(elsewh
                 group.cancel()
         assert not first._exchange.event_waiters
         assert first._waiting.io_task is None
-        elsewhere.do(elsewhere.service.announce)
+        server_thread.do(server_thread.service.announce)
         assert await wait_for_any([second], DEADLINE)
 
 
-@every_way(without={"blocking": TASKS}, uvloop=True)
+@all_backends(without={"blocking": TASKS}, uvloop=True)
 async def test_tasks_that_are_cancelled_again_while_they_end_cancel_nothing_else() -> None:
     async def cancel_again() -> None:
         try:
@@ -270,7 +272,7 @@ async def test_tasks_that_are_cancelled_again_while_they_end_cancel_nothing_else
     await sleep(0.001)
 
 
-@every_way(without={"blocking": TASKS}, uvloop=True)
+@all_backends(without={"blocking": TASKS}, uvloop=True)
 async def test_a_companion_that_cancels_work_after_its_end_cancels_nothing() -> None:
     async def work() -> str:
         await sleep(0.001)
@@ -310,12 +312,12 @@ THREE = ["trio", "asyncio", "blocking"]
     ("made", "used"), [(made, used) for made in THREE for used in [*THREE, "nothing"] if made != used]
 )
 def test_using_a_connection_in_another_way_to_wait_is_an_error(
-    elsewhere: Elsewhere, made: str, used: str
+    server_thread: ServerThread, made: str, used: str
 ) -> None:
     connections: list[Connection] = []
 
     async def make() -> None:
-        connections.append(await connect("held", address=elsewhere.address))
+        connections.append(await connect("held", address=server_thread.address))
 
     async def use() -> None:
         with pytest.raises(BadHandle, match=f"was opened under {made}"):
@@ -338,35 +340,37 @@ def test_using_a_connection_in_another_way_to_wait_is_an_error(
     RUNNERS[made](close)
 
 
-@pytest.mark.parametrize("way", ["trio", "asyncio", "uvloop", "blocking"])
-def test_a_connection_outlives_its_loop_and_works_in_the_next(elsewhere: Elsewhere, way: str) -> None:
+@pytest.mark.parametrize("backend_name", ["trio", "asyncio", "uvloop", "blocking"])
+def test_a_connection_outlives_its_loop_and_works_in_the_next(
+    server_thread: ServerThread, backend_name: str
+) -> None:
     connections: list[Connection] = []
 
     async def make() -> None:
-        connections.append(await connect("held", address=elsewhere.address))
+        connections.append(await connect("held", address=server_thread.address))
         with move_on_after(0.001):
             await connections[0].next_event()
 
     async def go_on() -> None:
-        elsewhere.do(elsewhere.service.announce)
+        server_thread.do(server_thread.service.announce)
         assert number_in(await connections[0].next_event()) == 0
 
-    RUNNERS[way](make)
+    RUNNERS[backend_name](make)
     for _ in range(3):
-        RUNNERS[way](go_on)
+        RUNNERS[backend_name](go_on)
 
     async def close() -> None:
         await connections[0].aclose()
 
-    RUNNERS[way](close)
+    RUNNERS[backend_name](close)
 
 
-def test_trio_as_a_guest_of_asyncio_counts_as_trio(elsewhere: Elsewhere) -> None:
+def test_trio_as_a_guest_of_asyncio_counts_as_trio(server_thread: ServerThread) -> None:
     names: list[str] = []
 
     async def guest() -> None:
         names.append(backend.current().name)
-        async with await connect("held", address=elsewhere.address) as connection:
+        async with await connect("held", address=server_thread.address) as connection:
             await connection.request(request(AT_ONCE))
             with trio.move_on_after(0.01):
                 await connection.next_event()
@@ -386,9 +390,9 @@ def test_trio_as_a_guest_of_asyncio_counts_as_trio(elsewhere: Elsewhere) -> None
     assert names == ["trio", "asyncio"]
 
 
-def test_a_blocking_call_in_a_running_loop_blocks(elsewhere: Elsewhere) -> None:
+def test_a_blocking_call_in_a_running_loop_blocks(server_thread: ServerThread) -> None:
     async def inner() -> str:
-        async with await connect("held", address=elsewhere.address) as connection:
+        async with await connect("held", address=server_thread.address) as connection:
             await connection.request(request(AT_ONCE))
         return backend.current().name
 
@@ -407,9 +411,9 @@ def test_the_blocking_runner_refuses_what_only_a_loop_can_provide() -> None:
         blocking_backend.run_blocking(wrong())
 
 
-def test_a_deadline_ends_a_blocking_call_between_its_steps(elsewhere: Elsewhere) -> None:
+def test_a_deadline_ends_a_blocking_call_between_its_steps(server_thread: ServerThread) -> None:
     async def main() -> None:
-        async with await connect("held", address=elsewhere.address) as connection:
+        async with await connect("held", address=server_thread.address) as connection:
             with move_on_after(0.02) as scope:
                 while True:
                     await connection.request(request(AT_ONCE))
@@ -418,5 +422,5 @@ def test_a_deadline_ends_a_blocking_call_between_its_steps(elsewhere: Elsewhere)
 
     blocking_backend.run_blocking(main())
     assert INFINITY > FOREVER
-    eventually(lambda: elsewhere.do(lambda: elsewhere.service.clients) == [])
+    eventually(lambda: server_thread.do(lambda: server_thread.service.clients) == [])
     assert issubclass(Library, CsError)

@@ -15,6 +15,9 @@ from typing import Any
 
 import pytest
 
+from harness.backends import AsyncFixture, all_backends, settled
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.ipc.cancelled import (
     CALLS,
     MOST_PAUSES,
@@ -22,11 +25,8 @@ from tests.ipc.cancelled import (
     Call,
     connecting_and_leaving_leave_nothing,
 )
-from tests.ipc.served import AT_ONCE, LATER, Elsewhere, number_in, request, served_elsewhere
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually, eventually_async
+from tests.ipc.served import AT_ONCE, LATER, ServerThread, number_in, request, served_elsewhere
 from tests.support import holdings, nothing_left
-from tests.ways import Recipe, every_way, settled
 from votequorum_ipc import CsError, DispatchFlags, ExpectedVotesNotification, NotExist, TrackFlags, Votequorum
 from votequorum_ipc.ipc import Connection, connect
 from votequorum_ipc.ipc.backend import shielded
@@ -108,7 +108,7 @@ async def at_every_pause(call: Call, after: Call, *, woken: bool) -> list[int]:
 
 
 @pytest.fixture
-def handle(daemon: Daemon) -> Recipe:
+def handle(daemon: Daemon) -> AsyncFixture:
     """A handle that leaves nothing behind."""
 
     @contextlib.asynccontextmanager
@@ -118,12 +118,12 @@ def handle(daemon: Daemon) -> Recipe:
                 yield handle
         await eventually_async(lambda: not holdings().files, otherwise="the daemon has removed its files")
 
-    return Recipe(opened)
+    return AsyncFixture(opened)
 
 
 @pytest.mark.parametrize("woken", [False, True])
 @pytest.mark.parametrize("name", CALLS)
-@every_way(without=ASYNCIO_ONLY)
+@all_backends(without=ASYNCIO_ONLY)
 async def test_a_call_cancelled_at_each_await_leaves_the_connection_usable(
     handle: Votequorum, name: str, woken: bool
 ) -> None:
@@ -136,7 +136,7 @@ async def test_a_call_cancelled_at_each_await_leaves_the_connection_usable(
 
 
 @pytest.mark.parametrize("name", CALLS)
-@every_way(without=ASYNCIO_ONLY)
+@all_backends(without=ASYNCIO_ONLY)
 async def test_a_call_that_hangs_is_cancelled_at_each_await(
     handle: Votequorum, daemon: Daemon, name: str
 ) -> None:
@@ -150,7 +150,7 @@ async def test_a_call_that_hangs_is_cancelled_at_each_await(
 
 
 @pytest.mark.parametrize("woken", [False, True])
-@every_way(without=ASYNCIO_ONLY)
+@all_backends(without=ASYNCIO_ONLY)
 async def test_connecting_and_leaving_cancelled_at_each_await_leave_nothing(
     daemon: Daemon, woken: bool
 ) -> None:
@@ -160,7 +160,7 @@ async def test_connecting_and_leaving_cancelled_at_each_await_leave_nothing(
 @pytest.mark.parametrize("woken", [False, True])
 @pytest.mark.parametrize("name", TAKES)
 @pytest.mark.parametrize("here", [0, 2])
-@every_way(without=ASYNCIO_ONLY)
+@all_backends(without=ASYNCIO_ONLY)
 async def test_taking_events_cancelled_at_each_await_loses_none(
     shm_daemon: Daemon, name: str, here: int, woken: bool
 ) -> None:
@@ -210,39 +210,39 @@ async def test_taking_events_cancelled_at_each_await_loses_none(
 
 
 @pytest.fixture(params=["shm", "socket"])
-def elsewhere(request: pytest.FixtureRequest) -> Iterator[Elsewhere]:
+def server_thread(request: pytest.FixtureRequest) -> Iterator[ServerThread]:
     """A service in another thread, over each transport in turn."""
-    with served_elsewhere(request.param) as elsewhere:
-        yield elsewhere
+    with served_elsewhere(request.param) as server_thread:
+        yield server_thread
 
 
-async def held(elsewhere: Elsewhere, connection: Connection, number: int) -> asyncio.Task[bytes]:
+async def held(server_thread: ServerThread, connection: Connection, number: int) -> asyncio.Task[bytes]:
     """Start a task that waits for a response that the service is holding back."""
     task = asyncio.create_task(connection.request(request(LATER, number), response_size=32))
     await settled()
-    eventually(lambda: any(each[1] == number for each in elsewhere.service.held))
+    eventually(lambda: any(each[1] == number for each in server_thread.service.held))
     return task
 
 
-@every_way(without=ASYNCIO_ONLY, uvloop=True)
+@all_backends(without=ASYNCIO_ONLY, uvloop=True)
 async def test_if_the_task_woken_for_the_io_is_cancelled_before_it_runs_the_next_one_wakes(
-    elsewhere: Elsewhere,
+    server_thread: ServerThread,
 ) -> None:
-    async with await connect("held", address=elsewhere.address) as connection:
-        first = await held(elsewhere, connection, 1)
-        chosen = await held(elsewhere, connection, 2)
+    async with await connect("held", address=server_thread.address) as connection:
+        first = await held(server_thread, connection, 1)
+        chosen = await held(server_thread, connection, 2)
         event = asyncio.create_task(connection.next_event())
         await settled()
         # The first task stops doing the I/O and wakes the second, which is cancelled before it runs.
         first.add_done_callback(lambda _: chosen.cancel())
-        elsewhere.do(elsewhere.service.answer)
+        server_thread.do(server_thread.service.answer)
         assert number_in(await first) == 1
         await settled()
         assert chosen.cancelled()
-        elsewhere.do(elsewhere.service.announce)
+        server_thread.do(server_thread.service.announce)
         async with asyncio.timeout(DEADLINE):
             assert number_in(await event) == 0
-        elsewhere.do(elsewhere.service.answer)
+        server_thread.do(server_thread.service.answer)
         assert number_in(await connection.request(request(AT_ONCE, 3))) == 3
 
 
@@ -289,9 +289,11 @@ class Crowd:
             self.cancelled += 1
 
 
-@every_way(without=ASYNCIO_ONLY, uvloop=True)
-async def test_random_cancellations_among_many_tasks_disturb_no_other_task(elsewhere: Elsewhere) -> None:
-    async with await connect("held", address=elsewhere.address) as connection:
+@all_backends(without=ASYNCIO_ONLY, uvloop=True)
+async def test_random_cancellations_among_many_tasks_disturb_no_other_task(
+    server_thread: ServerThread,
+) -> None:
+    async with await connect("held", address=server_thread.address) as connection:
         crowd = Crowd(connection)
         async with asyncio.timeout(DEADLINE), asyncio.TaskGroup() as others:
             for _ in range(5):
@@ -301,7 +303,7 @@ async def test_random_cancellations_among_many_tasks_disturb_no_other_task(elsew
                 for first in range(0, 600, 60):
                     group.create_task(crowd.ask(first))
                 for _ in range(20):
-                    elsewhere.soon(elsewhere.service.announce)
+                    server_thread.soon(server_thread.service.announce)
                     await asyncio.sleep(0.001)
             crowd.over = True
         async with asyncio.timeout(DEADLINE):
@@ -315,8 +317,8 @@ async def test_random_cancellations_among_many_tasks_disturb_no_other_task(elsew
         assert not connection._waiting.suspended
 
 
-@every_way(without=ASYNCIO_ONLY, uvloop=True)
-async def test_a_failing_task_group_leaves_the_connection_usable(elsewhere: Elsewhere) -> None:
+@all_backends(without=ASYNCIO_ONLY, uvloop=True)
+async def test_a_failing_task_group_leaves_the_connection_usable(server_thread: ServerThread) -> None:
     async def fail() -> None:
         await asyncio.sleep(0)
         raise LookupError
@@ -328,7 +330,7 @@ async def test_a_failing_task_group_leaves_the_connection_usable(elsewhere: Else
                 group.create_task(connection.next_event())
             group.create_task(fail())
 
-    async with await connect("held", address=elsewhere.address) as connection:
+    async with await connect("held", address=server_thread.address) as connection:
         for number in range(20):
             with pytest.raises(ExceptionGroup) as caught:
                 await group_that_fails(connection)
@@ -336,11 +338,11 @@ async def test_a_failing_task_group_leaves_the_connection_usable(elsewhere: Else
             assert number_in(await connection.request(request(AT_ONCE, number))) == number
 
 
-@every_way(without=ASYNCIO_ONLY)
+@all_backends(without=ASYNCIO_ONLY)
 async def test_a_call_cancelled_just_after_its_answer_is_undone_while_another_task_waits(
-    elsewhere: Elsewhere, monkeypatch: pytest.MonkeyPatch
+    server_thread: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with await connect("held", address=elsewhere.address) as connection:
+    async with await connect("held", address=server_thread.address) as connection:
         io_task = asyncio.create_task(connection.next_event())
         await settled()
         made = asyncio.create_task(connection.request(request(LATER), undo=lambda _: request(AT_ONCE, 77)))
@@ -353,11 +355,11 @@ async def test_a_call_cancelled_just_after_its_answer_is_undone_while_another_ta
                 made.cancel()
 
         monkeypatch.setattr(connection._exchange, "_wake", wake_and_cancel)
-        await eventually_async(lambda: elsewhere.service.held != [])
-        elsewhere.do(elsewhere.service.answer)
+        await eventually_async(lambda: server_thread.service.held != [])
+        server_thread.do(server_thread.service.answer)
         await asyncio.wait([made])
         assert made.cancelled()
-        await eventually_async(lambda: (AT_ONCE, 77) in elsewhere.service.came)
+        await eventually_async(lambda: (AT_ONCE, 77) in server_thread.service.came)
         io_task.cancel()
 
 

@@ -13,6 +13,8 @@ import trio
 import trio.testing
 
 import votequorum_ipc.daemon.services.cmap
+from harness.daemon import Daemon
+from harness.waiting import eventually_async
 from tests.ipc.cancelled import (
     CALLS,
     MOST_PAUSES,
@@ -20,8 +22,6 @@ from tests.ipc.cancelled import (
     Call,
     connecting_and_leaving_leave_nothing,
 )
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually_async
 from tests.support import events_here, holdings, nothing_left
 from votequorum_ipc import (
     Cmap,

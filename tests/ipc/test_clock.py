@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.real.config import Config
-from tests.real.daemon import Daemon, one_node
-from tests.real.waiting import eventually_async
+from harness.config import Config
+from harness.daemon import Daemon, one_node
+from harness.waiting import eventually_async
 from votequorum_ipc import Votequorum, watch_quorum
 
 

@@ -9,11 +9,11 @@ from unittest import mock
 import pytest
 import trio
 
-from tests.ways import every_way
+from harness.backends import all_backends
 from votequorum_ipc import BadHandle, Cfg, Cmap, Cpg, Library, NodelistNotification, Quorum, Votequorum
 
 
-@every_way()
+@all_backends()
 @pytest.mark.parametrize("client", [Cfg, Cmap, Cpg, Quorum, Votequorum])
 async def test_a_client_is_open_during_its_block(client, simulated_cluster_in_thread):
     with simulated_cluster_in_thread(1) as cluster:
@@ -24,7 +24,7 @@ async def test_a_client_is_open_during_its_block(client, simulated_cluster_in_th
             handle.fileno()
 
 
-@every_way()
+@all_backends()
 async def test_a_client_can_be_iterated_for_its_events(simulated_cluster_in_thread):
     with simulated_cluster_in_thread(1) as cluster:
         async with Votequorum.initialize(address=cluster.address()) as vq:
@@ -34,7 +34,7 @@ async def test_a_client_can_be_iterated_for_its_events(simulated_cluster_in_thre
                 break
 
 
-@every_way()
+@all_backends()
 async def test_a_client_that_cannot_connect_raises_when_it_is_entered():
     with pytest.raises(Library):
         async with Votequorum.initialize(address="@nobody-listens-here"):

@@ -12,10 +12,10 @@ import pytest
 import trio
 import trio.testing
 
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually_async
+from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_group
+from harness.daemon import Daemon
+from harness.waiting import eventually_async
 from tests.support import holdings, nothing_left
-from tests.ways import TASKS, Recipe, every_way, settled, task_group
 from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotification, TrackFlags
 from votequorum_ipc.errors import CsErrorCode, InvalidParam, Library, TooBig, TryAgain
 from votequorum_ipc.ipc import Connection, connect
@@ -36,9 +36,9 @@ async def _connection() -> AsyncIterator[Connection]:
 
 
 @pytest.fixture
-def connection(daemon: Daemon) -> Recipe:
+def connection(daemon: Daemon) -> AsyncFixture:
     """A connection to the votequorum service, over each transport in turn."""
-    return Recipe(_connection)
+    return AsyncFixture(_connection)
 
 
 def set_flow_control(daemon: Daemon, level: int) -> None:
@@ -56,7 +56,7 @@ def set_flow_control(daemon: Daemon, level: int) -> None:
             file.write(struct.pack("=i", level))
 
 
-@every_way()
+@all_backends()
 async def test_any_service_answers_raw_messages(daemon: Daemon) -> None:
     for service in ("votequorum", "quorum", "cmap", "cfg", "cpg"):
         async with await connect(service) as connection:
@@ -67,7 +67,7 @@ async def test_any_service_answers_raw_messages(daemon: Daemon) -> None:
             assert reply_error(answer) == CsErrorCode.INVALID_PARAM
 
 
-@every_way()
+@all_backends()
 async def test_larger_messages_may_be_requested(daemon: Daemon) -> None:
     async with await connect("quorum", max_msg_size=1 << 20) as connection:
         assert connection.max_msg_size == 1 << 20
@@ -76,20 +76,20 @@ async def test_larger_messages_may_be_requested(daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("size", [0, -1, 1 << 32])
-@every_way()
+@all_backends()
 async def test_an_invalid_message_size_is_an_invalid_parameter(size: int) -> None:
     with pytest.raises(InvalidParam, match="max_msg_size"):
         await connect("quorum", max_msg_size=size)
 
 
-@every_way()
+@all_backends()
 async def test_a_message_over_the_size_is_too_big_and_not_sent(connection: Connection) -> None:
     with pytest.raises(TooBig, match="8193 bytes"):
         await connection.request(bytes(8193))
     assert len(await connection.request(GETINFO)) == GETINFO_SIZE
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_requests_are_sent_ahead_only_while_there_is_room_for_their_answers(
     connection: Connection, daemon: Daemon
 ) -> None:
@@ -108,7 +108,7 @@ async def test_requests_are_sent_ahead_only_while_there_is_room_for_their_answer
     assert answers == [GETINFO_SIZE] * 600
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_each_of_many_requests_gets_its_own_answer(connection: Connection) -> None:
     unknown = votequorum.GETINFO.encode(nodeid=99)
     wrong: list[int] = []
@@ -126,7 +126,7 @@ async def test_each_of_many_requests_gets_its_own_answer(connection: Connection)
     assert wrong == []
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_a_late_answer_is_not_mixed_up_with_others(
     connection: Connection,
 ) -> None:
@@ -149,7 +149,7 @@ async def test_a_late_answer_is_not_mixed_up_with_others(
     assert sizes == {"register": {24}, "getinfo": {GETINFO_SIZE}}
 
 
-@every_way()
+@all_backends()
 async def test_a_cancelled_deferred_call_does_not_disturb_the_next(connection: Connection) -> None:
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
     for _ in range(20):
@@ -159,7 +159,7 @@ async def test_a_cancelled_deferred_call_does_not_disturb_the_next(connection: C
         await connection.request(votequorum.QDEVICE_UNREGISTER.encode(name="device"))
 
 
-@every_way()
+@all_backends()
 async def test_flow_control_level_1_means_try_again_and_level_2_means_send(
     connection: Connection, daemon: Daemon
 ) -> None:
@@ -172,7 +172,7 @@ async def test_flow_control_level_1_means_try_again_and_level_2_means_send(
 
 
 @pytest.mark.parametrize("noise", [1, 3, 4, 128, -1])
-@every_way()
+@all_backends()
 async def test_requests_are_sent_whatever_is_next_to_their_count(socket_daemon: Daemon, noise: int) -> None:
     # A semaphore operation on the request counter would misread the words next to it. It would treat the flow
     # control level as the number of waiters, and the response counter could make it hang or abort.
@@ -186,7 +186,7 @@ async def test_requests_are_sent_whatever_is_next_to_their_count(socket_daemon: 
             assert len(await connection.request(GETINFO)) == GETINFO_SIZE
 
 
-@every_way()
+@all_backends()
 async def test_the_daemons_counts_stay_right_over_many_requests_and_events(
     connection: Connection, daemon: Daemon
 ) -> None:
@@ -208,7 +208,7 @@ async def test_the_daemons_counts_stay_right_over_many_requests_and_events(
             assert int.from_bytes(header.posted_sem[:4], "little") == 0
 
 
-@every_way(without=dict.fromkeys(["asyncio", "blocking"], "trio counts its tasks' steps"))
+@all_backends(without=dict.fromkeys(["asyncio", "blocking"], "trio counts its tasks' steps"))
 async def test_waiting_for_events_starts_no_thread_and_runs_nothing(
     daemon: Daemon, connection: Connection
 ) -> None:
@@ -237,7 +237,7 @@ async def test_waiting_for_events_starts_no_thread_and_runs_nothing(
     assert {path.name for path in Path("/proc/self/task").iterdir()} <= threads
 
 
-@every_way()
+@all_backends()
 async def test_100_connections_open_and_close_without_a_trace(daemon: Daemon) -> None:
     with nothing_left():
         for _ in range(10):
@@ -249,7 +249,7 @@ async def test_100_connections_open_and_close_without_a_trace(daemon: Daemon) ->
     assert not holdings().files
 
 
-@every_way()
+@all_backends()
 async def test_a_connection_that_the_daemon_has_closed_is_noticed_before_anything_is_sent(
     shm_daemon: Daemon,
 ) -> None:

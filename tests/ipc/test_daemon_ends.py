@@ -12,11 +12,11 @@ import pytest
 import trio
 import trio.testing
 
+from harness.config import Config
+from harness.daemon import Daemon
+from harness.waiting import eventually, eventually_async
 from tests.conftest import StartDaemon
 from tests.ipc.test_processes import in_child
-from tests.real.config import Config
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually, eventually_async
 from tests.support import code_of, events_here, give_many_votes, nothing_left
 from votequorum_ipc import CsErrorCode, ExpectedVotesNotification, Library, TrackFlags, Votequorum
 from votequorum_ipc.blocking import Votequorum as Blocking

@@ -8,9 +8,9 @@ import pytest
 import trio
 import trio.testing
 
+from harness.backends import all_backends
+from harness.waiting import DEADLINE, eventually
 from tests.ipc.served import AT_ONCE, LATER, request, served_elsewhere
-from tests.real.waiting import DEADLINE, eventually
-from tests.ways import every_way
 from votequorum_ipc import Votequorum
 from votequorum_ipc.ipc import connect, lifetime
 from votequorum_ipc.ipc.backend import move_on_after
@@ -19,7 +19,7 @@ from votequorum_ipc.wire import votequorum as wire
 ROLLBACK = 77
 
 
-@every_way()
+@all_backends()
 async def test_no_request_is_published_while_an_earlier_one_can_wake_the_daemon(shm_daemon):
     async with connect("votequorum") as connection:
         ring = connection._transport._request
@@ -44,7 +44,7 @@ async def abandon_deferred_request(server):
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-@every_way()
+@all_backends()
 async def test_closing_waits_for_a_deferred_response_and_rolls_it_back(transport):
     def answer_once_closing_waits():
         eventually(lambda: connection._exchange.unanswered[0].undo)
@@ -63,7 +63,7 @@ async def test_closing_waits_for_a_deferred_response_and_rolls_it_back(transport
         assert server.service.came == [(LATER, 1), (AT_ONCE, ROLLBACK)]
 
 
-@every_way()
+@all_backends()
 async def test_a_response_that_arrives_before_closing_is_not_rolled_back():
     with served_elsewhere("shm") as server:
         connection = await abandon_deferred_request(server)
@@ -72,7 +72,7 @@ async def test_a_response_that_arrives_before_closing_is_not_rolled_back():
         assert server.service.came == [(LATER, 1)]
 
 
-@every_way()
+@all_backends()
 async def test_closing_gives_up_on_a_response_that_never_arrives(monkeypatch):
     monkeypatch.setattr(lifetime, "MAX_LINGER", 0.03)
     with served_elsewhere("shm") as server:

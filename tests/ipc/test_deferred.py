@@ -20,9 +20,9 @@ import pytest
 import trio
 import trio.testing
 
-from tests.ipc.served import AT_ONCE, EVENT, LATER, Elsewhere, number_in, request, served_elsewhere
-from tests.real.waiting import eventually
-from tests.ways import task_group
+from harness.backends import task_group
+from harness.waiting import eventually
+from tests.ipc.served import AT_ONCE, EVENT, LATER, ServerThread, number_in, request, served_elsewhere
 from votequorum_ipc.ipc import Connection, blocking_backend, connect
 from votequorum_ipc.ipc.backend import checkpoint, current, current_time, move_on_after, sleep
 from votequorum_ipc.ipc.polling import new_poller
@@ -106,23 +106,26 @@ def run_blocking(main: Main, monkeypatch: pytest.MonkeyPatch, clock: Clock) -> N
     blocking_backend.run_blocking(main())
 
 
-WAYS = {"trio": run_trio, "asyncio": run_asyncio, "blocking": run_blocking}
+CLOCKED_RUNNERS = {"trio": run_trio, "asyncio": run_asyncio, "blocking": run_blocking}
 
 
 @pytest.fixture
-def elsewhere() -> Iterator[Elsewhere]:
+def server_thread() -> Iterator[ServerThread]:
     """The service. It uses shared memory, because over sockets, every response triggers an epoll event."""
-    with served_elsewhere("shm") as elsewhere:
-        yield elsewhere
+    with served_elsewhere("shm") as server_thread:
+        yield server_thread
 
 
-def answer(elsewhere: Elsewhere) -> None:
-    eventually(lambda: elsewhere.service.held != [])
-    elsewhere.do(elsewhere.service.answer)
+def answer(server_thread: ServerThread) -> None:
+    eventually(lambda: server_thread.service.held != [])
+    server_thread.do(server_thread.service.answer)
 
 
 def answered_after_a_minute(
-    elsewhere: Elsewhere, way: str, monkeypatch: pytest.MonkeyPatch, byte_was_seen_read: Callable[[], bool]
+    server_thread: ServerThread,
+    backend_name: str,
+    monkeypatch: pytest.MonkeyPatch,
+    byte_was_seen_read: Callable[[], bool],
 ) -> None:
     """The response arrives a minute after the client sees that its notification byte has been read."""
     clock = Clock()
@@ -136,12 +139,12 @@ def answered_after_a_minute(
         while not byte_was_seen_read():
             await checkpoint()  # lets no time pass
         await sleep(MINUTE)
-        answer(elsewhere)
+        answer(server_thread)
 
     async def main() -> None:
-        async with await connect("held", address=elsewhere.address) as connection:
+        async with await connect("held", address=server_thread.address) as connection:
             if current().name == "blocking":
-                clock.alarm = (clock.now + MINUTE, lambda: answer(elsewhere))
+                clock.alarm = (clock.now + MINUTE, lambda: answer(server_thread))
                 await ask(connection)
             else:
                 async with task_group() as group:
@@ -149,19 +152,19 @@ def answered_after_a_minute(
                     group.start(answer_later)
             assert number_in(await connection.request(request(AT_ONCE, 2))) == 2
 
-    WAYS[way](main, monkeypatch, clock)
+    CLOCKED_RUNNERS[backend_name](main, monkeypatch, clock)
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
 def test_an_answer_that_takes_a_minute_arrives(
-    elsewhere: Elsewhere, way: str, monkeypatch: pytest.MonkeyPatch
+    server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    answered_after_a_minute(elsewhere, way, monkeypatch, lambda: True)
+    answered_after_a_minute(server_thread, backend_name, monkeypatch, lambda: True)
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
 def test_it_arrives_even_if_the_kernel_was_still_freeing_the_byte_that_the_service_had_read(
-    elsewhere: Elsewhere, way: str, monkeypatch: pytest.MonkeyPatch
+    server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     counts: list[int] = []
 
@@ -171,27 +174,27 @@ def test_it_arrives_even_if_the_kernel_was_still_freeing_the_byte_that_the_servi
 
     monkeypatch.setattr("votequorum_ipc.ipc.transport.fcntl", SimpleNamespace(ioctl=freeing))
     # The real count is 1 if the kernel really is still freeing the byte.
-    answered_after_a_minute(elsewhere, way, monkeypatch, lambda: 0 in counts or 1 in counts)
+    answered_after_a_minute(server_thread, backend_name, monkeypatch, lambda: 0 in counts or 1 in counts)
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
 def test_a_call_abandoned_after_a_minute_leaves_the_connection_usable(
-    elsewhere: Elsewhere, way: str, monkeypatch: pytest.MonkeyPatch
+    server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
-        async with await connect("held", address=elsewhere.address) as connection:
+        async with await connect("held", address=server_thread.address) as connection:
             with move_on_after(MINUTE) as scope:
                 await connection.request(request(LATER, 1), deferred=True)
             assert scope.cancelled_caught
-            answer(elsewhere)
+            answer(server_thread)
             assert number_in(await connection.request(request(AT_ONCE, 2))) == 2
 
-    WAYS[way](main, monkeypatch, Clock())
+    CLOCKED_RUNNERS[backend_name](main, monkeypatch, Clock())
 
 
-@pytest.mark.parametrize("way", ["trio", "asyncio"])
+@pytest.mark.parametrize("backend_name", ["trio", "asyncio"])
 def test_calls_of_other_tasks_wait_behind_it_and_events_do_not(
-    elsewhere: Elsewhere, way: str, monkeypatch: pytest.MonkeyPatch
+    server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     order: list[str] = []
 
@@ -210,22 +213,22 @@ def test_calls_of_other_tasks_wait_behind_it_and_events_do_not(
 
     async def announce_then_answer() -> None:
         await sleep(MINUTE / 2)
-        elsewhere.do(elsewhere.service.announce)
+        server_thread.do(server_thread.service.announce)
         await sleep(MINUTE / 2)
-        eventually(lambda: elsewhere.service.held != [])
+        eventually(lambda: server_thread.service.held != [])
         # Afterwards the event loop decides which task runs first.
-        assert (elsewhere.service.came, order) == ([(LATER, 1)], ["event"])
-        answer(elsewhere)
+        assert (server_thread.service.came, order) == ([(LATER, 1)], ["event"])
+        answer(server_thread)
 
     async def main() -> None:
-        async with await connect("held", address=elsewhere.address) as connection, task_group() as group:
+        async with await connect("held", address=server_thread.address) as connection, task_group() as group:
             group.start(defer, connection)
             group.start(take_event, connection)
             group.start(announce_then_answer)
             for number in range(1, 9):
                 group.start(ask, connection, number)
 
-    WAYS[way](main, monkeypatch, Clock())
+    CLOCKED_RUNNERS[backend_name](main, monkeypatch, Clock())
     assert sorted(order) == ["call"] * 8 + ["deferred", "event"]
-    assert elsewhere.service.came == [(LATER, 1), *((AT_ONCE, number) for number in range(1, 9))]
-    assert [id_ for id_, _ in elsewhere.service.came] == [LATER] + [AT_ONCE] * 8
+    assert server_thread.service.came == [(LATER, 1), *((AT_ONCE, number) for number in range(1, 9))]
+    assert [id_ for id_, _ in server_thread.service.came] == [LATER] + [AT_ONCE] * 8

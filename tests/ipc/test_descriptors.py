@@ -11,11 +11,11 @@ from typing import Any, NoReturn
 import pytest
 import trio
 
+from harness.config import MANY_VOTES
+from harness.daemon import Daemon
+from harness.host import ROOT
+from harness.waiting import DEADLINE
 from tests.ipc.descriptors import descriptors_here, room_for
-from tests.real.config import MANY_VOTES
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE
 from tests.support import give_many_votes, nothing_left
 from votequorum_ipc import CsError, Library, Quorum, QuorumState, Votequorum, blocking, watch_quorum
 from votequorum_ipc.node import overview

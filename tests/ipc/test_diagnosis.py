@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 import votequorum_ipc.ipc.diagnosis as diagnosis
+from harness.config import Config
+from harness.daemon import Daemon
 from tests.cli.command import ENVIRONMENT
 from tests.conftest import StartDaemon
 from tests.ipc.test_refusals import NOBODY
-from tests.real.config import Config
-from tests.real.daemon import Daemon
 from votequorum_ipc import Library
 from votequorum_ipc.ipc import connect
 

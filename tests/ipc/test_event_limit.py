@@ -9,9 +9,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.real.config import MANY_VOTES
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually_async
+from harness.config import MANY_VOTES
+from harness.daemon import Daemon
+from harness.waiting import eventually_async
 from tests.support import code_of, nothing_left
 from votequorum_ipc import (
     CsErrorCode,

@@ -21,9 +21,9 @@ import pytest
 import trio
 
 import votequorum_ipc.ipc.identity as identity
+from harness.host import Host
 from tests.cli.command import AS_NOBODY, COMMAND, ENVIRONMENT, NOBODY
 from tests.cli.test_serve import Served
-from tests.real.host import Host
 from tests.support import nothing_left
 from votequorum_ipc import Cmap, Library, NotSupported, Quorum, Security, Votequorum, cluster_status
 from votequorum_ipc.addresses import abstract

@@ -15,11 +15,11 @@ import pytest
 import trio
 import trio.testing
 
+from harness.config import Config
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartDaemon
 from tests.ipc.programs import run
-from tests.real.config import Config
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually, eventually_async
 from tests.support import holdings, nothing_left
 from votequorum_ipc import (
     BadHandle,

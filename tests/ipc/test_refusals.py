@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 import votequorum_ipc
+from harness.backends import all_backends
+from harness.config import Config
+from harness.daemon import Daemon
 from tests.conftest import StartDaemon
-from tests.real.config import Config
-from tests.real.daemon import Daemon
 from tests.support import nothing_left
-from tests.ways import every_way
 from votequorum_ipc import Cmap, InvalidParam, Library, NotSupported, Quorum, QuorumType, Votequorum
 
 NOBODY = 65534
@@ -51,7 +51,7 @@ def test_a_user_listed_in_the_configuration_is_accepted(start_daemon: StartDaemo
     assert ask_as(daemon, NOBODY, NOBODY) == "node 1"
 
 
-@every_way()
+@all_backends()
 async def test_if_nothing_listens_the_error_names_the_service_and_the_next_step(daemon: Daemon) -> None:
     with nothing_left():
         with pytest.raises(
@@ -62,7 +62,7 @@ async def test_if_nothing_listens_the_error_names_the_service_and_the_next_step(
             await Votequorum.initialize(address="/no/such/socket")
 
 
-@every_way()
+@all_backends()
 async def test_without_a_provider_there_is_no_votequorum_and_quorum_is_free(
     start_daemon: StartDaemon,
 ) -> None:
@@ -76,13 +76,13 @@ async def test_without_a_provider_there_is_no_votequorum_and_quorum_is_free(
 
 
 @pytest.mark.parametrize("address", ["", "@", "@" + "n" * 108, "/" + "n" * 108, "with\0nul"])
-@every_way()
+@all_backends()
 async def test_an_invalid_address_is_an_invalid_parameter(address: str) -> None:
     with pytest.raises(InvalidParam):
         await Votequorum.initialize(address=address)
 
 
-@every_way()
+@all_backends()
 async def test_every_form_of_address_leads_to_the_daemon(daemon: Daemon) -> None:
     addresses = (None, "@cmap", "@{service}", Path("@cmap"), daemon.connect("cmap"))
     for address in addresses:
@@ -91,7 +91,7 @@ async def test_every_form_of_address_leads_to_the_daemon(daemon: Daemon) -> None
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-@every_way()
+@all_backends()
 async def test_filesystem_sockets_are_reached_by_their_path(
     start_daemon: StartDaemon, transport: str
 ) -> None:
@@ -107,7 +107,7 @@ async def test_filesystem_sockets_are_reached_by_their_path(
             assert await quorum.getquorate()
 
 
-@every_way()
+@all_backends()
 async def test_an_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     # Real libqb servers only use transports that we know, so we pretend not to know any.
     monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})

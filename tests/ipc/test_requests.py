@@ -10,9 +10,9 @@ import pytest
 import trio
 import trio.testing
 
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually_async
 from tests.ipc.test_connection import GETINFO, GETINFO_SIZE, set_flow_control
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually_async
 from votequorum_ipc import Library, TooBig, TryAgain
 from votequorum_ipc.daemon import ServerConnection, Service, TransportName, open_server
 from votequorum_ipc.daemon.server import TRANSPORTS

@@ -17,9 +17,9 @@ from types import FrameType
 
 import pytest
 
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually
 from tests.ipc.signals import signal_while_waiting
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually
 from tests.support import nothing_left
 from votequorum_ipc import (
     BadHandle,

@@ -13,11 +13,11 @@ from collections.abc import Iterable
 import pytest
 import trio
 
-from tests.conftest import cannot
+from harness.daemon import Daemon
+from harness.skipping import skip_unavailable
+from harness.waiting import eventually_async
 from tests.ipc.syscalls.scenarios import SCENARIOS
 from tests.ipc.syscalls.sweep import Case, Outcome, Subject, cases, subject, verdict
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually_async
 from votequorum_ipc import Votequorum
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.daemon import TransportName
@@ -33,7 +33,7 @@ def _strace() -> None:
     try:
         subprocess.run(["strace", "-qq", "-o", "/dev/null", "true"], check=True, capture_output=True)
     except (OSError, subprocess.CalledProcessError) as error:
-        cannot(f"strace cannot trace here: {error}")
+        skip_unavailable(f"strace cannot trace here: {error}")
 
 
 async def run_sample(one: Subject, scenarios: Iterable[str], sample: int) -> list[Outcome]:

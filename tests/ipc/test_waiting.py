@@ -13,9 +13,9 @@ import pytest
 import trio
 import trio.testing
 
+from harness.backends import TASKS, all_backends, settled, task_group
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.ipc import served as elsewhere
-from tests.real.waiting import DEADLINE, eventually, eventually_async
-from tests.ways import TASKS, every_way, settled, task_group
 from votequorum_ipc import BadHandle, Library
 from votequorum_ipc.daemon import ServerConnection, Service, open_server
 from votequorum_ipc.daemon.server import TRANSPORTS
@@ -157,7 +157,7 @@ async def test_a_given_socket_is_closed_when_connecting_is_cancelled_or_fails(cl
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-@every_way(without={"blocking": TASKS}, uvloop=True)
+@all_backends(without={"blocking": TASKS}, uvloop=True)
 async def test_a_cancelled_io_task_hands_over_to_a_task_that_only_waits_for_an_event(
     transport: TransportName,
 ) -> None:

@@ -18,7 +18,7 @@ from typing import Any
 
 from textual.pilot import Pilot
 
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 from votequorum_ipc import NodelistNotification, blocking
 from votequorum_ipc.live.app import LiveApp, ScreenClock
 from votequorum_ipc.node.overview import Observer

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 from textual.pilot import Pilot
 
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, DeadlineError, eventually_async
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, DeadlineError, eventually_async
 from votequorum_ipc import Library, Lost, QuorumState, QuorumView
 from votequorum_ipc.live.app import SPANS, LiveApp, Pane
 from votequorum_ipc.live.demo import demo_cluster, scenes

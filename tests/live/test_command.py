@@ -18,9 +18,9 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import DEADLINE, DeadlineError, eventually
 from tests.cli.command import start, without_daemon
 from tests.cli.forkserver import Started
-from tests.real.waiting import DEADLINE, DeadlineError, eventually
 from votequorum_ipc.cli.monitor import live
 
 LEAVES_SCREEN = b"\x1b[?1049l"

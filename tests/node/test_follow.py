@@ -11,12 +11,12 @@ import pytest
 import trio
 import trio.testing
 
+from harness.cluster import Cluster
+from harness.config import Config, Node
+from harness.cref import CS_OK, CVotequorum
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartDaemon
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Node
-from tests.real.cref import CS_OK, CVotequorum
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually
 from votequorum_ipc import (
     BadHandle,
     Cfg,

@@ -12,7 +12,7 @@ import sys
 
 import pytest
 
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 from votequorum_ipc import Cmap, cluster_status, watch_quorum
 from votequorum_ipc.cluster import TieBreaker
 from votequorum_ipc.ipc import sibling

@@ -6,7 +6,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.real.daemon import Daemon
+from harness.daemon import Daemon
 from tests.support import nothing_left
 from votequorum_ipc import Access, BadHandle, Cfg, InvalidParam, Library
 from votequorum_ipc.node.services import ReconnectBackoff, Reconnecting, Services

@@ -12,13 +12,13 @@ import pytest
 import trio
 import trio.testing
 
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.cref import CS_OK, CQuorum, CVotequorum
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartCluster, StartDaemon
 from tests.qdevice.support import start_device, yes
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.cref import CS_OK, CQuorum, CVotequorum
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually, eventually_async
 from tests.support import holdings, nothing_left
 from votequorum_ipc import (
     Access,

@@ -8,10 +8,10 @@ import threading
 
 import pytest
 
-from tests.real.config import Config, Node
-from tests.real.waiting import DEADLINE, eventually
+from harness.backends import TASKS, all_backends, fail_after, settled, task_group
+from harness.config import Config, Node
+from harness.waiting import DEADLINE, eventually
 from tests.support import nothing_left
-from tests.ways import TASKS, every_way, fail_after, settled, task_group
 from votequorum_ipc import (
     BadHandle,
     Busy,
@@ -28,7 +28,7 @@ from votequorum_ipc.node import watch
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
-with_tasks = every_way(without={"blocking": TASKS})
+with_tasks = all_backends(without={"blocking": TASKS})
 
 
 @pytest.fixture

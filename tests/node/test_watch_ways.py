@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
+from harness.config import Config, Node
+from harness.cref import CS_OK, CVotequorum
+from harness.waiting import DEADLINE
 from tests.conftest import StartDaemon
-from tests.real.config import Config, Node
-from tests.real.cref import CS_OK, CVotequorum
-from tests.real.waiting import DEADLINE
 from tests.support import nothing_left
-from tests.ways import LOOPS_IMPORTED, WATCH_IMPORTS
 from votequorum_ipc import (
     Connected,
     ExpectedVotesChanged,

@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from harness.skipping import skip_unavailable
+from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
-from tests.conftest import cannot
 from tests.qdevice.test_commands import alive
-from tests.real.waiting import DEADLINE, eventually_async
 from votequorum_ipc._process.session import SessionCommand
 
 DAEMON = "mkfifo fifo; (setsid sh -c 'echo $$ > fifo; exec sleep 60' &); cat fifo > pid"
@@ -133,7 +133,7 @@ async def test_commands_run_and_are_terminated_if_prctl_is_denied(run, tmp_path,
 def run_in_namespaces(options, program, tmp_path):
     unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount"]
     if subprocess.run([*unshare, "--mount-proc", "true"], capture_output=True, check=False).returncode:
-        cannot("user and pid namespaces are not available")
+        skip_unavailable("user and pid namespaces are not available")
     argv = [*unshare, *options, sys.executable, "-c", program]
     done = subprocess.run(
         argv, cwd=tmp_path, env=ENVIRONMENT, capture_output=True, text=True, timeout=DEADLINE, check=False

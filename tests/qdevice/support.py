@@ -12,9 +12,9 @@ from typing import Any
 
 import trio
 
-from tests.conftest import cannot
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE
+from harness.daemon import Daemon
+from harness.skipping import skip_unavailable
+from harness.waiting import DEADLINE
 from votequorum_ipc import InfoFlags, NodeInfo, Quorum, QuorumV1Notification, TrackFlags, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice, View, Vote, run_qdevice
 
@@ -30,7 +30,7 @@ _STAMP = re.compile(r"^(\w{3} \d{2} \d{2}:\d{2}:\d{2}\.\d{3})")
 def need(program: str, package: str) -> None:
     """Skip unless a program is installed, or fail if REQUIRE_COROSYNC=1."""
     if shutil.which(program) is None:
-        cannot(f"{program} is not installed (Debian's package {package})")
+        skip_unavailable(f"{program} is not installed (Debian's package {package})")
 
 
 async def yes(_: View) -> bool:

@@ -14,7 +14,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.real.waiting import DEADLINE, eventually, eventually_async
+from harness.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import RingId
 from votequorum_ipc.qdevice import Command, Commands, Outcome, View
 

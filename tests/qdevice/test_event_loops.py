@@ -8,8 +8,8 @@ from functools import partial
 
 import pytest
 
-from tests.real.waiting import DEADLINE
-from tests.ways import TASKS, every_way, fail_after, task_group
+from harness.backends import TASKS, all_backends, fail_after, task_group
+from harness.waiting import DEADLINE
 from votequorum_ipc import Access, Votequorum
 from votequorum_ipc.ipc.backend import sleep
 from votequorum_ipc.qdevice import Command, Commands, Lease, QuorumDevice, run_qdevice
@@ -17,7 +17,7 @@ from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
 from .support import CAST, REGISTERED, yes
 
-in_each_loop = every_way(without={"blocking": TASKS}, uvloop=True)
+in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
 
 
 @pytest.fixture(scope="module")

@@ -25,8 +25,8 @@ import trio
 from examples.qdevice.http_endpoint import Endpoint
 from examples.qdevice.ping_gateway import ping_gateway
 from examples.qdevice.redis_lease import RedisStore
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE, eventually, eventually_async
+from harness.host import ROOT
+from harness.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import InfoFlags, RingId, Timeout
 from votequorum_ipc.blocking import Votequorum as BlockingVotequorum
 from votequorum_ipc.cluster import DeviceConfig

@@ -206,10 +206,10 @@ async def test_with_a_lease_that_ignores_old_votes_two_parts_both_continue(
 ) -> None:
     store = Store()
 
-    def hasty(node: int) -> Vote:
+    def unsafe_vote(node: int) -> Vote:
         lease = Lease(store.seen_by(node), silence=1.0)
         return lambda view: lease(replace(view, vote_life=0.0))
 
     # This seed exposes the bug quickly under most task schedules.
-    async with walk(2, 1, store, hasty, seed=11) as whole:
+    async with walk(2, 1, store, unsafe_vote, seed=11) as whole:
         assert await whole.go(1000, long=0.3) != []

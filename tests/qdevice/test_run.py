@@ -18,8 +18,8 @@ import pytest
 import trio
 import trio.testing
 
+from harness.waiting import DEADLINE, eventually_async
 from tests.ipc.descriptors import room_for
-from tests.real.waiting import DEADLINE, eventually_async
 from votequorum_ipc import (
     Access,
     Cmap,
@@ -61,7 +61,7 @@ async def pair() -> AsyncIterator[SimulatedCluster]:
 
 
 @pytest.fixture
-async def hasty() -> AsyncIterator[SimulatedCluster]:
+async def short_timeout_pair() -> AsyncIterator[SimulatedCluster]:
     """Like `pair`, but with a 150 ms timeout, so callbacks get 135 ms. The cluster's clock is stopped."""
     device = DeviceConfig(votes=1, timeout=150, sync_timeout=150)
     async with simulated_cluster(nodes=2, device=device) as cluster:
@@ -205,7 +205,7 @@ async def test_a_decision_that_raises_withdraws_the_vote_and_is_made_again(
 
 
 async def test_a_late_decision_is_cancelled_and_casts_no_vote(
-    hasty: SimulatedCluster, running: Running
+    short_timeout_pair: SimulatedCluster, running: Running
 ) -> None:
     cancelled = 0
 
@@ -218,7 +218,7 @@ async def test_a_late_decision_is_cancelled_and_casts_no_vote(
                 cancelled += 1
         return True
 
-    await running.start(hasty, vote)
+    await running.start(short_timeout_pair, vote)
     await eventually_async(lambda: running.ballots)
     assert (running.ballots[0].vote, running.ballots[0].reason) == (None, LATE)
     # The device is still running.
@@ -226,7 +226,7 @@ async def test_a_late_decision_is_cancelled_and_casts_no_vote(
 
 
 async def test_without_answers_the_vote_is_lost_at_the_daemons_timeout(
-    hasty: SimulatedCluster, running: Running
+    short_timeout_pair: SimulatedCluster, running: Running
 ) -> None:
     hangs: list[bool] = []
 
@@ -235,15 +235,15 @@ async def test_without_answers_the_vote_is_lost_at_the_daemons_timeout(
             await trio.sleep_forever()
         return True
 
-    await running.start(hasty, vote)
+    await running.start(short_timeout_pair, vote)
     await running.until(True)
     hangs.append(True)
     await running.until(None, LATE)
-    assert await flags(hasty) & (ALIVE | CAST) == ALIVE | CAST
-    hasty.advance(0.149)
-    assert await flags(hasty) & (ALIVE | CAST) == ALIVE | CAST
-    hasty.advance(0.001)
-    assert await flags(hasty) & (REGISTERED | ALIVE | CAST) == REGISTERED
+    assert await flags(short_timeout_pair) & (ALIVE | CAST) == ALIVE | CAST
+    short_timeout_pair.advance(0.149)
+    assert await flags(short_timeout_pair) & (ALIVE | CAST) == ALIVE | CAST
+    short_timeout_pair.advance(0.001)
+    assert await flags(short_timeout_pair) & (REGISTERED | ALIVE | CAST) == REGISTERED
 
 
 async def test_without_changes_the_next_decision_is_due_after_the_interval(
@@ -554,13 +554,13 @@ async def test_registration_with_a_busy_daemon_is_repeated(
 
 
 async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
-    hasty: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:
         await trio.lowlevel.checkpoint()
 
     monkeypatch.setattr(Votequorum, "qdevice_update", unheard)
-    async with QuorumDevice("device", address=hasty.address(1)) as device:
+    async with QuorumDevice("device", address=short_timeout_pair.address(1)) as device:
         with pytest.raises(Timeout, match="did not confirm"):
             await device.rename("other")
         assert device.name == "device"
@@ -646,10 +646,10 @@ def caused(error: CsError, number: int) -> CsError:
 )
 @pytest.mark.usefixtures("long_cmap_timeout")
 async def test_a_cmap_that_is_unavailable_for_a_moment_is_tried_again_after_polls(
-    hasty: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
+    short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
     attempts = Attempts(monkeypatch, Cmap, 2, error)
-    async with QuorumDevice("device", address=hasty.address(1)) as device:
+    async with QuorumDevice("device", address=short_timeout_pair.address(1)) as device:
         assert device._schedule.timeouts == Timeouts()
         await device.cast(True)
         # The first failure happened during registration. After some errors, we back off before retrying cmap.
@@ -673,10 +673,10 @@ async def test_a_cmap_that_was_slow_at_the_start_still_ends_a_device_without_vot
 
 @pytest.mark.usefixtures("long_cmap_timeout")
 async def test_the_configuration_is_believed_only_if_the_caller_trusts_its_user(
-    hasty: SimulatedCluster,
+    short_timeout_pair: SimulatedCluster,
 ) -> None:
     for user, believed in ((os.getuid(), Timeouts(0.15, 0.15)), (os.getuid() + 1, Timeouts())):
-        settings = Settings(hasty.address(1), {user})
+        settings = Settings(short_timeout_pair.address(1), {user})
         await settings.refresh()
         await settings.aclose()
         assert settings.timeouts == believed

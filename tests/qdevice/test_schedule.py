@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.conftest import cannot
+from harness.skipping import skip_unavailable
 from votequorum_ipc import RingId
 from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
 from votequorum_ipc.qdevice.schedule import MAX_VOTE_AGE, Schedule, Timeouts
@@ -159,7 +159,7 @@ HEADER = Path("/usr/include/corosync/votequorum.h")
 )
 def test_the_default_timeouts_are_those_of_the_c_header(constant: str, seconds: float) -> None:
     if not HEADER.exists():
-        cannot(f"{HEADER} is not installed (Debian's package libvotequorum-dev)")
+        skip_unavailable(f"{HEADER} is not installed (Debian's package libvotequorum-dev)")
     found = re.search(rf"#define\s+{constant}\s+(\d+)", HEADER.read_text())
     assert found
     assert int(found[1]) == seconds * 1000

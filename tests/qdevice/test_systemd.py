@@ -15,7 +15,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from tests.real.waiting import DEADLINE
+from harness.waiting import DEADLINE
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.qdevice.systemd import Notifier

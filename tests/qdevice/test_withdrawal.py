@@ -12,10 +12,10 @@ import pytest
 import trio
 import trio.testing
 
+from harness.cluster import Cluster
+from harness.config import PATIENT_TOTEM, Config, Device, Node
+from harness.waiting import eventually_async
 from tests.conftest import StartCluster
-from tests.real.cluster import Cluster
-from tests.real.config import PATIENT_TOTEM, Config, Device, Node
-from tests.real.waiting import eventually_async
 from votequorum_ipc import (
     Access,
     Cmap,

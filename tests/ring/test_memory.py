@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import Config
+from harness.daemon import Daemon
+from harness.host import ROOT
+from harness.waiting import eventually
 from tests.conftest import StartDaemon
-from tests.real.config import Config
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
-from tests.real.waiting import eventually
 from tests.support import nothing_left
 from votequorum_ipc import MessageError, Votequorum
 

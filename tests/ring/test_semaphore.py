@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.waiting import eventually
+from harness.waiting import eventually
 from votequorum_ipc import MessageError
 from votequorum_ipc.ring.files import create_shared_file
 from votequorum_ipc.ring.memory import GuardedMemory

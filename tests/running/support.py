@@ -6,9 +6,9 @@ import signal
 import subprocess
 from typing import Self
 
+from harness.host import Host
+from harness.waiting import DEADLINE
 from tests.cli.command import start
-from tests.real.host import Host
-from tests.real.waiting import DEADLINE
 from votequorum_ipc.blocking import Cmap
 from votequorum_ipc.testing import SimulatedClusterProxy
 from votequorum_ipc.types import ValueType

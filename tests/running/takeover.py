@@ -19,11 +19,11 @@ from typing import Final
 
 import click
 
-from tests.real import leftovers
-from tests.real.cluster import Cluster, cluster, three_nodes
-from tests.real.config import Config
-from tests.real.host import Process
-from tests.real.waiting import eventually
+from harness import leftovers
+from harness.cluster import Cluster, cluster, three_nodes
+from harness.config import Config
+from harness.host import Process
+from harness.waiting import eventually
 
 NAME: Final = "takeover"
 COMMAND: Final = """

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.cluster import Cluster
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE, eventually
+from harness.cluster import Cluster
+from harness.host import ROOT
+from harness.waiting import DEADLINE, eventually
 
 EXAMPLE = ROOT / "examples" / "run" / "floating-address"
 ETH_P_ALL = 3

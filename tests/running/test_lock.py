@@ -13,9 +13,9 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.real.daemon import Daemon
-from tests.real.waiting import DEADLINE, eventually_async
-from tests.ways import every_way
+from harness.backends import all_backends
+from harness.daemon import Daemon
+from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.errors import Access, InvalidParam
@@ -37,7 +37,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(FailoverTimes, "total", DEADLINE)
 
 
-@every_way()
+@all_backends()
 async def test_the_permission_is_renewed_until_the_work_has_ended(shm_daemon: Daemon, quick: None) -> None:
     async with aclosing(LockPermit("renewed", stop_within=0.1)) as permit:
         while (first := await permit.next_permission()).deadline is None:
@@ -75,7 +75,7 @@ async def test_a_lease_that_expires_before_it_is_reported_is_claimed_again(
         await permit.release(final=True)
 
 
-@every_way()
+@all_backends()
 async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
     shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:

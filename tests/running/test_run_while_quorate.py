@@ -15,15 +15,15 @@ from typing import Any
 
 import pytest
 
+from harness.backends import TASKS, all_backends, task_group
+from harness.waiting import DEADLINE
 from tests.cli.command import ENVIRONMENT
-from tests.real.waiting import DEADLINE
 from tests.running.support import hurry
-from tests.ways import TASKS, every_way, task_group
 from votequorum_ipc import InvalidParam, run_while_quorate
 from votequorum_ipc.ipc.backend import shielded, sleep
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
-in_each_loop = every_way(without={"blocking": TASKS}, uvloop=True)
+in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
 
 
 @pytest.fixture

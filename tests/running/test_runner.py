@@ -6,8 +6,8 @@ import math
 
 import pytest
 
-from tests.real.waiting import DEADLINE
-from tests.ways import TASKS, every_way
+from harness.backends import TASKS, all_backends
+from harness.waiting import DEADLINE
 from votequorum_ipc._util.kernel import boottime
 from votequorum_ipc.ipc.backend import sleep
 from votequorum_ipc.running.permit import Permission
@@ -64,7 +64,7 @@ class Script:
         return await run_permitted(self, work, lambda _when: None, self.announce)
 
 
-in_each_loop = every_way(without={"blocking": TASKS})
+in_each_loop = all_backends(without={"blocking": TASKS})
 
 
 @pytest.fixture

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
+from harness.waiting import eventually
 from tests.cli.command import votequorum_ipc
 from tests.conftest import StartCluster, StartDaemon
 from tests.qdevice.support import need
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
-from tests.real.waiting import eventually
 from tests.running.takeover import EVENTS, NAME, Stage, on_stage
 from votequorum_ipc import InfoFlags
 from votequorum_ipc.blocking import Votequorum

@@ -15,9 +15,9 @@ from typing import Any
 
 import pytest
 
-from tests.real import leftovers
-from tests.real.host import ROOT
-from tests.real.waiting import eventually
+from harness import leftovers
+from harness.host import ROOT
+from harness.waiting import eventually
 from votequorum_ipc.blocking import Quorum, Votequorum
 from votequorum_ipc.cluster import Cluster
 from votequorum_ipc.errors import CsError, Library

@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable, Iterable
 from typing import Self
 
-from tests.real.waiting import eventually
+from harness.waiting import eventually
 from votequorum_ipc.ring.buffer import Ring
 from votequorum_ipc.trace.messages import Seen
 from votequorum_ipc.trace.tracer import Tracer

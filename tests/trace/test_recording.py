@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.conftest import cannot
+from harness.skipping import skip_unavailable
 from votequorum_ipc._util.printing import utc_text
 from votequorum_ipc.errors import MessageError, NotSupported
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, SeenEvent, Trouble
@@ -79,7 +79,7 @@ VERSION_1 = Path(__file__).with_name("version-1.pcap")
 
 def editcap(source, *options, packets=()):
     if not shutil.which("editcap"):
-        cannot("editcap is not installed")
+        skip_unavailable("editcap is not installed")
     target = source.with_name("edited")
     subprocess.run(["editcap", *options, source, target, *packets], check=True)
     return target

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import cannot
-from tests.real.config import Config
-from tests.real.cref import CVotequorum
-from tests.real.waiting import DEADLINE, eventually
+from harness.config import Config
+from harness.cref import CVotequorum
+from harness.skipping import skip_unavailable
+from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire.votequorum import GETINFO, QUORUM_NOTIFICATION, SETEXPECTED
@@ -147,7 +147,7 @@ def test_files_that_are_no_rings_end_in_a_line(damage):
 @pytest.mark.real_root
 def test_nobody_can_make_up_what_another_user_says():
     if os.geteuid():
-        cannot("only root can give a directory to another user")
+        skip_unavailable("only root can give a directory to another user")
     with Talk() as invented, Talk("cmap") as real:
         os.chown(invented.directory, NOBODY, NOBODY)
         with Tracer(os.getpid()) as tracer:
@@ -195,7 +195,7 @@ def test_connections_are_traced_without_optional_system_calls(monkeypatch, restr
 def test_it_works_with_file_descriptors_above_the_limit_of_select():
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limits[1] < 2048:
-        cannot("the limit on open files is too low")
+        skip_unavailable("the limit on open files is too low")
     with contextlib.ExitStack() as stack:
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness.backends import TASKS, all_backends, task_group
 from tests.cli.command import without_daemon
-from tests.ways import TASKS, every_way, task_group
 from votequorum_ipc import run_while_quorate, watch_quorum
 from votequorum_ipc.blocking import Cfg, Votequorum
 from votequorum_ipc.cluster import ClusterConfig, NodeConfig
@@ -44,7 +44,7 @@ def test_the_reason_for_killing_a_node(
     assert caplog.messages == [f"node 3: killed by node 1: bye{SHOWN}"]
 
 
-@every_way()
+@all_backends()
 async def test_the_cause_of_a_state(cluster: SimulatedClusterProxy) -> None:
     cluster.kill(2, 3)
     async with watch_quorum(cluster.address(1)) as watcher:
@@ -52,7 +52,7 @@ async def test_the_cause_of_a_state(cluster: SimulatedClusterProxy) -> None:
     assert f"two{SHOWN}, three are missing" in notices[-1].cause
 
 
-@every_way(without={"blocking": TASKS})
+@all_backends(without={"blocking": TASKS})
 async def test_why_work_waits(cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture) -> None:
     cluster.kill(2, 3)
 

@@ -67,7 +67,7 @@ BOOTED = (
 """A smaller version of `PROCESSOR` for full-system emulation, which is about fifty times slower."""
 
 DAEMON = (
-    "tests/real",
+    "tests/harness",
     "tests/against_corosync/test_calls.py",
     "tests/against_corosync/test_memberships.py",
     "tests/against_corosync/test_protocol.py",

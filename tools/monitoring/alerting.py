@@ -16,11 +16,11 @@ from typing import Final
 
 import click
 
+from harness import installation, leftovers, requirements
+from harness.cluster import Cluster, cluster
+from harness.config import PATIENT_TOTEM, Config, Node
 from tests.exporter.scraping import exporter
 from tests.exporter.test_monitoring import Prometheus, prometheus
-from tests.real import installation, leftovers, requirements
-from tests.real.cluster import Cluster, cluster
-from tests.real.config import PATIENT_TOTEM, Config, Node
 
 PORT: Final = 9664
 ALERT_TIMEOUT: Final = 600.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from tests.real.host import ROOT
+from harness.host import ROOT
 from votequorum_ipc.exporter.metrics import METRICS, Metric
 
 DOCUMENT: Final = ROOT / "docs" / "reference" / "metrics.md"

@@ -21,9 +21,9 @@ from typing import Any, Final
 
 import trio
 
+from harness.host import ROOT
+from harness.waiting import eventually
 from tests.exporter import day
-from tests.real.host import ROOT
-from tests.real.waiting import eventually
 
 from .document import ALERTS
 

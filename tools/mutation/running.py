@@ -18,7 +18,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
-from tests.real.leftovers import remove_files
+from harness.leftovers import remove_files
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 PACKAGE: Final = "votequorum_ipc"

@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.real import leftovers, requirements
+from harness import leftovers, requirements
 
 from .chaos import soak
 from .report import Report, display

@@ -19,11 +19,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.real.cluster import Cluster, cluster, three_nodes
-from tests.real.config import Config, Device
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
-from tests.real.waiting import DeadlineError, eventually
+from harness.cluster import Cluster, cluster, three_nodes
+from harness.config import Config, Device
+from harness.daemon import Daemon
+from harness.host import ROOT
+from harness.waiting import DeadlineError, eventually
 
 from .history import Log, Run, gap
 from .report import Report

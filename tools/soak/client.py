@@ -28,7 +28,7 @@ from typing import Any
 
 import trio
 
-from tests.ways import task_group
+from harness.backends import task_group
 from votequorum_ipc import (
     Change,
     Connected,

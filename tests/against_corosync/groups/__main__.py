@@ -16,9 +16,9 @@ from pathlib import Path
 
 import trio
 
-from tests.real import installation, leftovers
-from tests.real.cluster import cluster, three_nodes
-from tests.real.config import Config
+from harness import installation, leftovers
+from harness.cluster import cluster, three_nodes
+from harness.config import Config
 
 from .history import run
 from .worlds import Real

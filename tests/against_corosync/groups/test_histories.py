@@ -7,10 +7,10 @@ from typing import Literal
 import pytest
 import trio
 
+from harness.cluster import three_nodes
+from harness.config import Config
 from tests.against_corosync.subjects import each_transport
 from tests.conftest import StartCluster
-from tests.real.cluster import three_nodes
-from tests.real.config import Config
 from votequorum_ipc.cluster import Latency
 from votequorum_ipc.testing import simulated_cluster
 

@@ -12,9 +12,9 @@ from typing import Any
 import trio
 import trio.testing
 
-from tests.real.cluster import Cluster
-from tests.real.cref import CS_OK, CCpg, in_thread
-from tests.real.cref.cpg import CS_ERR_TRY_AGAIN
+from harness.cluster import Cluster
+from harness.cref import CS_OK, CCpg, in_thread
+from harness.cref.cpg import CS_ERR_TRY_AGAIN
 from votequorum_ipc import Cpg, CpgConfchg, CpgMessage
 from votequorum_ipc.testing import SimulatedCluster
 

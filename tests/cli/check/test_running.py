@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.daemon import Daemon
 from tests.cli.command import Line, votequorum_ipc, without_daemon
 from tests.conftest import StartDaemon
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.daemon import Daemon
 from votequorum_ipc.testing import simulated_cluster_in_process
 
 TWO = (Node(1), Node(2, address="192.0.2.2"))

@@ -19,12 +19,12 @@ from typing import Any
 import pytest
 import trio
 
+from harness.config import Config
+from harness.host import ROOT
+from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.cli.command import start, without_daemon
 from tests.cli.forkserver import Started
 from tests.conftest import StartDaemon
-from tests.real.config import Config
-from tests.real.host import ROOT
-from tests.real.waiting import DEADLINE, eventually, eventually_async
 from votequorum_ipc import QuorumView, cluster_status
 from votequorum_ipc._process.session import Outcome, SessionCommand
 from votequorum_ipc.cli.monitor import hook, monitor, watching

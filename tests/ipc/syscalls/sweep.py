@@ -23,8 +23,8 @@ from typing import Any, Final
 
 import trio
 
-from tests.real.host import ROOT
-from tests.real.waiting import eventually_async
+from harness.host import ROOT
+from harness.waiting import eventually_async
 
 from .faults import FAULTS, NEVER_FAIL
 

@@ -1,13 +1,13 @@
 """Run one test coroutine under trio, under asyncio, and without an event loop (blocking).
 
-  @every_way()
+  @all_backends()
   async def test_something(daemon: Daemon) -> None: ...
 
-  @every_way(without={"blocking": "it takes two tasks"})
+  @all_backends(without={"blocking": "it takes two tasks"})
   async def test_something_with_tasks() -> None:
       async with task_group() as group: ...
 
-A fixture that must be entered inside the loop returns a `Recipe`; the test gets what the recipe yields.
+A fixture that must be entered inside the loop returns a `AsyncFixture`; the test gets what the recipe yields.
 """
 
 from __future__ import annotations
@@ -53,13 +53,13 @@ TASKS = "it needs tasks, and a program without an event loop has none"
 
 
 @dataclass(frozen=True)
-class Recipe:
+class AsyncFixture:
     """A fixture value that has to be opened inside the test's event loop."""
 
     open: Callable[[], AbstractAsyncContextManager[Any]]
 
 
-def every_way(
+def all_backends(
     *, without: Mapping[str, str] | None = None, uvloop: bool = False
 ) -> Callable[[Test], Callable[..., None]]:
     """Run a test under each backend.
@@ -69,24 +69,24 @@ def every_way(
     left_out = {*(without or {}), *([] if uvloop else ["uvloop"])}
 
     def decorate(test: Test) -> Callable[..., None]:
-        def run(way: str, **arguments: Any) -> None:
+        def run(backend_name: str, **arguments: Any) -> None:
             async def main() -> None:
                 async with contextlib.AsyncExitStack() as stack:
                     for name, value in arguments.items():
-                        if isinstance(value, Recipe):
+                        if isinstance(value, AsyncFixture):
                             arguments[name] = await stack.enter_async_context(value.open())
                     await test(**arguments)
 
-            RUNNERS[way](main)
+            RUNNERS[backend_name](main)
 
         parameters = inspect.signature(test).parameters.values()
-        way = inspect.Parameter("way", inspect.Parameter.POSITIONAL_OR_KEYWORD)
+        backend_name = inspect.Parameter("backend_name", inspect.Parameter.POSITIONAL_OR_KEYWORD)
         run.__name__, run.__doc__, run.__module__ = test.__name__, test.__doc__, test.__module__
-        run.__signature__ = inspect.Signature([way, *parameters])  # type: ignore[attr-defined]
+        run.__signature__ = inspect.Signature([backend_name, *parameters])  # type: ignore[attr-defined]
         # pytest keeps a function's marks here.
         run.pytestmark = list(getattr(test, "pytestmark", []))  # type: ignore[attr-defined]
-        ways = [name for name in RUNNERS if name not in left_out]
-        parametrized: Callable[..., None] = pytest.mark.parametrize("way", ways)(run)
+        names = [name for name in RUNNERS if name not in left_out]
+        parametrized: Callable[..., None] = pytest.mark.parametrize("backend_name", names)(run)
         return parametrized
 
     return decorate

@@ -12,14 +12,14 @@ from typing import Literal
 
 import pytest
 
+from harness import leftovers, namespace
+from harness.cluster import Cluster
+from harness.config import Config, Device, Node
+from harness.cref import CS_OK, CMap, CQuorum, CVotequorum, in_thread
+from harness.daemon import Daemon
+from harness.host import ROOT
+from harness.waiting import DeadlineError, eventually, eventually_async
 from tests.conftest import StartCluster, StartDaemon, pytest_pyfunc_call
-from tests.real import leftovers, namespace
-from tests.real.cluster import Cluster
-from tests.real.config import Config, Device, Node
-from tests.real.cref import CS_OK, CMap, CQuorum, CVotequorum, in_thread
-from tests.real.daemon import Daemon
-from tests.real.host import ROOT
-from tests.real.waiting import DeadlineError, eventually, eventually_async
 
 NOBODY = 65534
 
@@ -212,9 +212,9 @@ def test_overlapping_visits_that_are_not_nested_are_detected(start_daemon: Start
 
 RUN = """
 import pathlib, sys, time
-from tests.real.cluster import cluster, three_nodes
-from tests.real.config import Config
-from tests.real.cref import CVotequorum
+from harness.cluster import cluster, three_nodes
+from harness.config import Config
+from harness.cref import CVotequorum
 
 with cluster(Config(nodes=three_nodes()), pathlib.Path(sys.argv[1])) as whole:
     with whole[1].namespace():

@@ -15,7 +15,7 @@ from typing import Final
 
 import trio
 
-from tests.real.daemon import Daemon
+from harness.daemon import Daemon
 from votequorum_ipc import InfoFlags, MessageError, NodelistNotification, Quorum, TryAgain, Votequorum
 from votequorum_ipc.types import QuorumV1Notification, RingId
 

@@ -22,12 +22,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from ..skipping import require_real_root
 from .namespace import NetworkNamespace
 from .pidfd import pidfd_open, pidfd_send_signal
+from .skipping import require_real_root
 from .waiting import DEADLINE, eventually
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[1]
 _SUN_PATH = 108  # sys/un.h
 
 
@@ -189,7 +189,7 @@ def _keepers() -> socket.socket:
     orders, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.real.keeper"],
+            [sys.executable, "-m", "harness.keeper"],
             cwd=ROOT,
             stdin=theirs,
             stdout=subprocess.DEVNULL,

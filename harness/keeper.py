@@ -1,6 +1,6 @@
 """The process that holds a host's namespaces. When it exits, everything on the host is killed.
 
-`python -m tests.real.keeper` forks a keeper for each host, which is ten times faster than starting Python
+`python -m harness.keeper` forks a keeper for each host, which is ten times faster than starting Python
 again. The keeper moves into new network and mount namespaces. Both are anonymous, so they disappear when
 their last process exits.
 
@@ -59,7 +59,7 @@ def main() -> None:
 
 def _keep(clock_ahead: int) -> None:
     """Set up a host, and handle commands until standard input is closed."""
-    _furnish(clock_ahead)
+    _create_namespaces(clock_ahead)
     started: dict[int, int] = {}
     try:
         _answer({"ready": os.getpid()})
@@ -73,7 +73,7 @@ def _keep(clock_ahead: int) -> None:
         _end(started)
 
 
-def _furnish(clock_ahead: int) -> None:
+def _create_namespaces(clock_ahead: int) -> None:
     """Create the namespaces, with a loopback interface and a private /run for corosync's lock file."""
     if _libc.unshare(CLONE_NEWNET | CLONE_NEWNS | (CLONE_NEWTIME if clock_ahead else 0)) != 0:
         sys.exit(f"unshare: {os.strerror(ctypes.get_errno())}")

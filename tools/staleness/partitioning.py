@@ -18,8 +18,8 @@ from typing import Final
 
 import trio
 
-from tests.real.cluster import Cluster, cluster
-from tests.real.waiting import eventually_async
+from harness.cluster import Cluster, cluster
+from harness.waiting import eventually_async
 from votequorum_ipc import Cmap
 
 from .figures import Cut, Series

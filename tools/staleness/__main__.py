@@ -1,4 +1,4 @@
-"""`python -m tools.age_of_truth`: run the measurements, print a summary, and write JSON and a plot."""
+"""`python -m tools.staleness`: run the measurements, print a summary, and write JSON and a plot."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ import click
 from rich.console import Console
 from rich.progress import Progress
 
-from tests.real import leftovers, requirements
+from harness import leftovers, requirements
 
 from . import figures
-from .cutting import measure
 from .drawing import draw
+from .partitioning import measure
 from .series import PLANS
 
 

@@ -12,7 +12,7 @@ from typing import NoReturn
 NOBODY = 65534
 
 
-def cannot(reason: str) -> NoReturn:
+def skip_unavailable(reason: str) -> NoReturn:
     """Skip with a reason, or fail if REQUIRE_COROSYNC=1."""
     import pytest
 

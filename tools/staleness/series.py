@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from tests.real.cluster import three_nodes
-from tests.real.config import Config, Device, Node
+from harness.cluster import three_nodes
+from harness.config import Config, Device, Node
 
 _DEFAULT: Final = {"token": 3000, "token_coefficient": 650}
 """corosync 3.1's defaults. They must be given explicitly, because the test configuration overrides them."""
