@@ -65,7 +65,7 @@ def blocking() -> Commands:
 def unlocked() -> Commands:
     """The blocking client's coroutines, without the lock that makes it thread-safe."""
     from votequorum_ipc import Votequorum
-    from votequorum_ipc.ipc.blocking_backend import run_blocking
+    from votequorum_ipc._runtime.blocking_backend import run_blocking
 
     vq = run_blocking(Votequorum.initialize())
 

@@ -27,7 +27,7 @@ from harness import requirements
 from harness.config import Config
 from harness.daemon import one_node
 from votequorum_ipc import blocking, watch_quorum
-from votequorum_ipc.ipc import backend
+from votequorum_ipc._runtime import backend
 
 from .measure import cpu_time
 

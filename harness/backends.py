@@ -24,7 +24,7 @@ import pytest
 import trio
 import trio.testing
 
-from votequorum_ipc.ipc import backend, blocking_backend
+from votequorum_ipc._runtime import backend, blocking_backend
 
 Test = Callable[..., Coroutine[Any, Any, None]]
 

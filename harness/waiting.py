@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from votequorum_ipc.ipc.backend import sleep
+from votequorum_ipc._runtime.backend import sleep
 
 T = TypeVar("T")
 

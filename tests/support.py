@@ -14,7 +14,7 @@ from harness.config import MANY_VOTES
 from harness.cref import CS_OK
 from harness.waiting import DEADLINE, DeadlineError, eventually_async
 from votequorum_ipc import Cmap, CsError, NodeInfo, Quorum, Votequorum
-from votequorum_ipc.ipc.backend import move_on_after, sleep
+from votequorum_ipc._runtime.backend import move_on_after, sleep
 
 
 @dataclass(frozen=True)

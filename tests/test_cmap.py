@@ -15,8 +15,8 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE
 from votequorum_ipc import Access, InvalidParam, MessageError, NameTooLong, NotExist, NotSupported
 from votequorum_ipc import cmap as cmap_module
+from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc.cmap import Cmap, KeyChange, TrackType, TypedValue, Value
-from votequorum_ipc.ipc.backend import move_on_after, sleep
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import ValueType
 

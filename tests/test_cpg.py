@@ -36,9 +36,9 @@ from votequorum_ipc import (
     TooBig,
     Votequorum,
 )
+from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc.cpg import MAX_MESSAGE_SIZE
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES, Connection, connect
-from votequorum_ipc.ipc.backend import move_on_after, sleep
 from votequorum_ipc.wire import cpg as wire
 
 ME = CpgAddress(1, os.getpid())

@@ -25,8 +25,8 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
+from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after, sleep
 from votequorum_ipc.cmap import KeyChange, TrackType
-from votequorum_ipc.ipc.backend import checkpoint, current, move_on_after, sleep
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from votequorum_ipc import (
     blocking,
     retry,
 )
-from votequorum_ipc.ipc.backend import current_time, move_on_after
+from votequorum_ipc._runtime.backend import current_time, move_on_after
 from votequorum_ipc.retry import Backoff
 
 

@@ -26,7 +26,7 @@ from votequorum_ipc import (
     QuorumNotification,
     Votequorum,
 )
-from votequorum_ipc.ipc.backend import shielded
+from votequorum_ipc._runtime.backend import shielded
 
 
 @pytest.fixture(params=["shm", "socket"])

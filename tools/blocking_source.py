@@ -55,7 +55,7 @@ from __future__ import annotations
 
 {imports}
 from ..{module} import {name} as Async{name}
-from ..ipc.blocking_backend import RunLock, run_blocking
+from .._runtime.blocking_backend import RunLock, run_blocking
 from .handle import Handle
 
 class {name}({base}):

@@ -15,10 +15,10 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final
 
 from ._probe import DaemonProbe
+from ._runtime.backend import move_on_after
 from .errors import CsError, CsErrorCode, FailedOperation, InvalidParam, MessageError, NotExist, NotSupported
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
-from .ipc.backend import move_on_after
 from .ipc.connecting import connecting
 from .types import LinkStatus, NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification, TrackFlags
 from .wire import cfg as wire

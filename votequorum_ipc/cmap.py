@@ -14,10 +14,10 @@ import numbers
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Final, cast
 
+from ._runtime.backend import current
 from .errors import CsError, InvalidParam, MessageError, NotExist, NotSupported, TryAgain
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
-from .ipc.backend import current
 from .ipc.connecting import connecting
 from .types import ALL_TRACK_TYPES, KeyChange, MapName, TrackType, TypedValue, Value, ValueType
 from .types.buffers import Buffer

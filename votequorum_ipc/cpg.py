@@ -21,6 +21,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final, TypeVar
 
+from ._runtime.backend import move_on_after, sleep
 from .errors import (
     BadHandle,
     Busy,
@@ -37,7 +38,6 @@ from .errors import (
 )
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
-from .ipc.backend import move_on_after, sleep
 from .ipc.connecting import connecting
 from .retry import Backoff
 from .types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgReason, CpgTotemConfchg

@@ -16,6 +16,8 @@ import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar
 
+from ._runtime.backend import checkpoint
+from ._runtime.backend_protocol import INFINITY
 from .errors import (
     BadHandle,
     CsError,
@@ -28,8 +30,6 @@ from .errors import (
     error_from_code,
 )
 from .ipc import Connection
-from .ipc.backend import checkpoint
-from .ipc.backend_protocol import INFINITY
 from .types import DispatchFlags
 from .wire.call import Call
 from .wire.header import CS_OK, message_id, reply_error

@@ -12,8 +12,8 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
 
+from ._runtime.backend import current_time, sleep
 from .errors import TryAgain
-from .ipc.backend import current_time, sleep
 
 T = TypeVar("T")
 

@@ -38,11 +38,11 @@ from votequorum_ipc import (
 )
 from votequorum_ipc import Votequorum as AsyncVotequorum
 from votequorum_ipc import blocking as package
+from votequorum_ipc._runtime import backend
+from votequorum_ipc._runtime.backend import move_on_after
 from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc.blocking.handle import Handle
 from votequorum_ipc.cmap import TrackType
-from votequorum_ipc.ipc import backend
-from votequorum_ipc.ipc.backend import move_on_after
 
 ROOT = Path(__file__).parents[2]
 

@@ -20,9 +20,10 @@ from harness.waiting import DEADLINE, eventually
 from tests.ipc.served import AT_ONCE, number_in, request, served_elsewhere
 from tests.support import nothing_left
 from votequorum_ipc import BadHandle, CpgMessage, DispatchFlags, Timeout, TrackFlags, TrackType, ValueType
+from votequorum_ipc._runtime import backend
+from votequorum_ipc._runtime.blocking_backend import RunLock, run_blocking
 from votequorum_ipc.blocking import Cfg, Cmap, Cpg, Quorum, Votequorum
-from votequorum_ipc.ipc import backend, connect, wait_for_any
-from votequorum_ipc.ipc.blocking_backend import RunLock, run_blocking
+from votequorum_ipc.ipc import connect, wait_for_any
 
 THREADS = 8
 

@@ -20,8 +20,8 @@ from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import eventually
 from tests.conftest import StartDaemon
+from votequorum_ipc._runtime.blocking_backend import run_blocking
 from votequorum_ipc.ipc import connect
-from votequorum_ipc.ipc.blocking_backend import run_blocking
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.steps import Close
 from votequorum_ipc.wire import cmap

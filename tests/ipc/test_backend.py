@@ -15,11 +15,12 @@ from harness.backends import RUNNERS, TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.served import AT_ONCE, ServerThread, number_in, request, served_elsewhere
 from votequorum_ipc import BadHandle, CsError, Library, Votequorum
+from votequorum_ipc._runtime import backend, blocking_backend
+from votequorum_ipc._runtime.backend import current_time, move_on_after, shielded, sleep
+from votequorum_ipc._runtime.backend_protocol import INFINITY
+from votequorum_ipc._runtime.tasks import run_with_background_task
 from votequorum_ipc.daemon.server import TRANSPORTS
-from votequorum_ipc.ipc import Connection, backend, blocking_backend, connect, wait_for_any
-from votequorum_ipc.ipc.backend import current_time, move_on_after, shielded, sleep
-from votequorum_ipc.ipc.backend_protocol import INFINITY
-from votequorum_ipc.ipc.tasks import run_with_background_task
+from votequorum_ipc.ipc import Connection, connect, wait_for_any
 
 FOREVER = 10**6
 

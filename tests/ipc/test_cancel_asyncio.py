@@ -28,8 +28,8 @@ from tests.ipc.cancelled import (
 from tests.ipc.served import AT_ONCE, LATER, ServerThread, number_in, request, served_elsewhere
 from tests.support import holdings, nothing_left
 from votequorum_ipc import CsError, DispatchFlags, ExpectedVotesNotification, NotExist, TrackFlags, Votequorum
+from votequorum_ipc._runtime.backend import shielded
 from votequorum_ipc.ipc import Connection, connect
-from votequorum_ipc.ipc.backend import shielded
 
 ASYNCIO_ONLY = {
     "trio": "tests/ipc/test_cancel_everywhere.py does it",

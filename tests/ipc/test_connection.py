@@ -17,9 +17,9 @@ from harness.daemon import Daemon
 from harness.waiting import eventually_async
 from tests.support import holdings, nothing_left
 from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotification, TrackFlags
+from votequorum_ipc._runtime.backend import move_on_after
 from votequorum_ipc.errors import CsErrorCode, InvalidParam, Library, TooBig, TryAgain
 from votequorum_ipc.ipc import Connection, connect
-from votequorum_ipc.ipc.backend import move_on_after
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.wire import quorum, reply_error, votequorum
 from votequorum_ipc.wire.parts import offset_of

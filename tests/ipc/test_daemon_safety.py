@@ -12,8 +12,8 @@ from harness.backends import all_backends
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.served import AT_ONCE, LATER, request, served_elsewhere
 from votequorum_ipc import Votequorum
+from votequorum_ipc._runtime.backend import move_on_after
 from votequorum_ipc.ipc import connect, lifetime
-from votequorum_ipc.ipc.backend import move_on_after
 from votequorum_ipc.wire import votequorum as wire
 
 ROLLBACK = 77

@@ -23,9 +23,10 @@ import trio.testing
 from harness.backends import task_group
 from harness.waiting import eventually
 from tests.ipc.served import AT_ONCE, EVENT, LATER, ServerThread, number_in, request, served_elsewhere
-from votequorum_ipc.ipc import Connection, blocking_backend, connect
-from votequorum_ipc.ipc.backend import checkpoint, current, current_time, move_on_after, sleep
-from votequorum_ipc.ipc.polling import new_poller
+from votequorum_ipc._runtime import blocking_backend
+from votequorum_ipc._runtime.backend import checkpoint, current, current_time, move_on_after, sleep
+from votequorum_ipc._runtime.polling import new_poller
+from votequorum_ipc.ipc import Connection, connect
 from votequorum_ipc.wire import message_id
 
 MINUTE = 60.0

@@ -85,7 +85,7 @@ FIRST_CALLS = """
 import sys, {loop}
 from tests.ipc.descriptors import room_for
 from votequorum_ipc import CsError, cluster_status, watch_quorum
-from votequorum_ipc.ipc.preload import survive_upgrades
+from votequorum_ipc._runtime.preload import survive_upgrades
 
 survive_upgrades()  # imports everything but the backend
 

@@ -17,9 +17,10 @@ from harness.backends import TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.ipc import served as elsewhere
 from votequorum_ipc import BadHandle, Library
+from votequorum_ipc._runtime import blocking_backend
 from votequorum_ipc.daemon import ServerConnection, Service, open_server
 from votequorum_ipc.daemon.server import TRANSPORTS
-from votequorum_ipc.ipc import Connection, blocking_backend, connect, wait_for_any
+from votequorum_ipc.ipc import Connection, connect, wait_for_any
 from votequorum_ipc.types import TransportName
 from votequorum_ipc.wire import message_id
 

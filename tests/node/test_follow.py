@@ -38,8 +38,8 @@ from votequorum_ipc import (
     cluster_status,
     watch_quorum,
 )
+from votequorum_ipc._runtime.backend import current_time
 from votequorum_ipc.daemon import ServerConnection
-from votequorum_ipc.ipc.backend import current_time
 from votequorum_ipc.node import follow
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.node.follow import Follower, open_follower

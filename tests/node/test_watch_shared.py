@@ -23,7 +23,7 @@ from votequorum_ipc import (
     blocking,
     watch_quorum,
 )
-from votequorum_ipc.ipc import backend
+from votequorum_ipc._runtime import backend
 from votequorum_ipc.node import watch
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread

@@ -11,7 +11,7 @@ import pytest
 from harness.backends import TASKS, all_backends, fail_after, task_group
 from harness.waiting import DEADLINE
 from votequorum_ipc import Access, Votequorum
-from votequorum_ipc.ipc.backend import sleep
+from votequorum_ipc._runtime.backend import sleep
 from votequorum_ipc.qdevice import Command, Commands, Lease, QuorumDevice, run_qdevice
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 

@@ -20,7 +20,7 @@ from harness.waiting import DEADLINE
 from tests.cli.command import ENVIRONMENT
 from tests.running.support import hurry
 from votequorum_ipc import InvalidParam, run_while_quorate
-from votequorum_ipc.ipc.backend import shielded, sleep
+from votequorum_ipc._runtime.backend import shielded, sleep
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
 in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)

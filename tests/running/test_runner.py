@@ -8,8 +8,8 @@ import pytest
 
 from harness.backends import TASKS, all_backends
 from harness.waiting import DEADLINE
+from votequorum_ipc._runtime.backend import sleep
 from votequorum_ipc._util.kernel import boottime
-from votequorum_ipc.ipc.backend import sleep
 from votequorum_ipc.running.permit import Permission
 from votequorum_ipc.running.runner import Interrupted, StopFailed, run_permitted
 

@@ -9,9 +9,9 @@ import pytest
 from harness.backends import TASKS, all_backends, task_group
 from tests.cli.command import without_daemon
 from votequorum_ipc import run_while_quorate, watch_quorum
+from votequorum_ipc._runtime.backend import sleep
 from votequorum_ipc.blocking import Cfg, Votequorum
 from votequorum_ipc.cluster import ClusterConfig, NodeConfig
-from votequorum_ipc.ipc.backend import sleep
 from votequorum_ipc.node.notices import NoticeTracker
 from votequorum_ipc.testing import DeviceConfig, SimulatedClusterProxy, simulated_cluster_in_thread
 

@@ -46,7 +46,7 @@ from votequorum_ipc import (
     Votequorum,
     watch_quorum,
 )
-from votequorum_ipc.ipc.backend import current, move_on_after, sleep
+from votequorum_ipc._runtime.backend import current, move_on_after, sleep
 
 MIN_QUORATE_NODES = 2
 """Minimum number of nodes in a quorate partition. The three nodes and the device have one vote each."""

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from .._runtime.backend import checkpoint, move_on_after
 from .._util.kernel import boottime
-from ..ipc.backend import checkpoint, move_on_after
 from .inherited import inherited_environment
 from .supervised import SupervisedProcess
 from .supervisor import Job, describe_returncode

@@ -11,9 +11,9 @@ import warnings
 from collections.abc import Mapping
 from typing import Final
 
+from .._runtime.backend import current, move_on_after, shielded, sleep
+from .._runtime.backend_protocol import INFINITY
 from .._util.kernel import boottime
-from ..ipc.backend import current, move_on_after, shielded, sleep
-from ..ipc.backend_protocol import INFINITY
 from .procfs import descendants_of, has_own_proc
 from .supervisor import (
     Job,

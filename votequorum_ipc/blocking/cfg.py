@@ -5,11 +5,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
+from .._runtime.blocking_backend import RunLock, run_blocking
 from ..cfg import Cfg as AsyncCfg
 from ..cfg import IPAddress
 from ..errors import CsError
 from ..ipc import Address
-from ..ipc.blocking_backend import RunLock, run_blocking
 from ..types import NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification, TrackFlags
 from .handle import Handle
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
+from .._runtime.blocking_backend import RunLock, run_blocking
 from ..cmap import Cmap as AsyncCmap
 from ..ipc import Address
-from ..ipc.blocking_backend import RunLock, run_blocking
 from ..types import KeyChange, MapName, TrackType, TypedValue, Value, ValueType
 from ..types.buffers import Buffer
 from .handle import Handle

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
+from .._runtime.blocking_backend import RunLock, run_blocking
 from ..cpg import Cpg as AsyncCpg
 from ..ipc import Address
-from ..ipc.blocking_backend import RunLock, run_blocking
 from ..types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgTotemConfchg
 from ..types.buffers import Buffer
 from .handle import Handle

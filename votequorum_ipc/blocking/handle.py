@@ -14,10 +14,10 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any, Generic, Self, TypeVar
 
+from .._runtime.blocking_backend import RunLock, close_blocking, run_blocking, timeout_error
 from ..errors import BadHandle, Timeout, TryAgain
 from ..handle import Handle as AsyncHandle
 from ..handle import explain_callback_error, parse_dispatch_flags
-from ..ipc.blocking_backend import RunLock, close_blocking, run_blocking, timeout_error
 from ..types import DispatchFlags
 
 T = TypeVar("T")

@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any, Literal
 
+from .._runtime.blocking_backend import RunLock, run_blocking
 from ..ipc import Address
-from ..ipc.blocking_backend import RunLock, run_blocking
 from ..quorum import Quorum as AsyncQuorum
 from ..types import QuorumEvent, QuorumNodelistNotification, QuorumType, TrackFlags
 from .handle import Handle

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
+from .._runtime.blocking_backend import RunLock, run_blocking
 from ..errors import CsError
 from ..ipc import Address
-from ..ipc.blocking_backend import RunLock, run_blocking
 from ..types import (
     ExpectedVotesNotification,
     NodeInfo,

@@ -9,8 +9,8 @@ import os
 from collections.abc import Collection, Iterator
 from typing import Self
 
+from .._runtime.blocking_backend import RunLock, close_blocking, run_blocking
 from ..ipc import Address
-from ..ipc.blocking_backend import RunLock, close_blocking, run_blocking
 from ..node.follow import cluster_status as async_cluster_status
 from ..node.watch import DEFAULT_TIMEOUT
 from ..node.watch import PATIENCE as PATIENCE

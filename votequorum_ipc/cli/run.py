@@ -15,10 +15,10 @@ import trio
 
 from .._process.inherited import inherited_environment
 from .._process.supervisor import FORWARDED_SIGNALS, Job
+from .._runtime.backend import move_on_after
+from .._runtime.blocking_backend import run_blocking
 from .._util.exception_groups import collapse_exception_group
 from ..errors import CsError, InvalidParam
-from ..ipc.backend import move_on_after
-from ..ipc.blocking_backend import run_blocking
 from ..qdevice.systemd import Notifier
 from ..running.command import CommandExited, SupervisedCommand
 from ..running.coroutine import STOP_WITHIN, make_permit

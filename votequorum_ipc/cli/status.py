@@ -13,10 +13,10 @@ from typing import Final
 
 import click
 
+from .._runtime.backend import move_on_after
 from ..cpg import Cpg
 from ..errors import Access, NameNotFound, Security, Timeout
 from ..ipc import sibling
-from ..ipc.backend import move_on_after
 from ..node.explain import why_undecided
 from ..node.json_values import known_quorate, overview_json
 from ..node.overview import DECISION_SECONDS, Overview, read_once

@@ -12,11 +12,11 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from .._runtime.backend import current
+from .._runtime.blocking_backend import run_blocking
 from ..addresses import locate
 from ..errors import CsError, CsErrorCode, FailedOperation, Library, Timeout, error_from_code
 from ..ipc import connect
-from ..ipc.backend import current
-from ..ipc.blocking_backend import run_blocking
 from ..ipc.handshake import nothing_listens
 from ..strategies.services import Service, service_name
 from ..strategies.steps import Bell, Close, Connect, Handshake, Poke, PokeData, Post, Send, Step, Truncate

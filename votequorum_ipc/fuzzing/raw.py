@@ -16,8 +16,8 @@ import termios
 from pathlib import Path
 from typing import Any, Final
 
+from .._runtime.blocking_backend import run_blocking
 from ..errors import CsError
-from ..ipc.blocking_backend import run_blocking
 from ..ipc.handshake import set_up
 from ..ring.buffer import Ring
 from ..ring.memory import WORD, open_memory

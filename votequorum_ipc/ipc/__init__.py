@@ -10,7 +10,6 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 | `connection`, `multiplex` | the public API |
 | `exchange` | match requests with responses, and queue events |
 | `waiting` | schedule the tasks that wait on a connection |
-| `backend`, `*_backend`, `run_lock`, `polling` | wait under trio, under asyncio, or in threads |
 | `transport`, `shm`, `datagram` | carry messages over shared memory or sockets |
 | `lifetime` | own a connection's file descriptors and shared memory, and release them |
 """

@@ -13,13 +13,13 @@ import select
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from .._runtime.backend_protocol import Backend, Edges
+from .._runtime.readiness import Readiness
 from ..errors import BadHandle, CsError, TooBig
 from ..types import TransportName
-from .backend_protocol import Backend, Edges
 from .exchange import CallbackWaiter, PendingCall, Undo, Waiter
 from .handshake import Setup
 from .lifetime import Lifetime
-from .readiness import Readiness
 from .transport import Transport
 from .waiting import Waiting
 

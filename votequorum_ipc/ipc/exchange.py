@@ -27,8 +27,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from .._runtime.readiness import Readiness
 from ..errors import Busy, CsError, Library, MessageError, QueueFull, TryAgain, is_system_error
-from .readiness import Readiness
 from .transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN, Transport
 
 MAX_UNREAD_EVENT_BYTES: Final = 8 << 20

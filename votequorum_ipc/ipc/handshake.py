@@ -16,11 +16,11 @@ import socket
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
+from .._runtime.backend import current
 from ..addresses import Address, locate
 from ..errors import CsError, Library, TooBig, error_from_errno, is_system_error
 from ..ring.sockets import Credentials, credentials, receive_all, send_all
 from ..wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE, UCRED
-from .backend import current
 from .diagnosis import refusal, unreachable
 from .identity import check_server, unknown_server
 

@@ -26,9 +26,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from .._runtime.backend import current_run_lock, shielded, sleep
+from .._runtime.backend_protocol import INFINITY, Backend
 from ..errors import BadHandle, Library
-from .backend import current_run_lock, shielded, sleep
-from .backend_protocol import INFINITY, Backend
 from .handshake import Setup
 from .transport import Transport
 from .waiting import Waiting

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from .backend import current
-from .backend_protocol import INFINITY, Event
+from .._runtime.backend import current
+from .._runtime.backend_protocol import INFINITY, Event
 from .connection import Connection
 from .lifetime import wait_for_server_exit
 

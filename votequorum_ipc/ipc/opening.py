@@ -6,20 +6,20 @@ import contextlib
 from collections.abc import Callable, Collection
 from typing import Final
 
+from .._runtime.backend import current
+from .._runtime.polling import new_epoll
 from ..addresses import Address
 from ..errors import InvalidParam, NotSupported, error_from_errno
 from ..ring.files import SharedFileMissing
 from ..ring.platform import check_platform
 from ..wire.layout import ServiceMessages
 from ..wire.setup import TRANSPORT_SHM, TRANSPORT_SOCKET
-from .backend import current
 from .connecting import connecting
 from .connection import Connection
 from .datagram import SocketTransport
 from .debug_log import with_debug_log
 from .diagnosis import shared_memory_missing
 from .handshake import set_up
-from .polling import new_epoll
 from .shm import ShmTransport
 from .transport import Transport
 

@@ -26,9 +26,9 @@ from __future__ import annotations
 import select
 from typing import Any, Final
 
+from .._runtime.backend_protocol import Backend, Edges
 from ..errors import Library, error_from_errno
 from ..ring.sockets import HANG_UP
-from .backend_protocol import Backend, Edges
 from .exchange import CallbackWaiter, Exchange, PendingCall, Waiter
 from .transport import DAEMON_GONE_HINT, EDGES, Transport
 

@@ -24,12 +24,12 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
+from .._runtime.backend import current_time, move_on_after, sleep
+from .._runtime.backend_protocol import Event
 from ..cmap import Cmap
 from ..errors import BadHandle, CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
 from ..handle import Handle
 from ..ipc import Address, let_servers_end, sibling, wait_for_any
-from ..ipc.backend import current_time, move_on_after, sleep
-from ..ipc.backend_protocol import Event
 from ..ipc.handshake import nothing_listens
 from ..quorum import Quorum
 from ..types import (

@@ -12,9 +12,9 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
+from .._runtime.backend import current_time, move_on_after
 from ..errors import BeingDecided, CsError, Timeout
 from ..ipc import sibling
-from ..ipc.backend import current_time, move_on_after
 from ..types import ClusterStatus, ConfiguredNode, Link, QuorumView
 from .follow import open_follower
 from .links import Statistics, read_links, read_statistics

@@ -18,6 +18,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
+from .._runtime.backend import current_time, move_on_after, sleep
 from ..cfg import Cfg
 from ..cmap import Cmap
 from ..errors import (
@@ -33,7 +34,6 @@ from ..errors import (
 )
 from ..handle import Handle
 from ..ipc import Address, sibling
-from ..ipc.backend import current_time, move_on_after, sleep
 from ..retry import Backoff
 
 HandleT = TypeVar("HandleT", bound=Handle[Any])

@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
-from ..ipc.backend import checkpoint, current
-from ..ipc.backend_protocol import Event
+from .._runtime.backend import checkpoint, current
+from .._runtime.backend_protocol import Event
 
 T = TypeVar("T")
 

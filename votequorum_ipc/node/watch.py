@@ -23,13 +23,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from .._runtime import backend
+from .._runtime.backend import current_time, move_on_after, sleep
+from .._runtime.backend_protocol import Event
+from .._runtime.preload import survive_upgrades
 from .._util.kernel import boottime, suspended
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist, Timeout, TryAgain
-from ..ipc import backend
-from ..ipc.backend import current_time, move_on_after, sleep
-from ..ipc.backend_protocol import Event
-from ..ipc.preload import survive_upgrades
 from ..types import (
     Change,
     ClusterStatus,

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Final
 
 from .._process.session import Outcome, SessionCommand
-from ..ipc.backend import current_time
-from ..ipc.tasks import run_concurrently
+from .._runtime.backend import current_time
+from .._runtime.tasks import run_concurrently
 from .device import View
 from .schedule import MAX_VOTE_AGE
 

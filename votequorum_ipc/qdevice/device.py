@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Self
 
+from .._runtime.backend import current, current_time, move_on_after, shielded, sleep
+from .._runtime.backend_protocol import INFINITY
 from ..errors import Access, CsError, Exist, InvalidParam, Library, MessageError, NotExist, Timeout
 from ..ipc import Address
-from ..ipc.backend import current, current_time, move_on_after, shielded, sleep
-from ..ipc.backend_protocol import INFINITY
 from ..ipc.handshake import nothing_listens
 from ..retry import Backoff, retry
 from ..types import DispatchFlags, InfoFlags, NodeInfo, NodelistNotification, RingId

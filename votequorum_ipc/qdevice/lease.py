@@ -23,8 +23,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 
+from .._runtime.backend import current_time, sleep
 from ..errors import Timeout
-from ..ipc.backend import current_time, sleep
 from ..retry import Backoff
 from .device import View
 from .schedule import MAX_VOTE_AGE

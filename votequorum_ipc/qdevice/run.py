@@ -22,12 +22,12 @@ from dataclasses import replace
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from .._runtime.backend import current_time, move_on_after
+from .._runtime.preload import survive_upgrades
+from .._runtime.tasks import run_with_background_task
 from .._util.printing import printable
 from ..errors import Access, CsError, Library, MessageError, QueueFull, Timeout, TryAgain
 from ..ipc import Address
-from ..ipc.backend import current_time, move_on_after
-from ..ipc.preload import survive_upgrades
-from ..ipc.tasks import run_with_background_task
 from ..node.services import REFUSALS, ReconnectBackoff
 from .device import QuorumDevice, View
 from .record import Ballot, recording

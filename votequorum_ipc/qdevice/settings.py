@@ -14,10 +14,10 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeVar
 
+from .._runtime.backend import move_on_after
 from ..cmap import Cmap
 from ..errors import CsError
 from ..ipc import Address
-from ..ipc.backend import move_on_after
 from ..node.failover import MODEL, TIMEOUT_KEYS, FailoverTimes
 from ..node.services import Services
 from ..types import FEATURES, InfoFlags

@@ -14,9 +14,9 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from .._runtime.backend import move_on_after
 from .._util.printing import printable
 from ..errors import CsError, Library, NotExist, QueueFull
-from ..ipc.backend import move_on_after
 from ..ipc.handshake import nothing_listens
 from ..retry import retry
 from ..votequorum import Votequorum

@@ -11,13 +11,13 @@ import math
 import os
 from typing import Final, Self, cast
 
+from .._runtime.backend import move_on_after, shielded
 from .._util.kernel import boottime
 from ..addresses import Address, locate, sibling
 from ..cmap import Cmap
 from ..cpg import Cpg
 from ..errors import InvalidParam, Library, Timeout
 from ..ipc import wait_for_any
-from ..ipc.backend import move_on_after, shielded
 from ..node.nodelist import PREFIX, listed_nodes
 from ..quorum import Quorum
 from ..types import (

@@ -12,10 +12,10 @@ import math
 import os
 from typing import Final
 
+from .._runtime.backend import checkpoint, move_on_after
+from .._runtime.preload import survive_upgrades
 from .._util.kernel import boottime
 from ..errors import Access, CsError, InvalidParam, Security, TryAgain
-from ..ipc.backend import checkpoint, move_on_after
-from ..ipc.preload import survive_upgrades
 from ..node.failover import FailoverTimes
 from ..node.services import ReconnectBackoff, Reconnecting
 from .group import LockGroup

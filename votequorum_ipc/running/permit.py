@@ -12,9 +12,9 @@ import os
 from dataclasses import dataclass
 from typing import Final, Protocol
 
+from .._runtime.backend import move_on_after
 from .._util.kernel import boottime
 from ..errors import Access, Security
-from ..ipc.backend import move_on_after
 from ..node.explain import why_not_quorate
 from ..node.watch import watch_quorum
 from ..types import Connected, QuorumState, QuorumView

@@ -14,9 +14,9 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar, cast
 
+from .._runtime.backend import move_on_after, shielded
+from .._runtime.tasks import run_with_background_task
 from .._util.kernel import boottime
-from ..ipc.backend import move_on_after, shielded
-from ..ipc.tasks import run_with_background_task
 from .permit import Permission, Permit
 
 T = TypeVar("T")

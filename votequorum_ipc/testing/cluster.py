@@ -16,12 +16,12 @@ from typing import Any, Literal, TypedDict, Unpack
 import trio
 
 from .. import addresses
+from .._runtime.backend import current
 from ..cluster import ClusterConfig, DeviceConfig, Latency, configuration
 from ..daemon.admission import AccessRule
 from ..daemon.server import Server, open_server
 from ..daemon.simulation import Simulation
 from ..handle import Handle
-from ..ipc.backend import current
 from ..ipc.connecting import connecting
 from ..quorum import Quorum
 from ..types import TieBreaker, TransportName

@@ -10,9 +10,9 @@ from typing import Any, TypeVar
 
 import trio
 
+from ..._runtime.preload import survive_upgrades
 from ..._util.exception_groups import collapse_exception_group
 from ...errors import CsError
-from ...ipc.preload import survive_upgrades
 from .reporting import fail
 
 T = TypeVar("T")

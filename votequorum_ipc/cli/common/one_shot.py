@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
+from ..._runtime.backend import move_on_after
+from ..._runtime.blocking_backend import run_blocking
 from ...errors import CsError, InvalidParam, Timeout
 from ...ipc import Address, sibling
-from ...ipc.backend import move_on_after
-from ...ipc.blocking_backend import run_blocking
 from ...votequorum import Votequorum
 from .reporting import fail
 

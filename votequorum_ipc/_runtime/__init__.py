@@ -1,0 +1,10 @@
+"""A small portable async runtime, which lets the same coroutines run under trio, asyncio or no event loop.
+
+| modules | purpose |
+|---|---|
+| `backend`, `backend_protocol` | detect the caller's backend, and define what a backend provides |
+| `trio_backend`, `asyncio_backend`, `blocking_backend` | the three backends |
+| `tasks` | run coroutines concurrently |
+| `run_lock` | let threads take turns on a blocking handle |
+| `polling`, `readiness` | wait for file descriptors |
+"""
