@@ -57,6 +57,8 @@ def service_messages(service: str | ServiceMessages) -> ServiceMessages:
 def identify(service: str | ServiceMessages, raw: bytes, from_server: bool = False) -> Layout:
     """Return the layout of a message.
 
+    If the service has layouts whose `id` is None, we choose the first layout that can decode the message.
+
     Args:
         service: The name of one of corosync's services, or a `ServiceMessages` object.
         raw: The message, or at least its id.
@@ -72,11 +74,25 @@ def identify(service: str | ServiceMessages, raw: bytes, from_server: bool = Fal
     if not found:
         kind = "response or event" if from_server else "request"
         raise MessageError(f"{messages.name} has no {kind} with id {message_id(raw)}", field="message.id")
+    if any(layout.id is None for layout in found):
+        if message_id(raw) == setup.AUTHENTICATE:
+            found.sort(key=lambda layout: layout.id is None)  # libqb reserves this id for its handshake.
+        for layout in found:
+            if _can_decode(layout, raw):
+                return layout
     # An error response can have the same id as the normal response, so we compare the sizes too.
     for layout in found:
         if layout.fixed_size == len(raw) or _fits_variable_size(layout, raw):
             return layout
     return found[0]
+
+
+def _can_decode(layout: Layout, raw: bytes) -> bool:
+    try:
+        layout.decode(raw)
+    except MessageError:
+        return False
+    return True
 
 
 def _fits_variable_size(layout: Layout, raw: bytes) -> bool:

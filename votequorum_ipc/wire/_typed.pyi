@@ -14,6 +14,7 @@ Read = TypeVar("Read")
 Written = TypeVar("Written")
 
 class Message(Layout, Generic[P, Read]):
+    id: int
     encode: Callable[P, bytes]
     def decode(self, data: bytes) -> Read: ...
 

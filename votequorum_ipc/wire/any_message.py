@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Mapping, Sequence
-from typing import IO, Any, Final, Protocol
+from typing import IO, Any, Final, Protocol, TypeVar
 
 import construct as c
 
@@ -20,8 +20,17 @@ _RESPONSE_HEADER_SIZE: Final = c.Struct(*RESPONSE_HEADER).sizeof()
 class _Layout(Protocol):
     """The attributes of `Layout` that this module uses."""
 
-    id: int
+    id: int | None
     construct: MessageStruct
+
+
+_LayoutT = TypeVar("_LayoutT", bound=_Layout)
+
+
+def with_id(layouts: Sequence[_LayoutT], id_: object) -> list[_LayoutT]:
+    """Return the layouts that declare this id, followed by those that accept any id."""
+    exact = [layout for layout in layouts if layout.id is not None and layout.id == id_]
+    return exact + [layout for layout in layouts if layout.id is None]
 
 
 class AnyMessage(c.Construct):  # type: ignore[misc]
@@ -39,12 +48,9 @@ class AnyMessage(c.Construct):  # type: ignore[misc]
         self._layouts = layouts
         self._from_server = from_server
 
-    def _with_id(self, id_: object) -> list[_Layout]:
-        return [layout for layout in self._layouts if layout.id == id_]
-
     def _parse(self, stream: IO[bytes], context: Context, path: str) -> c.Container:
         header, id_, size = read_header(stream, path)
-        candidates = self._with_id(id_)
+        candidates = with_id(self._layouts, id_)
         if not candidates:
             raise ParseError(f"unknown id {id_}", f"{path} -> id")
         limits = [layout.construct.max_size for layout in candidates]
@@ -73,7 +79,7 @@ class AnyMessage(c.Construct):  # type: ignore[misc]
         raise errors[0]
 
     def _build(self, obj: Mapping[str, Any], stream: IO[bytes], context: Context, path: str) -> Any:
-        candidates = [obj["_layout"]] if "_layout" in obj else self._with_id(obj.get("id"))
+        candidates = [obj["_layout"]] if "_layout" in obj else with_id(self._layouts, obj.get("id"))
         if not candidates:
             raise BuildError(f"unknown id {obj.get('id')!r}", f"{path} -> id")
         definition = candidates[0].construct

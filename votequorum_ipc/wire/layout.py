@@ -16,7 +16,7 @@ from typing import Any
 import construct as c
 
 from ..errors import CsErrorCode, InvalidParam, MessageError
-from .any_message import AnyMessage
+from .any_message import AnyMessage, with_id
 from .exceptions import field_name, reason_of
 from .fast_struct import RUN_ERRORS, PlainRun
 from .fields import fixed_size, unnamed
@@ -59,8 +59,11 @@ class Layout:
     """The name of the call or event, such as "getinfo"."""
     kind: Kind
     """Whether the message is a request, a response or an event."""
-    id: int
-    """The `id` in the header."""
+    id: int | None
+    """The `id` in the header, or None if the service doesn't use it as the message's type.
+
+    If this is None, any id is valid. `id` is then the first of `fields`, and defaults to 0.
+    """
     c_name: str
     """The name of the C struct, such as "res_lib_votequorum_getinfo"."""
     construct: c.Struct
@@ -92,6 +95,8 @@ class Layout:
         subcons = self.construct.subcons
         self.title = f"{self.name} {self.kind.value}"
         self.defaults = {}
+        if self.id is None:
+            self.defaults["id"] = 0
         if self.kind is not Kind.REQUEST and any(field.name == "error" for field in subcons):
             self.defaults["error"] = CS_OK
         self.construct = MessageStruct(self.id, self.defaults, *subcons)
@@ -101,7 +106,7 @@ class Layout:
 
         self._only_run: PlainRun | None = self.construct.only_run
         self._id_and_size = (self.id, self.least_size)
-        self._fixed_header = ID_AND_SIZE.pack(*self._id_and_size)
+        self._fixed_header = ID_AND_SIZE.pack(self.id or 0, self.least_size)
         self._field_names = frozenset(self.fields)
         self._byte_arrays: dict[str, int] = {}
         for field in subcons:
@@ -169,8 +174,8 @@ class Layout:
     def decode(self, data: bytes) -> Any:
         """Decode a message, and return its fields as a named tuple.
 
-        The tuple doesn't include `id`, `size` or any count fields. The body of an error response is
-        uninitialized, so check `reply_error` first.
+        The tuple doesn't include `size` or any count fields, and includes `id` only if the layout's `id` is
+        None. The body of an error response is uninitialized, so check `reply_error` first.
 
         Raises:
             MessageError: If `data` is not exactly one message of this type. The exception's `field` attribute
@@ -275,27 +280,27 @@ class Layout:
 
 
 def request(
-    name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", is_answered: bool = True
+    name: str, id_: int | None, c_name: str, *body: c.Construct, since: str = "", is_answered: bool = True
 ) -> Layout:
     """Define a request without adding it to a service. `body` lists the fields after the header."""
     return Layout(name, Kind.REQUEST, id_, c_name, c.Struct(*REQUEST_HEADER, *body), since, is_answered)
 
 
 def response(
-    name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", is_failure: bool = False
+    name: str, id_: int | None, c_name: str, *body: c.Construct, since: str = "", is_failure: bool = False
 ) -> Layout:
     """Define a response without adding it to a service. `body` lists the fields after the header."""
     definition = c.Struct(*RESPONSE_HEADER, *body)
     return Layout(name, Kind.RESPONSE, id_, c_name, definition, since, is_failure=is_failure)
 
 
-def failure(name: str, id_: int, c_name: str, *body: c.Construct) -> Layout:
+def failure(name: str, id_: int | None, c_name: str, *body: c.Construct) -> Layout:
     """Define a response that the server only uses to report errors."""
     return response(name, id_, c_name, *body, is_failure=True)
 
 
 def event(
-    name: str, id_: int, c_name: str, *body: c.Construct, since: str = "", has_error: bool = True
+    name: str, id_: int | None, c_name: str, *body: c.Construct, since: str = "", has_error: bool = True
 ) -> Layout:
     """Define an event without adding it to a service. `body` lists the fields after the header.
 
@@ -382,7 +387,7 @@ class ServiceMessages:
     def request(
         self,
         name: str,
-        id_: int,
+        id_: int | None,
         *fields: c.Construct,
         c_name: str = "",
         since: str = "",
@@ -392,7 +397,8 @@ class ServiceMessages:
 
         Args:
             name: The name of the call.
-            id_: The `id` in the header.
+            id_: The `id` in the header. Pass None if the service uses it for something other than the type,
+                such as a serial number. `encode` then accepts an `id`, and `decode` returns it.
             fields: The fields after the header.
             c_name: The name of the C struct; by default `req_lib_SERVICE_NAME`.
             since: The first release of the server that supports this message.
@@ -404,7 +410,7 @@ class ServiceMessages:
     def response(
         self,
         name: str,
-        id_: int,
+        id_: int | None,
         *fields: c.Construct,
         c_name: str = "",
         since: str = "",
@@ -420,7 +426,7 @@ class ServiceMessages:
     def event(
         self,
         name: str,
-        id_: int,
+        id_: int | None,
         *fields: c.Construct,
         c_name: str = "",
         since: str = "",
@@ -445,9 +451,11 @@ class ServiceMessages:
         return layout
 
     def candidates(self, raw: bytes, from_server: bool = False) -> list[Layout]:
-        """Return the layouts whose id matches the message `raw`. `wire.identify` chooses among them."""
-        id_ = message_id(raw)
-        return [layout for layout in self._sent_by(server=from_server) if layout.id == id_]
+        """Return the layouts with the id of the message `raw`, followed by those whose `id` is None.
+
+        `wire.identify` chooses among them.
+        """
+        return with_id(self._sent_by(server=from_server), message_id(raw))
 
     def _sent_by(self, *, server: bool) -> list[Layout]:
         if server:

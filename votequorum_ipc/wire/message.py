@@ -72,10 +72,11 @@ class MessageStruct(FastStruct):
     `GreedyBytes` stops at its end, and `Tell` and `Pointer` count from its start.
 
     When building, you can omit `id`, `size`, the count fields, and any field that has a value in `defaults`.
-    If you do pass a value for one of them, it is written even if it is wrong.
+    If you do pass a value for one of them, it is written even if it is wrong. If `id_` is None, the id is an
+    ordinary value.
 
     Attributes:
-        value_names: The names of all fields except `id`, `size` and the count fields.
+        value_names: The names of all fields except `size`, the count fields and a constant `id`.
         min_size: The combined size of the fixed-size fields.
         max_size: The size when every list is at its limit, or None if there is no known limit.
         is_fixed_size: Whether the size is independent of the data.
@@ -84,7 +85,7 @@ class MessageStruct(FastStruct):
             stream and a context.
     """
 
-    def __init__(self, id_: int, defaults: Mapping[str, Any], *subcons: c.Construct) -> None:
+    def __init__(self, id_: int | None, defaults: Mapping[str, Any], *subcons: c.Construct) -> None:
         super().__init__(*subcons)
         self._id = id_
         self._defaults = defaults
@@ -92,7 +93,7 @@ class MessageStruct(FastStruct):
         self._body_steps = group_plain_fields(body)
         self._needs_container = any(runs_user_code(step) for step in self._body_steps)
 
-        self.value_names: list[str] = []
+        self.value_names: list[str] = ["id"] if id_ is None else []
         for field in body:
             if field.name and not isinstance(unnamed(field), CountOf):
                 self.value_names.append(field.name)
@@ -129,7 +130,7 @@ class MessageStruct(FastStruct):
         self.check_header(data, path)
         message = io.BytesIO(data)
         context = nested_context(self, context, message)
-        self._parse_body(message, size, context, path)
+        self._parse_body(message, id_, size, context, path)
         return self._container(context)
 
     def _build(
@@ -153,11 +154,11 @@ class MessageStruct(FastStruct):
 
     def parse_values(self, data: bytes, path: str) -> Sequence[Any]:
         """Parse exactly one message, and return the values of the fields listed in `value_names`."""
-        self.check_header(data, path)
+        id_ = self.check_header(data, path)
         message = io.BytesIO(data)
         context = self._own_context(message, parsing=True)
         context[AS_TUPLES] = True
-        self._parse_body(message, len(data), context, path)
+        self._parse_body(message, id_, len(data), context, path)
         return list(map(context.get, self.value_names))
 
     def build_bytes(self, values: Mapping[str, Any], path: str) -> bytes:
@@ -165,8 +166,8 @@ class MessageStruct(FastStruct):
         message = io.BytesIO()
         return self._build_message(values, message, self._own_context(message, parsing=False), path)
 
-    def check_header(self, data: bytes, path: str) -> None:
-        """Raise `ParseError` unless the header and the length of `data` match this definition."""
+    def check_header(self, data: bytes, path: str) -> int:
+        """Return the id, or raise `ParseError` if the header or the length doesn't match this definition."""
         length = len(data)
         if length < self.min_size:
             raise TruncatedError(f"expected at least {self.min_size} bytes, got {length}", f"{path} -> size")
@@ -176,11 +177,12 @@ class MessageStruct(FastStruct):
         self._check_id(id_, path)
         if self.is_fixed_size and size != self.min_size:
             raise ParseError(f"expected {self.min_size}, got {size}", f"{path} -> size")
+        return int(id_)
 
     # --- shared by both ---
 
     def _check_id(self, id_: int, path: str) -> None:
-        if id_ != self._id:
+        if id_ != self._id and self._id is not None:
             raise ParseError(f"expected {self._id}, got {id_}", f"{path} -> id")
 
     def _own_context(self, message: IO[bytes], *, parsing: bool) -> Context:
@@ -188,8 +190,8 @@ class MessageStruct(FastStruct):
             return nested_context(self, root_context(parsing=parsing), message)
         return {"_subcons": self._subcons}
 
-    def _parse_body(self, message: io.BytesIO, size: int, context: Context, path: str) -> None:
-        context["id"] = self._id
+    def _parse_body(self, message: io.BytesIO, id_: int, size: int, context: Context, path: str) -> None:
+        context["id"] = id_
         context["size"] = size
         message.seek(_HEADER_SIZE)
         try:
@@ -227,7 +229,7 @@ class MessageStruct(FastStruct):
         context.update(self._defaults)
         context.update(values.items())
         if context.get("id") is None:
-            context["id"] = self._id
+            context["id"] = self._id or 0
         if context.get("size") is None:
             # If we don't know the size yet, leave it as None. A field that depends on the size then raises an
             # error instead of using a wrong value.
