@@ -85,9 +85,6 @@ FIRST_CALLS = """
 import sys, {loop}
 from tests.ipc.descriptors import room_for
 from votequorum_ipc import CsError, cluster_status, watch_quorum
-from votequorum_ipc._runtime.preload import survive_upgrades
-
-survive_upgrades()  # imports everything but the backend
 
 async def status(address):
     return (await cluster_status(address)).quorate
@@ -107,8 +104,7 @@ async def main(address):
 
 {run}(main{argument})
 """
-"""A program that makes its first calls with no file descriptors left for imports, then retries with enough.
-"""
+"""A program that makes its first calls with no file descriptors left, then retries with enough."""
 
 
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
@@ -118,8 +114,8 @@ def test_first_calls_without_descriptors_are_cs_errors_and_later_ones_work(loop:
         code = FIRST_CALLS.format(loop=loop, run=f"{loop}.run", argument=argument)
         argv = [sys.executable, "-c", code, cluster.address()]
         done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False)
-    refused = f"Library cannot import the {loop} backend: Too many open files"
-    assert (done.stdout.splitlines(), done.stderr) == ([refused, refused, "True QUORATE"], "")
+    refused = "Library cannot open a socket: Too many open files"
+    assert (done.stdout.splitlines(), done.stderr) == ([refused, "UNKNOWN", "True QUORATE"], "")
 
 
 async def test_fileno_without_a_free_descriptor_is_an_error_and_leaves_the_handle_usable(

@@ -10,7 +10,6 @@ has completed, the code here never assumes that awaiting it will return normally
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import contextvars
 import select
@@ -19,9 +18,14 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Hasha
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .backend_protocol import INFINITY, Event, TaskGroup, wait_for_any_with_tasks
+from .borrowed import BorrowedModule
 
 if TYPE_CHECKING:
+    import asyncio
+
     from _typeshed import HasFileno
+else:
+    asyncio = BorrowedModule("asyncio")
 
 
 class _Scope:
@@ -120,24 +124,29 @@ class _Edges:
 _enclosing_shields: Final = contextvars.ContextVar[tuple[object, ...]]("enclosing_shields", default=())
 
 
-class _ShieldedTask(asyncio.Task[None]):
-    """A task that can only be cancelled by its own code, for example by its own timeouts.
+def _define_shielded_task() -> Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]:
+    """Return the class of shielded tasks. Its base class doesn't exist until the program imports asyncio."""
 
-    `asyncio.shield` is not enough: `asyncio.run` and many shutdown handlers cancel every task directly.
-    We use a context variable to tell whether a `cancel()` call comes from the task's own code. This also
-    covers the task's callbacks and child tasks, because they inherit its context.
-    """
+    class ShieldedTask(asyncio.Task[None]):
+        """A task that can only be cancelled by its own code, for example by its own timeouts.
 
-    def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:
-        self._shield = object()
-        context = contextvars.copy_context()
-        context.run(_enclosing_shields.set, (*_enclosing_shields.get(), self._shield))
-        super().__init__(coroutine, context=context)
+        `asyncio.shield` is not enough: `asyncio.run` and many shutdown handlers cancel every task directly.
+        We use a context variable to tell whether a `cancel()` call comes from the task's own code. This also
+        covers the task's callbacks and child tasks, because they inherit its context.
+        """
 
-    def cancel(self, msg: Any = None) -> bool:
-        if self._shield not in _enclosing_shields.get():
-            return False
-        return super().cancel(msg)
+        def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:
+            self._shield = object()
+            context = contextvars.copy_context()
+            context.run(_enclosing_shields.set, (*_enclosing_shields.get(), self._shield))
+            super().__init__(coroutine, context=context)
+
+        def cancel(self, msg: Any = None) -> bool:
+            if self._shield not in _enclosing_shields.get():
+                return False
+            return super().cancel(msg)
+
+    return ShieldedTask
 
 
 class AsyncioBackend:
@@ -146,8 +155,11 @@ class AsyncioBackend:
     name: Final = "asyncio"
     edges: Final = _Edges
     resume = staticmethod(_complete)
-    lock: Final = asyncio.Lock
-    event: Final = asyncio.Event
+
+    def __init__(self) -> None:
+        self.lock = asyncio.Lock
+        self.event = asyncio.Event
+        self._shielded_task = _define_shielded_task()
 
     def current_task(self) -> Hashable:
         return asyncio.current_task()
@@ -173,7 +185,7 @@ class AsyncioBackend:
         return _Scope(seconds)
 
     async def shielded(self, function: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        task = _ShieldedTask(function())
+        task = self._shielded_task(function())
         cancelled = None
         while not task.done():
             try:

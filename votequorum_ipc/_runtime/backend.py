@@ -2,7 +2,7 @@
 
 The functions in this module detect the backend on each call. A connection detects it once, when it is opened.
 
-trio and asyncio are imported lazily, so that blocking programs load neither.
+The backends use the trio or asyncio that the program has imported, so blocking programs load neither.
 """
 
 from __future__ import annotations
@@ -13,9 +13,10 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from ..errors import error_from_errno
+from .asyncio_backend import AsyncioBackend
 from .backend_protocol import Backend, Scope
 from .run_lock import RunLock
+from .trio_backend import TrioBackend
 
 NO_LOOP: Final = (
     "no event loop is running: await this under trio.run() or asyncio.run(), or use the synchronous API in "
@@ -61,6 +62,8 @@ def _forget_other_threads() -> None:
 
 os.register_at_fork(after_in_child=_forget_other_threads)
 
+_BACKEND_CLASSES: Final[dict[str, Callable[[], Backend]]] = {"trio": TrioBackend, "asyncio": AsyncioBackend}
+
 _loop_backends: Final[dict[str, Backend]] = {}
 
 
@@ -69,8 +72,6 @@ def current() -> Backend:
 
     Raises:
         RuntimeError: No backend is running.
-        Library: The backend could not be imported on first use, for example because the process is out of
-            file descriptors. The next call retries.
     """
     # `run_blocking` can be called from an event loop, and a signal handler can start an event loop inside
     # `run_blocking`. We pick whichever was entered last.
@@ -78,25 +79,11 @@ def current() -> Backend:
     for loop in running_loops():
         if run is None or loop not in run.outer_loops:
             if loop not in _loop_backends:
-                _loop_backends[loop] = _import_backend(loop)
+                _loop_backends[loop] = _BACKEND_CLASSES[loop]()
             return _loop_backends[loop]
     if run is None:
         raise RuntimeError(NO_LOOP)
     return run.backend
-
-
-def _import_backend(loop: str) -> Backend:
-    try:
-        if loop == "trio":
-            from .trio_backend import TrioBackend
-
-            return TrioBackend()
-        from .asyncio_backend import AsyncioBackend
-
-        return AsyncioBackend()
-    except OSError as error:
-        message = f"cannot import the {loop} backend: {error.strerror}"
-        raise error_from_errno(error.errno, message) from error
 
 
 def current_run_lock() -> RunLock | None:

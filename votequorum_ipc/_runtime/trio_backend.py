@@ -5,11 +5,15 @@ from __future__ import annotations
 import contextlib
 import select
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from typing import Any, Final
-
-import trio
+from typing import TYPE_CHECKING, Any, Final
 
 from .backend_protocol import Event, TaskGroup, wait_for_any_with_tasks
+from .borrowed import BorrowedModule
+
+if TYPE_CHECKING:
+    import trio
+else:
+    trio = BorrowedModule("trio")
 
 
 class _Edges:
@@ -40,17 +44,19 @@ class TrioBackend:
 
     name: Final = "trio"
     edges: Final = _Edges
-    lock: Final = trio.Lock
-    event: Final = trio.Event
-    current_task = staticmethod(trio.lowlevel.current_task)
-    current_time = staticmethod(trio.current_time)
-    sleep = staticmethod(trio.sleep)
-    checkpoint = staticmethod(trio.lowlevel.checkpoint)
-    checkpoint_if_cancelled = staticmethod(trio.lowlevel.checkpoint_if_cancelled)
-    resume = staticmethod(trio.lowlevel.reschedule)
-    let_others_run = staticmethod(trio.lowlevel.cancel_shielded_checkpoint)
-    wait_readable = staticmethod(trio.lowlevel.wait_readable)
-    wait_writable = staticmethod(trio.lowlevel.wait_writable)
+
+    def __init__(self) -> None:
+        self.lock = trio.Lock
+        self.event = trio.Event
+        self.current_task = trio.lowlevel.current_task
+        self.current_time = trio.current_time
+        self.sleep = trio.sleep
+        self.checkpoint = trio.lowlevel.checkpoint
+        self.checkpoint_if_cancelled = trio.lowlevel.checkpoint_if_cancelled
+        self.resume = trio.lowlevel.reschedule
+        self.let_others_run = trio.lowlevel.cancel_shielded_checkpoint
+        self.wait_readable = trio.lowlevel.wait_readable
+        self.wait_writable = trio.lowlevel.wait_writable
 
     def move_on_after(self, seconds: float) -> trio.CancelScope:
         # trio.move_on_after() rejects negative timeouts.

@@ -10,7 +10,6 @@ from typing import Any, TypeVar
 
 import trio
 
-from ..._runtime.preload import survive_upgrades
 from ..._util.exception_groups import collapse_exception_group
 from ...errors import CsError
 from .reporting import fail
@@ -37,7 +36,6 @@ async def until_interrupted(main: Callable[[], Awaitable[None]], *, hang_up: boo
         main: The async function to run.
         hang_up: Cancel `main` on SIGHUP even without a controlling terminal.
     """
-    survive_upgrades()
     exit_on_sighup = hang_up or _has_controlling_terminal()
     handled = {signal.SIGINT, signal.SIGTERM}
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # respect nohup
