@@ -150,10 +150,15 @@ class Daemon:
         return (ring, int(members[-1])) if _SERVES in text else None
 
     def log_tail(self, lines: int = _LOG_LINES) -> str:
-        """The log's last lines, for the end of a message."""
+        """The daemon's exit status and the last lines of its stdout and stderr, for the end of a message."""
+        if self.alive:
+            state = "is alive"
+        elif self._process:
+            state = self._process.exit_status()
+        else:
+            state = "is stopped"
         text = self.log_text() or "(empty)"
-        state = "alive" if self.alive else "dead"
-        return f"; the daemon is {state}, {self.log} ends:\n" + "\n".join(text.splitlines()[-lines:])
+        return f"; the daemon {state}, {self.log} ends:\n" + "\n".join(text.splitlines()[-lines:])
 
     def ready(self) -> bool:
         """Whether the daemon is ready. Raises AssertionError if it has died."""

@@ -22,6 +22,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from .keeper import status_file
 from .namespace import NetworkNamespace
 from .pidfd import pidfd_open, pidfd_send_signal
 from .skipping import require_real_root
@@ -34,15 +35,16 @@ _SUN_PATH = 108  # sys/un.h
 class Process:
     """A process started by a keeper. It is the keeper's child, so everything goes through a pidfd."""
 
-    def __init__(self, pid: int) -> None:
+    def __init__(self, pid: int, log: Path | None = None) -> None:
         self.pid = pid
+        self._log = log
         self._fd = -1
         with contextlib.suppress(ProcessLookupError):
             self._fd = pidfd_open(pid)
 
     @property
     def alive(self) -> bool:
-        """False once the process is dead and reaped."""
+        """False once the process has exited."""
         if self._fd < 0:
             return False
         poll = select.poll()
@@ -60,6 +62,13 @@ class Process:
         eventually(lambda: not self.alive, within=within, otherwise=f"process {self.pid} has ended")
         self.close()
         eventually(lambda: not Path(f"/proc/{self.pid}").exists(), within=within, otherwise="it was reaped")
+
+    def exit_status(self) -> str:
+        """Wait until the process has been reaped, and describe its exit, such as "exited with status 8"."""
+        assert self._log
+        self.wait()
+        file = status_file(self._log, self.pid)
+        return file.read_text() if file.exists() else "was killed together with its host"
 
     def close(self) -> None:
         if self._fd >= 0:
@@ -107,7 +116,7 @@ class Host:
     def start(self, argv: Sequence[str], log: Path) -> Process:
         """Start a daemon and append its output to `log`. The daemon is killed when the host is closed."""
         print(json.dumps({"argv": list(argv), "log": str(log)}), file=self._orders, flush=True)
-        return Process(self._hear("pid"))
+        return Process(self._hear("pid"), log)
 
     def run(
         self, argv: Sequence[str], *, uid: int = 0, gid: int = 0, check: bool = False, **options: Any

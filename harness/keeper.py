@@ -22,11 +22,13 @@ import signal
 import socket
 import subprocess
 import sys
+import traceback
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
 from . import leftovers
-from .pidfd import pidfd_open, pidfd_send_signal
+from .pidfd import pidfd_open
 
 PR_SET_PDEATHSIG = 1  # linux/prctl.h
 CLONE_NEWTIME, CLONE_NEWNS, CLONE_NEWNET = 0x80, 0x20000, 0x40000000  # linux/sched.h
@@ -36,9 +38,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 def main() -> None:
     """Fork a keeper for each request on standard input, until the test run closes the socket."""
-    # Have the kernel reap our children. libqb checks for a daemon with kill(pid, 0), so it would mistake a
-    # zombie for a running daemon.
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # Have the kernel reap the keepers.
     # We may have inherited a host's network namespace from the test run. Leave it, so that we don't keep it
     # alive.
     _libc.unshare(CLONE_NEWNET)
@@ -57,20 +57,73 @@ def main() -> None:
     _keep(int(clock_ahead))
 
 
+@dataclass(frozen=True)
+class _Child:
+    pid: int
+    log: str
+
+
 def _keep(clock_ahead: int) -> None:
     """Set up a host, and handle commands until standard input is closed."""
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     _create_namespaces(clock_ahead)
-    started: dict[int, int] = {}
+    running: dict[int, _Child] = {}  # by pidfd
+    exited: list[int] = []
     try:
         _answer({"ready": os.getpid()})
-        for line in sys.stdin:
-            _forget_the_dead(started)
-            pid = _start(**json.loads(line))
-            with contextlib.suppress(ProcessLookupError):  # dead already
-                started[pid] = pidfd_open(pid)
+        while True:
+            # Reap without delay. libqb checks for a daemon with kill(pid, 0), so it would mistake a zombie
+            # for a running daemon.
+            readable = _wait_readable([0, *running])
+            for pidfd in readable & running.keys():
+                exited.append(_reap(running.pop(pidfd)))
+                os.close(pidfd)
+            if 0 not in readable:
+                continue
+            # The test run waits for each response, so no second line can be left in the buffer.
+            line = sys.stdin.readline()
+            if not line:
+                return
+            while exited:
+                leftovers.remove(exited.pop())
+            command = json.loads(line)
+            pid = _start(**command)
+            running[pidfd_open(pid)] = _Child(pid, command["log"])
             _answer({"pid": pid})
     finally:
-        _end(started)
+        for child in running.values():
+            os.kill(child.pid, signal.SIGKILL)
+        for child in running.values():
+            os.waitpid(child.pid, 0)
+            exited.append(child.pid)
+        for pid in exited:
+            leftovers.remove(pid)
+
+
+def _wait_readable(descriptors: list[int]) -> set[int]:
+    poll = select.poll()
+    for descriptor in descriptors:
+        poll.register(descriptor, select.POLLIN)
+    return {descriptor for descriptor, _ in poll.poll()}
+
+
+def status_file(log: Path, pid: int) -> Path:
+    """Return the file that says how a process exited. It is complete once the process has been reaped."""
+    return log.with_name(f"{log.name}.{pid}.status")
+
+
+def _reap(child: _Child) -> int:
+    """Record how a child exited, reap it, and return its pid."""
+    info = os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+    assert info
+    if info.si_code == os.CLD_EXITED:
+        status = f"exited with status {info.si_status}"
+    else:
+        status = f"was killed by signal {info.si_status} ({signal.strsignal(info.si_status)})"
+    with contextlib.suppress(OSError):  # The test may have removed its directory already.
+        status_file(Path(child.log), child.pid).write_text(status)
+    os.waitpid(child.pid, 0)
+    return child.pid
 
 
 def _create_namespaces(clock_ahead: int) -> None:
@@ -93,6 +146,8 @@ def _start(argv: list[str], log: str) -> int:
     if pid == 0:
         try:
             _become(argv, log, keeper)
+        except BaseException:
+            traceback.print_exc()
         finally:
             os._exit(127)
     return pid
@@ -103,41 +158,19 @@ def _become(argv: list[str], log: str, keeper: int) -> NoReturn:
     _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != keeper:
         os._exit(127)  # the keeper died before prctl took effect
-    leftovers.record()
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    # Redirect first, so that the log explains any failure below.
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
     os.dup2(output, 1)
     os.dup2(output, 2)
+    leftovers.record()
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     os.chdir(Path(log).parent)
     try:
         os.execvp(argv[0], argv)
     except OSError as error:
         print(f"{argv[0]}: {error}", file=sys.stderr, flush=True)
     os._exit(127)
-
-
-def _forget_the_dead(started: dict[int, int]) -> None:
-    """Close the pidfds of daemons that have exited. A host may start thousands of daemons over time."""
-    ended = select.poll()
-    for pidfd in started.values():
-        ended.register(pidfd, select.POLLIN)
-    dead = {pidfd for pidfd, _ in ended.poll(0)}
-    for pid in [pid for pid, pidfd in started.items() if pidfd in dead]:
-        os.close(started.pop(pid))
-        leftovers.remove(pid)
-
-
-def _end(started: dict[int, int]) -> None:
-    for pidfd in started.values():
-        with contextlib.suppress(ProcessLookupError):
-            pidfd_send_signal(pidfd, signal.SIGKILL)
-    # As there are no zombies, this waits for the last child and then fails with ECHILD.
-    with contextlib.suppress(ChildProcessError):
-        os.waitpid(-1, 0)
-    for pid in started:
-        leftovers.remove(pid)
 
 
 if __name__ == "__main__":

@@ -30,18 +30,23 @@ def record() -> None:
 
 def connections(pid: int) -> list[Path]:
     """The directories of the connections that daemon `pid` has, or has left behind."""
-    return sorted(SHARED_MEMORY.glob(f"qb-{pid}-*"))
+    return _accessible(f"qb-{pid}-*")
+
+
+def _accessible(pattern: str) -> list[Path]:
+    """Return the matching files, except those that another user's daemon with the same pid left behind."""
+    return sorted(path for path in SHARED_MEMORY.glob(pattern) if os.access(path, os.W_OK))
 
 
 def remove(pid: int) -> None:
     """Remove the files of daemon `pid`, provided that we started it and it is dead."""
-    for found in SHARED_MEMORY.glob(f"{MARKER}.{pid}.*"):
+    for found in _accessible(f"{MARKER}.{pid}.*"):
         _settle(found)
 
 
 def reap() -> None:
     """Remove the leftovers of daemons whose keepers are dead too, as no other process will."""
-    for found in SHARED_MEMORY.glob(f"{MARKER}.*"):
+    for found in _accessible(f"{MARKER}.*"):
         *_, keeper, start_time = _numbers(found)
         if _start_time(keeper) != start_time:
             _settle(found)
@@ -65,7 +70,7 @@ def _settle(found: Path) -> None:
 
 def remove_files(pid: int) -> None:
     """Remove the files of a server. Only use this for a server that you have started and killed yourself."""
-    for path in [*connections(pid), *SHARED_MEMORY.glob(f"qb-corosync-{pid}-blackbox-*")]:
+    for path in [*connections(pid), *_accessible(f"qb-corosync-{pid}-blackbox-*")]:
         if path.is_dir():
             shutil.rmtree(path, ignore_errors=True)
         else:

@@ -186,8 +186,36 @@ def test_a_frozen_daemon_answers_again_afterwards(start_daemon: StartDaemon) -> 
 
 
 def test_a_daemon_that_cannot_start_shows_its_log(start_daemon: StartDaemon) -> None:
-    with pytest.raises(AssertionError, match="may not be less than"):
+    with pytest.raises(AssertionError, match=r"(?s)exited with status 8.*may not be less than"):
         start_daemon(Config(totem={"join": 1}))
+
+
+def test_fatal_signal_is_reported(start_daemon: StartDaemon) -> None:
+    daemon = start_daemon(Config())
+    daemon.kill()
+    assert "was killed by signal 9" in daemon.log_tail()
+
+
+@pytest.mark.real_root
+def test_foreign_leftovers_are_ignored() -> None:
+    """A new daemon can get the pid of another user's dead daemon, whose files it cannot remove."""
+    script = f"""
+import os, sys
+from harness import leftovers
+pid = os.getpid()
+(leftovers.SHARED_MEMORY / f"qb-corosync-{{pid}}-blackbox-data").touch(mode=0o600)
+(leftovers.SHARED_MEMORY / f"qb-{{pid}}-1-1-test").mkdir(mode=0o770)
+print(pid, flush=True)
+os.setgroups([])
+os.setresgid({NOBODY}, {NOBODY}, {NOBODY})
+os.setresuid({NOBODY}, {NOBODY}, {NOBODY})
+leftovers.record()
+assert leftovers.connections(pid) == []
+"""
+    done = subprocess.run([sys.executable, "-c", script], cwd=ROOT, capture_output=True, text=True)
+    leftovers.remove(int(done.stdout))
+    leftovers.remove_files(int(done.stdout))
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_a_visit_ends_where_it_began(real_corosync: None, start_daemon: StartDaemon) -> None:
