@@ -2,8 +2,8 @@
 
 The server (`python -m tests.cli.forkserver`) imports everything that the subcommands need. For each command
 it forks twice. The grandchild sets up its own file descriptors, environment, directory, namespaces and user.
-It then runs `votequorum_ipc` as `python -m votequorum_ipc` would, with its own signal handlers and exit code.
-The child waits for the grandchild and reports its exit status. The child also kills the command if the test
+It then calls `main`, as the `votequorum-ipc` script would, with its own signal handlers and exit code. The
+child waits for the grandchild and reports its exit status. The child also kills the command if the test
 process dies. The server exits when its standard input is closed.
 
 Tests of imports and terminals start a new Python instead: see `command`.
@@ -19,7 +19,6 @@ import gc
 import importlib
 import json
 import os
-import runpy
 import select
 import signal
 import socket
@@ -267,8 +266,9 @@ def _carry_out(order: Mapping[str, Any]) -> None:
         os.setresgid(uid, uid, uid)
         os.setresuid(uid, uid, uid)
     sys.argv[1:] = order["arguments"]
+    # The new user may be unable to read the checkout, so use only what the server has imported.
     try:
-        runpy.run_module("votequorum_ipc", run_name="__main__", alter_sys=True)
+        sys.modules["votequorum_ipc.cli"].main()
     except SystemExit as end:
         _end(int(end.code or 0))
 

@@ -12,6 +12,7 @@ import votequorum_ipc
 from harness.backends import all_backends
 from harness.config import Config
 from harness.daemon import Daemon
+from harness.skipping import require_real_root
 from tests.conftest import StartDaemon
 from tests.support import nothing_left
 from votequorum_ipc import Cmap, InvalidParam, Library, NotSupported, Quorum, QuorumType, Votequorum
@@ -19,8 +20,11 @@ from votequorum_ipc import Cmap, InvalidParam, Library, NotSupported, Quorum, Qu
 NOBODY = 65534
 
 ASK = """
-import sys, trio
+import os, sys, trio
 from votequorum_ipc import CsError, Votequorum
+os.setgroups([])
+os.setgid(int(sys.argv[2]))
+os.setuid(int(sys.argv[1]))
 async def main():
     try:
         async with await Votequorum.initialize() as handle:
@@ -32,10 +36,9 @@ trio.run(main)
 
 
 def ask_as(daemon: Daemon, uid: int, gid: int) -> str:
-    """The output of a program that connects as this user."""
-    package = Path(votequorum_ipc.__file__).parents[1]
-    script = f"import sys; sys.path[:0] = {[str(package), *sys.path]!r}\n{ASK}"
-    command = daemon.host.command([sys.executable, "-c", script], uid=uid, gid=gid)
+    """The output of a program that connects as this user, who may be unable to read the checkout."""
+    require_real_root()
+    command = daemon.host.command([sys.executable, "-c", ASK, str(uid), str(gid)])
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
 
