@@ -31,7 +31,7 @@ include_patterns = [
     "README.md",
     "docs/**.md",
     "examples/**.md",
-    "fuzz/**.md",
+    "fuzz/README.md",
     "protocol_specs/*.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",

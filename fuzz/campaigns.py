@@ -42,6 +42,8 @@ def find_again(name: str, minutes: float, seed: int) -> set[str]:
         The names of the known bugs that were not found.
     """
     known = findings(CAMPAIGNS[name])
+    if not known:
+        raise click.ClickException("campaigns need the reproducers, which are only in the repository")
     missing = {finding for finding, module in known.items() if "sanitizers" not in module.OUTCOME}
     click.echo(f"{name}, seeds {seed} to {seed + RUNS - 1}")
     start = time.monotonic()

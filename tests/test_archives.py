@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.metadata
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from fuzz.findings import findings
 from harness.host import ROOT
 from votequorum_ipc.testing import simulated_cluster_in_process
 
@@ -25,6 +27,12 @@ UNITS = {
     "votequorum-exporter.service": ROOT / "contrib/monitoring/votequorum-exporter.service",
 }
 UNIT_DIRECTORY = "lib/systemd/system"
+UNREPORTED = (
+    "fuzz/findings/README.md",
+    "fuzz/findings/corosync_3_1_7/",
+    "tests/fuzz/test_found_in_corosync.py",
+)
+"""The files that describe bugs in corosync and libqb that have not been reported upstream."""
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +68,49 @@ def test_no_file_is_empty_by_mistake(tracked: set[str]) -> None:
 def test_the_sdist_has_every_file_of_the_checkout(archives: Path, tracked: set[str]) -> None:
     with tarfile.open(next(archives.glob("*.tar.gz"))) as sdist:
         packed = {name.partition("/")[2] for name in sdist.getnames()}
-    assert tracked - packed == set()
+    assert tracked - packed == {name for name in tracked if name.startswith(UNREPORTED)}
+
+
+def names_of_findings() -> set[str]:
+    names = {*findings("shm"), *findings("socket")}
+    if not names:
+        pytest.skip("the findings are only in the repository")
+    return names
+
+
+def files_naming_findings(archive: Path) -> set[str]:
+    """Return the members of a tar archive that have the name of a reproducer as a word in path or content."""
+    pattern = re.compile(rf"\b({'|'.join(names_of_findings())})\b")
+    with tarfile.open(archive) as tar:
+        texts = {
+            member.name: tar.extractfile(member).read().decode(errors="replace")
+            for member in tar
+            if member.isfile()
+        }
+    return {name for name, text in texts.items() if pattern.search(name) or pattern.search(text)}
+
+
+def test_sdist_omits_findings(archives: Path) -> None:
+    assert files_naming_findings(next(archives.glob("*.tar.gz"))) == set()
+
+
+def test_debian_source_omits_findings(tmp_path: Path) -> None:
+    """The binary packages contain only the wheel and pages of docs/, which the other tests cover."""
+    if not shutil.which("dpkg-source"):
+        pytest.skip("dpkg-source, of dpkg-dev, is not installed")
+    source = tmp_path / "source"
+    for name in ("debian", "fuzz", "tests/fuzz"):
+        shutil.copytree(ROOT / name, source / name, ignore=shutil.ignore_patterns("__pycache__"))
+    subprocess.run(["dpkg-source", "--build", source.name], cwd=tmp_path, capture_output=True, check=True)
+    assert files_naming_findings(next(tmp_path.glob("*.tar.*"))) == set()
+
+
+def test_fuzzer_runs_from_sdist(archives: Path, tmp_path: Path) -> None:
+    sdist = next(archives.glob("*.tar.gz"))
+    subprocess.run(["tar", "-xf", sdist, "--strip-components=1", "-C", tmp_path], check=True)
+    program = "import fuzz.targets.corosync as t; print(t.__file__, t.resembled('outcome: Hung', 'shm'))"
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True)
+    assert done.stdout == f"{tmp_path}/fuzz/targets/corosync.py []\n", done.stderr
 
 
 def test_the_sdist_has_no_stray_files(tmp_path: Path) -> None:

@@ -1,19 +1,22 @@
-"""Bugs that fuzzing found in corosync. README.md lists them, and `corosync_3_1_7` has the reproducers."""
+"""Bugs that fuzzing found in corosync. README.md lists them, and `corosync_3_1_7` has the reproducers.
+
+Both are only in the repository. In a source distribution, this package knows no bugs.
+"""
 
 from __future__ import annotations
 
 import importlib
 import pkgutil
 import re
+from pathlib import Path
 from types import ModuleType
-
-from . import corosync_3_1_7
 
 
 def findings(transport: str) -> dict[str, ModuleType]:
     """Return the reproducers that apply to the "shm" or "socket" transport, by name."""
-    names = [module.name for module in pkgutil.iter_modules(corosync_3_1_7.__path__)]
-    modules = {name: importlib.import_module(f"{corosync_3_1_7.__name__}.{name}") for name in names}
+    directory = Path(__file__).with_name("corosync_3_1_7")
+    names = [module.name for module in pkgutil.iter_modules([str(directory)])]
+    modules = {name: importlib.import_module(f"{__name__}.{directory.name}.{name}") for name in names}
     return {name: module for name, module in modules.items() if transport in module.TRANSPORTS}
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -48,6 +49,19 @@ def test_each_public_name_is_in_the_reference(module: str) -> None:
     path = f"votequorum_ipc{module}"
     names = {f"{path}.{name}" for name in importlib.import_module(path).__all__}
     assert names - DOCUMENTED == set()
+
+
+def test_site_omits_findings() -> None:
+    """They describe bugs in corosync and libqb that have not been reported upstream."""
+    from sphinx.util.matching import get_matching_files
+    from sphinx.util.tags import Tags
+
+    conf = runpy.run_path(str(ROOT / "docs/conf.py"), {"tags": Tags()})
+    pages = list(get_matching_files(ROOT, conf["include_patterns"], conf["exclude_patterns"]))
+    assert "fuzz/README.md" in pages
+    assert [page for page in pages if page.startswith("fuzz/findings/")] == []
+    # Sphinx copies a linked file to the site even if it is not a page.
+    assert [page for page in pages if re.search(r"\]\([^)]*findings/", (ROOT / page).read_text())] == []
 
 
 def test_each_subcommand_has_a_page() -> None:

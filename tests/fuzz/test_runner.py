@@ -24,7 +24,6 @@ from fuzz import __main__ as command
 from fuzz import clock, failures, runner
 from fuzz.embedded import embedded
 from fuzz.failures import replay
-from fuzz.findings.corosync_3_1_7 import missing_doorbell
 from fuzz.known import FILE, signature
 from fuzz.runner import Report, fuzz, run_examples
 from fuzz.target import Target
@@ -187,7 +186,7 @@ def test_known_failures_are_saved_in_the_corpus(tmp_path: Path) -> None:
 
 
 def test_the_corosync_session_loads_known_failures_from_the_corpus(tmp_path: Path) -> None:
-    case = missing_doorbell.STEPS
+    case = (Connect(0, "votequorum"), Send(0, b"", posts=0))
     features = sorted(signature(case))
     (tmp_path / FILE).write_text(json.dumps([features]))
     no_daemon: Any = None

@@ -386,12 +386,3 @@ def test_without_hypothesis_the_error_says_how_to_get_it() -> None:
     code = "import sys; sys.modules['hypothesis'] = None; from votequorum_ipc.strategies import valid"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert "needs hypothesis: pip install 'votequorum-ipc[fuzz]'" in done.stderr
-
-
-def test_reproducers_need_no_hypothesis() -> None:
-    code = (
-        "import sys; sys.modules['hypothesis'] = None; "
-        "from fuzz.findings.corosync_3_1_7 import missing_doorbell; print(len(missing_doorbell.STEPS))"
-    )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert done.stdout == "3\n", done.stderr
