@@ -4,7 +4,10 @@ The reference definitions use only construct's own classes, also where the defin
 `wire.fields`, so the two sides share no conversion code.
 """
 
+import copy
+import io
 import pickle
+import zlib
 from typing import Any, NamedTuple
 
 import construct as c
@@ -96,6 +99,11 @@ CONSTRUCTS_OWN = [
     (c.PascalString(c.Int8un, "utf8"), TEXT),
     (c.Int16ub[2], st.lists(unsigned(16), min_size=2, max_size=2)),
     (c.PrefixedArray(c.Int8un, c.Int32un), st.lists(unsigned(32), max_size=3)),
+    (c.Prefixed(c.Int8un, c.GreedyBytes), st.binary(max_size=3)),
+    (c.Aligned(4, c.CString("utf8")), TEXT),
+    (c.Aligned(4, c.Int8un), unsigned(8)),
+    (c.Select(c.Const(1, c.Int8un), c.Const(2, c.Int16ub)), st.sampled_from([1, 2])),
+    (c.BitStruct("high" / c.Nibble, "low" / c.Nibble), st.just({"high": 1, "low": 2})),
 ]
 FIELD_TYPES = [(field, field, values) for field, values in CONSTRUCTS_OWN] + [
     (CharArray(8), c.FixedSized(8, utf8(c.NullTerminated(c.GreedyBytes))), TEXT),
@@ -165,6 +173,8 @@ def samples(draw, nest=True):
 
 def comparable(value):
     """Strip what may differ: private keys, the type of sequences, and the identity of NaNs."""
+    if callable(value):  # The result of Lazy.
+        return comparable(value())
     if isinstance(value, dict):
         return {name: comparable(item) for name, item in value.items() if not name.startswith("_")}
     if isinstance(value, list | tuple):
@@ -223,6 +233,111 @@ def test_a_layout_encodes_and_decodes_like_a_struct(sample, data):
     else:
         values = comparable(layout.decode(message(damaged))._asdict())
         assert values == {name: expected[name] for name in sample.values}
+
+
+def checksum():
+    """A checksum of everything before it, including the header."""
+    return c.Struct(
+        "end" / c.Tell,
+        "crc" / c.Checksum(c.Int32un, zlib.crc32, lambda this: this._io.getvalue()[: this.end]),
+    )
+
+
+def read_from_start(this):
+    position = this._io.tell()
+    this._io.seek(0)
+    return sum(this._io.read(position))
+
+
+STREAM_FIELDS = {
+    "tell": (c.Tell, None),
+    "peek": (c.Peek(c.Int16un), None),
+    "computed": (c.Computed(c.this.id + 1), None),
+    "raw_copy": (c.RawCopy(c.Int16un), {"value": 5}),
+    "checksum": (checksum(), None),
+    "rebuild": (c.Rebuild(c.Int32un, read_from_start), None),
+    "align_to_start": (c.Padding(lambda this: -this._io.tell() % 8), None),
+    "lazy": (c.Lazy(c.Int16un), 5),
+    "lazy_struct": (c.LazyStruct("a" / c.Int8un, "b" / c.CString("utf8")), {"a": 1, "b": "x"}),
+    "lazy_array": (c.LazyArray(2, c.Int8un), [1, 2]),
+    "union": (c.Union(0, "word" / c.Int16un, "raw" / c.Bytes(2)), {"word": 5}),
+    "union_in_place": (c.Union(None, "word" / c.Int16un, "raw" / c.Bytes(2)), {"word": 5}),
+    "pointer": (c.Pointer(2000, c.Int32un), 7),
+    "nested_pointer": (c.Struct("x" / c.Switch(1, {1: c.Pointer(2004, c.Int8un)})), {"x": 7}),
+    "seek_forward": (c.Sequence(c.Seek(3, 1), c.Int8un), [None, 7]),
+    "seek_back": (c.Sequence(c.Padding(8), c.Seek(-8, 1)), None),
+    "stop": (c.StopIf(True), None),
+}
+"""Fields that depend on the stream or move it, each with a value."""
+
+
+@pytest.mark.parametrize("kind", STREAM_FIELDS)
+@given(before=samples(nest=False), after=samples(nest=False), offset=st.sampled_from([0, 3]))
+@settings(max_examples=5, deadline=None)
+def test_stream_fields_match_a_struct(kind, before, after, offset):
+    """A message behaves like a plain Struct that is given the right header, and has a stream of its own."""
+    field, value = STREAM_FIELDS[kind]
+    fields = [*before.fields, "tested" / field, "after" / FastStruct(*after.fields), "last" / c.Int32un]
+    plain = [*before.reference, "tested" / field, "after" / c.Struct(*after.reference), "last" / c.Int32un]
+    values = before.values | {"tested": value, "after": after.values, "last": 1}
+    header = ["id" / c.Int32sn, c.Padding(4), "size" / c.Int32sn, c.Padding(4)]
+    reference = c.Struct(*header, *plain)
+    size = len(reference.build(values | {"id": 9, "size": 0}))
+    raw = reference.build(values | {"id": 9, "size": size})
+    expected = outcome(reference.parse, raw)
+
+    layout = request("random", 9, "req_random", *fields)
+    assert layout.encode(**values) == raw
+    decoded = outcome(lambda data: layout.decode(data)._asdict(), raw)
+    if expected == FAILED:
+        assert decoded == FAILED
+    else:
+        assert decoded == {name: expected.get(name, "None") for name in layout.fields}
+        assert layout.dump(raw).startswith("0000  09")
+
+    for definition in (layout.construct, layout.construct.compile()):
+        stream = stream_at(offset)
+        definition.build_stream(values, stream)
+        assert stream.getvalue()[offset:] == raw
+        assert outcome(definition.parse_stream, stream_at(offset, raw + b"next")) == expected
+        assert outcome(lambda each: each.sizeof(), definition) == outcome(
+            c.Struct.sizeof, c.Struct(*header, *fields)
+        )
+
+    # A FastStruct shares its stream, so its positions include the offset.
+    fast_stream, plain_stream = stream_at(offset), stream_at(offset)
+    FastStruct(*header, *fields).build_stream(values | {"id": 9, "size": size}, fast_stream)
+    reference.build_stream(values | {"id": 9, "size": size}, plain_stream)
+    assert fast_stream.getvalue() == plain_stream.getvalue()
+    fast_stream.seek(offset)
+    plain_stream.seek(offset)
+    parsed = outcome(FastStruct(*header, *fields).parse_stream, fast_stream)
+    assert parsed == outcome(reference.parse_stream, plain_stream)
+
+
+def stream_at(offset, data=b""):
+    stream = io.BytesIO(bytes(offset) + data)
+    stream.seek(offset)
+    return stream
+
+
+@given(samples())
+@settings(max_examples=60, deadline=None)
+def test_copies_match_a_struct(sample):
+    """Compiling, copying and pickling work for our definitions whenever they work for construct's."""
+    reference = c.Struct(*sample.reference)
+    raw = reference.build(sample.values)
+    expected = comparable(reference.parse(raw))
+    fast = FastStruct(*sample.fields)
+    for clone in (copy.copy, copy.deepcopy, pickled, c.Struct.compile):
+        if outcome(lambda each: clone(each).build(sample.values), reference) != repr(raw):  # noqa: B023
+            continue
+        assert clone(fast).build(sample.values) == raw
+        assert comparable(clone(fast).parse(raw)) == comparable(fast.parse(raw)) == expected
+
+
+def pickled(value):
+    return pickle.loads(pickle.dumps(value))
 
 
 @pytest.mark.parametrize("value", [None, -1, 2**70, 1e300, "x", b"toolong", b"", [1], bytearray(3), True])

@@ -1,6 +1,7 @@
 """Tests that message definitions can be used like any other object from the `construct` library."""
 
 import array
+import copy
 import dataclasses
 import io
 import pickle
@@ -14,6 +15,7 @@ import pytest
 from protocol_specs.frames import layout_of, load
 from votequorum_ipc import InvalidParam, MessageError, wire
 from votequorum_ipc.wire import cmap, cpg, quorum, votequorum
+from votequorum_ipc.wire.fields import BytesOf, CountOf, ListOf
 from votequorum_ipc.wire.layout import event, failure
 
 GETINFO = struct.pack("=i4xi4xI4x", 0, 24, 1)
@@ -184,3 +186,77 @@ def test_dump_shows_constructs_own_types(shop):
         "0014 01 02 points[0].x = 258",
     ]
     assert layout.dump().splitlines()[-1].split() == ["points", "Struct[1]", "2", "17", "+", "sizeof(note)"]
+
+
+def pickled(value):
+    return pickle.loads(pickle.dumps(value))
+
+
+@pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
+@pytest.mark.parametrize("service", wire.SERVICES)
+def test_copies_of_built_in_messages(service, clone):
+    messages = wire.service_messages(service)
+    samples = {layout: frame.data for frame in load(service) if (layout := layout_of(service, frame))}
+    for layout, raw in samples.items():
+        definition = messages.from_client if layout.kind is wire.Kind.REQUEST else messages.from_server
+        parsed = definition.parse(raw)
+        assert clone(parsed) == parsed == clone(definition).parse(raw)
+        assert clone(parsed)._layout is layout
+        if "body" not in parsed:
+            assert clone(layout.construct).build(parsed) == layout.construct.build(parsed)
+            assert clone(layout.construct).parse(raw) == parsed
+    for layout in messages.layouts:
+        assert clone(dataclasses.replace(layout)).dump() == layout.dump()
+
+
+@pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
+def test_copy_of_a_custom_message(shop, clone):
+    """construct cannot pickle a CString, but it can pickle what a CString has parsed."""
+    layout = shop.request("note", 1, "text" / c.CString("utf8"))
+    parsed = clone(shop.from_client.parse(layout.encode(text="a")))
+    assert parsed.text == "a"
+    assert parsed._layout is layout
+
+
+def test_unpickling_an_undeclared_layout(shop):
+    data = pickle.dumps(shop.request("order", 1)).replace(b"shop", b"chop")
+    with pytest.raises(pickle.UnpicklingError, match="declare the order request of service 'chop'"):
+        pickle.loads(data)
+
+
+def test_shallow_copy_is_a_new_layout():
+    assert copy.copy(votequorum.GETINFO) is not votequorum.GETINFO
+
+
+@pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
+def test_copies_of_construct_errors(clone):
+    definition = cpg.MCAST.construct
+    for fail in (lambda: definition.parse(GETINFO), lambda: definition.build({"guarantee": 0, "message": 1})):
+        with pytest.raises(c.ConstructError) as caught:
+            fail()
+        copied = clone(caught.value)
+        assert (type(copied), str(copied), copied.path) == (caught.type, str(caught.value), caught.value.path)
+
+
+def test_count_in_a_compiled_struct():
+    def compiled(field):
+        return c.Struct("count" / CountOf(c.Int8un, "items"), "items" / field).compile()
+
+    blob = compiled(BytesOf("count", most=8))
+    assert blob.build({"items": b"abc"}) == b"\x03abc"
+    assert compiled(ListOf("count", c.Int16ub, most=8)).build({"items": [1]}) == b"\x01\x00\x01"
+    with pytest.raises(InvalidParam, match="needs bytes or a list"):
+        blob.build({"items": array.array("I", [1])})
+
+
+def test_fields_are_built_once(shop):
+    """Only a field that reads the header makes us build a message twice."""
+    serial = iter(range(5))
+    fields = ["serial" / c.Rebuild(c.Int8un, lambda _: next(serial)), "rest" / c.RawCopy(c.GreedyBytes)]
+    assert shop.request("next", 1, *fields).encode(rest={"value": b"a"}).endswith(b"\x00a")
+
+
+def test_size_that_changes_the_length(shop):
+    layout = shop.request("odd", 1, c.Padding(lambda this: this._io.getvalue()[8] + 1))
+    with pytest.raises(InvalidParam, match=r"odd request\.size: the length of the message depends"):
+        layout.encode()

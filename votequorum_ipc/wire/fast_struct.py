@@ -22,6 +22,7 @@ from typing import IO, Any, Final
 
 import construct as c
 
+from .copying import Copyable
 from .exceptions import BuildError
 from .fields import (
     BytesOf,
@@ -66,18 +67,14 @@ def _plain_format(field: c.Construct) -> str | None:
     return code
 
 
-def _exact_bytes(length: int) -> Callable[[Any, str], bytes]:
-    """Return a length check for `Bytes`, because `struct` would silently pad or truncate the value."""
-
-    def check(value: Any, path: str) -> bytes:
-        if type(value) is not bytes or len(value) != length:
-            raise BuildError(f"expected {length} bytes", path)
-        return value
-
-    return check
+def _exact_bytes(length: int, value: Any, path: str) -> bytes:
+    """Check the value of a `Bytes` field, because `struct` would silently pad or truncate it."""
+    if type(value) is not bytes or len(value) != length:
+        raise BuildError(f"expected {length} bytes", path)
+    return value
 
 
-class PlainRun(c.Construct):  # type: ignore[misc]
+class PlainRun(Copyable, c.Construct):  # type: ignore[misc]
     """A run of adjacent plain fields.
 
     When parsing, the values are stored in the context instead of being returned. When building, they are
@@ -100,7 +97,7 @@ class PlainRun(c.Construct):  # type: ignore[misc]
                 self._decoders.append((index, field_type.from_bytes))
                 self._encoders.append((index, field_type.to_bytes))
             elif isinstance(field_type, c.Bytes):
-                self._encoders.append((index, _exact_bytes(field_type.length)))
+                self._encoders.append((index, functools.partial(_exact_bytes, field_type.length)))
             elif isinstance(field_type, CountOf):
                 self._counts.append((field.name, field_type))
 
@@ -226,7 +223,7 @@ def runs_user_code(step: c.Construct) -> bool:
     return step.parsed is not None or type(unnamed(step)) not in _COUNTED_FIELDS
 
 
-class FastStruct(c.Struct):  # type: ignore[misc]
+class FastStruct(Copyable, c.Struct):  # type: ignore[misc]
     """A drop-in replacement for `construct.Struct`."""
 
     @functools.cached_property

@@ -15,6 +15,7 @@ from typing import IO, Any, Final
 import construct as c
 
 from ..types import RingId
+from .copying import Copyable, is_padding
 from .exceptions import BuildError, ParseError, TruncatedError
 
 NATIVE_BYTE_ORDER: Final = ("=", "<" if sys.byteorder == "little" else ">")
@@ -66,8 +67,8 @@ def primitive_format(field: c.Construct) -> str | None:
         return str(field.fmtstr[1])
     if type(field) is c.Bytes and isinstance(field.length, int):
         return f"{field.length}s"
-    is_padding = type(field) is c.Padded and field.subcon is c.Pass and field.pattern == b"\0"
-    if is_padding and isinstance(field.length, int):
+    is_zeros = type(field) is c.Padded and is_padding(field) and field.pattern == b"\0"
+    if is_zeros and isinstance(field.length, int):
         return f"{field.length}x"
     return None
 
@@ -90,7 +91,7 @@ def struct_format(definition: c.Struct) -> str:
 # --- Fields of fixed size ---
 
 
-class FixedField(c.Subconstruct):  # type: ignore[misc]
+class FixedField(Copyable, c.Subconstruct):  # type: ignore[misc]
     """Base class for fixed-size fields that need no context. `subcon` describes their byte layout."""
 
     def __init__(self, subcon: c.Construct) -> None:
@@ -379,10 +380,22 @@ class CountOf(c.Subconstruct):  # type: ignore[misc]
 
     def count(self, context: Mapping[str, Any], path: str) -> int:
         """Return the length of the counted field. `path` is the path of the enclosing struct."""
+        if context["_subcons"] is None:
+            return self._count_in_compiled_struct(context[self.of], f"{path} -> {self.of}")
         counted = unnamed(context["_subcons"][self.of])
         if isinstance(counted, CountedField):
             return counted.count_items(context[self.of], f"{path} -> {self.of}")
         return len(context[self.of])
+
+    def _count_in_compiled_struct(self, value: Any, path: str) -> int:
+        # A compiled Struct doesn't reveal its fields, so we can't tell whether to count bytes or items.
+        try:
+            size = memoryview(value).nbytes
+        except TypeError:
+            return len(value)
+        if size != len(value):
+            raise BuildError(f"a compiled Struct needs bytes or a list, got {type(value).__name__}", path)
+        return size
 
     def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
         if obj is None:

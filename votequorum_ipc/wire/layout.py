@@ -10,6 +10,8 @@ from __future__ import annotations
 import dataclasses
 import enum
 import functools
+import pickle
+import weakref
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
@@ -48,11 +50,27 @@ class Kind(enum.Enum):
     EVENT = "event"
 
 
+_declared: weakref.WeakValueDictionary[tuple[str, str], Layout] = weakref.WeakValueDictionary()
+"""The latest layout with each service name and title. Only used for pickling."""
+
+
+def _find_declared(service: str, title: str) -> Layout:
+    try:
+        return _declared[service, title]
+    except KeyError:
+        raise pickle.UnpicklingError(
+            f"declare the {title} of service {service!r} before loading it"
+        ) from None
+
+
 @dataclasses.dataclass(eq=False, repr=False)
 class Layout:
     """The definition of one message.
 
     To create a layout, call the `request`, `response` or `event` method of a `ServiceMessages` object.
+
+    Like a class, such a layout is pickled by name, and its deep copy is the layout itself. A copy of a parsed
+    message therefore has the same `_layout`.
     """
 
     name: str
@@ -119,6 +137,18 @@ class Layout:
 
     def __repr__(self) -> str:
         return f"<{self}: {', '.join(self.fields)}>"
+
+    def __copy__(self) -> Layout:
+        copy = object.__new__(type(self))
+        vars(copy).update(vars(self))
+        return copy
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        for key, layout in list(_declared.items()):
+            if layout is self:
+                return _find_declared, key
+        arguments = [getattr(self, field.name) for field in dataclasses.fields(self) if field.init]
+        return type(self), tuple(arguments)
 
     @functools.cached_property
     def record(self) -> Any:
@@ -448,6 +478,7 @@ class ServiceMessages:
         if any(other.title == layout.title for other in self._layouts):
             raise ValueError(f"{self.name} already has a message named {layout.title!r}")
         self._layouts.append(layout)
+        _declared[self.name, layout.title] = layout
         return layout
 
     def candidates(self, raw: bytes, from_server: bool = False) -> list[Layout]:

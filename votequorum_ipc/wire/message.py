@@ -1,7 +1,8 @@
 """A `construct.Struct` subclass that parses and builds a complete message, including libqb's header.
 
 Input is not trusted. `size` is checked before the body is read, each count is checked against its limit
-before its items are read, and the fields must consume exactly `size` bytes.
+before its items are read, and the fields must consume exactly `size` bytes. The last check doesn't apply if a
+field such as `Pointer` or `Seek` jumps within the message.
 """
 
 from __future__ import annotations
@@ -12,8 +13,9 @@ from typing import IO, Any, Final, NoReturn
 
 import construct as c
 
-from .exceptions import ParseError, TruncatedError
+from .exceptions import BuildError, ParseError, TruncatedError
 from .fast_struct import (
+    RUN_ERRORS,
     Context,
     FastStruct,
     PlainRun,
@@ -26,9 +28,9 @@ from .fast_struct import (
 )
 from .fields import AS_TUPLES, CountedField, CountOf, fixed_size, unnamed
 from .header import ID_AND_SIZE, REQUEST_HEADER
+from .streams import WatchedStream, jumps, may_be_last
 
 _HEADER_SIZE: Final = ID_AND_SIZE.size
-_HEADER_RUN: Final = PlainRun(REQUEST_HEADER)
 
 
 def read_header(stream: IO[bytes], path: str) -> tuple[bytes, int, int]:
@@ -73,7 +75,8 @@ class MessageStruct(FastStruct):
 
     When building, you can omit `id`, `size`, the count fields, and any field that has a value in `defaults`.
     If you do pass a value for one of them, it is written even if it is wrong. If `id_` is None, the id is an
-    ordinary value.
+    ordinary value. If a field reads the header before the size is known, as a `Checksum` may, the message is
+    built a second time with the right size.
 
     Attributes:
         value_names: The names of all fields except `size`, the count fields and a constant `id`.
@@ -91,7 +94,9 @@ class MessageStruct(FastStruct):
         self._defaults = defaults
         body = _body_of(subcons)
         self._body_steps = group_plain_fields(body)
-        self._needs_container = any(runs_user_code(step) for step in self._body_steps)
+        user_fields = [step for step in self._body_steps if runs_user_code(step)]
+        self._needs_container = bool(user_fields)
+        self._jumps = any(map(jumps, user_fields))
 
         self.value_names: list[str] = ["id"] if id_ is None else []
         for field in body:
@@ -106,13 +111,15 @@ class MessageStruct(FastStruct):
                 variable_fields.append(unnamed(field))
             else:
                 self.min_size += size
-            if isinstance(unnamed(field), c.StopIf):
+            if size is None and may_be_last(field):
                 break
-        self.is_fixed_size = not variable_fields
+        # A Pointer has a size of 0, but may still extend the message.
+        self._usual_size = None if variable_fields else self.min_size
+        self.is_fixed_size = not variable_fields and not self._jumps
 
         self._lists: list[CountedField] = []
         self.max_size: int | None = None
-        if all(isinstance(field, CountedField) for field in variable_fields):
+        if not self._jumps and all(isinstance(field, CountedField) for field in variable_fields):
             self._lists = variable_fields
             self.max_size = self.min_size + sum(field.most * field.width for field in self._lists)
 
@@ -136,9 +143,7 @@ class MessageStruct(FastStruct):
     def _build(
         self, obj: Mapping[str, Any] | None, stream: IO[bytes], context: Context, path: str
     ) -> Context:
-        message = io.BytesIO()
-        context = nested_context(self, context, message)
-        data = self._build_message(obj or {}, message, context, path)
+        data, context = self._build_message(obj or {}, context, path)
         c.stream_write(stream, data, len(data), path)
         return context
 
@@ -156,15 +161,15 @@ class MessageStruct(FastStruct):
         """Parse exactly one message, and return the values of the fields listed in `value_names`."""
         id_ = self.check_header(data, path)
         message = io.BytesIO(data)
-        context = self._own_context(message, parsing=True)
+        context = self._context(None, message, parsing=True)
         context[AS_TUPLES] = True
         self._parse_body(message, id_, len(data), context, path)
         return list(map(context.get, self.value_names))
 
     def build_bytes(self, values: Mapping[str, Any], path: str) -> bytes:
         """Build a message, and return its bytes."""
-        message = io.BytesIO()
-        return self._build_message(values, message, self._own_context(message, parsing=False), path)
+        data, _ = self._build_message(values, None, path)
+        return data
 
     def check_header(self, data: bytes, path: str) -> int:
         """Return the id, or raise `ParseError` if the header or the length doesn't match this definition."""
@@ -185,7 +190,9 @@ class MessageStruct(FastStruct):
         if id_ != self._id and self._id is not None:
             raise ParseError(f"expected {self._id}, got {id_}", f"{path} -> id")
 
-    def _own_context(self, message: IO[bytes], *, parsing: bool) -> Context:
+    def _context(self, parent: Context | None, message: IO[bytes], *, parsing: bool) -> Context:
+        if parent is not None:
+            return nested_context(self, parent, message)
         if self._needs_container:
             return nested_context(self, root_context(parsing=parsing), message)
         return {"_subcons": self._subcons}
@@ -199,7 +206,7 @@ class MessageStruct(FastStruct):
         except c.ConstructError:
             self._check_counts(size, context, path)
             raise
-        if message.tell() != size:
+        if message.tell() != size and not self._jumps:
             self._check_counts(size, context, path)
             raise ParseError(
                 f"header says {size} bytes, but the fields end at {message.tell()}", f"{path} -> size"
@@ -224,20 +231,48 @@ class MessageStruct(FastStruct):
             raise ParseError(reason, f"{path} -> {'/'.join(names)}") from None
 
     def _build_message(
-        self, values: Mapping[str, Any], message: io.BytesIO, context: Context, path: str
-    ) -> bytes:
+        self, values: Mapping[str, Any], parent: Context | None, path: str
+    ) -> tuple[bytes, Context]:
+        """Return the bytes of a message, and its context. `parent` is the enclosing context, if any."""
+        message = WatchedStream() if self._needs_container else io.BytesIO()
+        context = self._context(parent, message, parsing=False)
         context.update(self._defaults)
         context.update(values.items())
         if context.get("id") is None:
             context["id"] = self._id or 0
-        if context.get("size") is None:
+        size_is_given = context.get("size") is not None
+        if not size_is_given:
             # If we don't know the size yet, leave it as None. A field that depends on the size then raises an
             # error instead of using a wrong value.
-            context["size"] = self.min_size if self.is_fixed_size else None
-        message.write(bytes(_HEADER_SIZE))
+            context["size"] = self._usual_size
+        self._build_header(context["id"], context["size"], message, path)
         build_fields(self._body_steps, message, context, path)
-        if context["size"] is None:
-            context["size"] = message.seek(0, io.SEEK_END)
-        message.seek(0)
-        _HEADER_RUN._build(None, message, context, path)
-        return message.getvalue()
+
+        size = message.seek(0, io.SEEK_END)
+        if not size_is_given and size != context["size"]:
+            if context["size"] is not None or getattr(message, "header_was_read", False):
+                return self._rebuild(values, size, parent, path)
+            context["size"] = size
+            message.seek(0)
+            self._build_header(context["id"], size, message, path)
+        return message.getvalue(), context
+
+    def _rebuild(
+        self, values: Mapping[str, Any], size: int, parent: Context | None, path: str
+    ) -> tuple[bytes, Context]:
+        """Build a message again, because its fields may have seen a wrong size."""
+        data, context = self._build_message({**values, "size": size}, parent, path)
+        if len(data) != size:
+            raise BuildError(
+                "the length of the message depends on this field; pass a value", f"{path} -> size"
+            )
+        return data, context
+
+    def _build_header(self, id_: Any, size: Any, message: IO[bytes], path: str) -> None:
+        if size is None:
+            size = 0
+        try:
+            message.write(ID_AND_SIZE.pack(id_, size))
+        except RUN_ERRORS:
+            # Let construct report which field is wrong.
+            build_fields(REQUEST_HEADER, message, {"id": id_, "size": size}, path)

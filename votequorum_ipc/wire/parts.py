@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import construct as c
 
+from .copying import is_padding
 from .fast_struct import Context, FastStruct, nested_context, root_context
 from .fields import (
     NATIVE_BYTE_ORDER,
@@ -129,13 +130,9 @@ def offset_of(declaration: c.Struct, name: str) -> int:
     raise ValueError(f"unknown field {name!r}; the fields are {names}")
 
 
-def _is_padding(field: c.Construct) -> bool:
-    return isinstance(field, c.Padded) and field.subcon is c.Pass
-
-
 def type_name(field: c.Construct) -> str:
     """Return the name of a field's type, as it appears in the specification."""
-    if _is_padding(field):
+    if is_padding(field):
         return "padding"
     match field:
         case c.FormatField():
@@ -247,7 +244,7 @@ def _expand(piece: Piece, stream: io.BytesIO, context: Context) -> Iterator[Piec
         )
     elif isinstance(field, CharArray):
         yield piece._replace(used=_encoded_length(piece.value) + 1)
-    elif _is_padding(field):
+    elif is_padding(field):
         yield piece._replace(used=0)
     elif members := _members(field):
         yield from _struct_pieces(members, stream, context, f"{piece.name}.")

@@ -1,0 +1,61 @@
+"""Support for fields that don't simply read or write the next bytes of a message."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+
+import construct as c
+
+from .fields import unnamed
+from .header import ID_AND_SIZE
+
+
+def _walk(field: c.Construct) -> Iterator[c.Construct]:
+    """Yield a field and all the constructs inside it."""
+    yield field
+    for name, value in vars(field).items():
+        if name.startswith("_"):
+            continue
+        members = [value]
+        if isinstance(value, dict):
+            members = list(value.values())  # The cases of a Switch.
+        elif isinstance(value, list):
+            members = value
+        for member in members:
+            if isinstance(member, c.Construct):
+                yield from _walk(member)
+
+
+def jumps(field: c.Construct) -> bool:
+    """Return whether a field may use bytes beyond the position at which it leaves the stream."""
+    for member in _walk(field):
+        if isinstance(member, c.Pointer | c.Seek):
+            return True
+        if isinstance(member, c.Union) and member.parsefrom is None:
+            return True
+    return False
+
+
+def may_be_last(field: c.Construct) -> bool:
+    """Return whether the message may end with this field, because later fields are skipped or overlap it."""
+    return isinstance(unnamed(field), c.StopIf) or any(isinstance(member, c.Seek) for member in _walk(field))
+
+
+class WatchedStream(io.BytesIO):
+    """A message that is being built. It records whether a field, such as a `Checksum`, read the header."""
+
+    header_was_read = False
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        if self.tell() < ID_AND_SIZE.size:
+            self.header_was_read = True
+        return super().read(size)
+
+    def getvalue(self) -> bytes:
+        self.header_was_read = True
+        return super().getvalue()
+
+    def getbuffer(self) -> memoryview:
+        self.header_was_read = True
+        return super().getbuffer()
