@@ -1,4 +1,6 @@
-"""Real corosync daemons for tests. Each runs on its own simulated host, which cleans up after itself.
+"""Real corosync daemons for the tests, tools, fuzz targets and benchmarks.
+
+Each daemon runs on its own simulated host, which cleans up after itself.
 
 - `waiting` polls for a condition until a deadline, so that tests don't have to sleep.
 - `config` describes a corosync.conf as a dataclass.
@@ -10,4 +12,6 @@
 - `cluster` connects several daemons through a network that tests can partition.
 - `cref` wraps corosync's C libraries, which we use as a reference.
 - `requirements` checks whether this machine can run real daemons.
+- `skipping` skips the tests that this machine cannot run.
+- `backends` runs one coroutine under trio, under asyncio and without an event loop.
 """

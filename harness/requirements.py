@@ -14,8 +14,9 @@ from pathlib import Path
 from . import installation
 from .cref.library import load
 from .host import Host
-from .leftovers import SHARED_MEMORY
+from .leftovers import SHARED_MEMORY, reap
 from .pidfd import pidfd_open
+from .skipping import skip_unavailable
 
 _NO_NAMESPACES = "corosync needs namespaces: run `make test` as root, or with user namespaces enabled"
 
@@ -33,6 +34,13 @@ def missing() -> str | None:
     """Return the reason why corosync can't be started on this machine, or None if it can."""
     installation.put_on_path()
     return _program() or _library() or _privileges() or _kernel() or _shared_memory() or _host()
+
+
+def require_corosync() -> None:
+    """Skip the current test unless real daemons can be started. Also remove the leftovers of earlier runs."""
+    if reason := missing():
+        skip_unavailable(reason)
+    reap()
 
 
 def _privileges() -> str | None:

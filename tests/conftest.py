@@ -33,7 +33,7 @@ from typing import Literal
 import pytest
 from hypothesis import settings
 
-from harness import installation, leftovers, requirements
+from harness import installation, requirements
 from harness.cluster import Cluster, cluster
 from harness.config import MANY_VOTES, Config
 from harness.daemon import Daemon, one_node
@@ -129,9 +129,7 @@ def pytest_pyfunc_call() -> Generator[None, object, object]:
 @pytest.fixture(scope="session")
 def real_corosync() -> None:
     """Check that real daemons can be started, and remove any leftovers from earlier runs."""
-    if reason := requirements.missing():
-        skip_unavailable(reason)
-    leftovers.reap()
+    requirements.require_corosync()
 
 
 @pytest.fixture(scope="session")

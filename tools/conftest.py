@@ -1,5 +1,10 @@
-"""What the tests of the tools share with those of the package."""
+"""Fixtures for the tests of the tools."""
 
-from tests.conftest import real_corosync
+import pytest
 
-__all__ = ["real_corosync"]
+from harness import requirements
+
+
+@pytest.fixture(scope="session")
+def real_corosync() -> None:
+    requirements.require_corosync()

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Generate docs/live.svg, the screenshot of `monitor --live`. Run it with `make live-picture`.
+"""Generate docs/live.svg, the screenshot of `monitor --live`. Run it with `make pictures`.
 
 This runs the real application against the demo cluster. Only the clock is simulated, so that the screenshot
 covers several hours.

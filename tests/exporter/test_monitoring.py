@@ -21,11 +21,11 @@ import trio
 
 from harness.host import ROOT
 from harness.waiting import eventually
+from tools.monitoring import day
 from tools.monitoring.document import ALERTS, DOCUMENT, NAME, alerts, document
 from votequorum_ipc.exporter.metrics import METRICS
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 
-from . import day
 from .scraping import exporter
 
 DIRECTORY = ROOT / "contrib" / "monitoring"

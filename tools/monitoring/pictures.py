@@ -1,6 +1,6 @@
 """`python -m tools.monitoring.pictures`: draw the simulated day that docs/monitoring.md shows.
 
-`tests.exporter.day` generates the samples. A real Prometheus evaluates the dashboard's and the alerts'
+`day` generates the samples. A real Prometheus evaluates the dashboard's and the alerts'
 expressions over them, and matplotlib (from the `bench` extra) draws each panel in Grafana's layout.
 """
 
@@ -23,7 +23,7 @@ import trio
 
 from harness.host import ROOT
 from harness.waiting import eventually
-from tests.exporter import day
+from tools.monitoring import day
 
 from .document import ALERTS
 
