@@ -1,14 +1,22 @@
+# Everyday targets:
+#
 # make demo          show calls, events, a quorum device and a frame on a simulated cluster
 # make test          install what is needed, then lint, type-check and run all tests; about five minutes
-# make quick         run the library's own tests; about 30 seconds
+#                    As root, this installs Debian packages; INSTALL_PACKAGES=0 turns that off.
+# make quick         test the clients and the protocol; needs no corosync; about 30 seconds
 # make lint          run ruff, mypy and import-linter
 # make format        fix and format the sources with ruff
+# make generate      update the generated sources, tables and drawings
 # make docs          build the site in build/docs/ and the man pages in build/man/
+# make clean         remove the virtual environments and caches
+#
+# Measurements and documentation:
+#
+# make coverage      run the tests with branch coverage; the report is in build/coverage/html/
+# make bench         measure the figures of docs/performance.md and update its tables
 # make pages         check the documentation with Sphinx, without writing the site
 # make man           build only the man pages; a wheel built afterwards includes them
-# make bench         measure the figures of docs/performance.md and update its tables
-# make live-picture  redraw the screenshot in docs/live.md
-# make clean         remove the virtual environments and caches
+# make pictures      redraw the pictures in docs/live.md and docs/monitoring.md
 #
 # Longer test runs:
 #
@@ -16,7 +24,7 @@
 # make model-check   the tests marked `thorough`, and 2,000 scenarios of the quorum model against corosync
 # make soak          HISTORIES=10000 simulated histories (40 minutes), then MINUTES=60 of faults on real nodes
 # make system-calls  inject an error into each system call of the client; about ten minutes
-# make staleness  measure how long a partitioned node still reports quorum; about 40 minutes
+# make staleness     measure how long a partitioned node still reports quorum; about 40 minutes
 # make campaigns     check that fuzzing rediscovers the known findings in corosync; about ten minutes
 # make planted-bugs  check that the manual's fuzz tests find the bugs planted in two C programs; about an hour
 # make mutants       mutation testing; MODULES=... SAMPLE=25 SEED=0
@@ -43,12 +51,12 @@ SEED ?= 0
 WORKERS ?= 6
 # lint and pages compute while the tests wait.
 MAKEFLAGS += --jobs=3
-# If it were passed on, each worker and each program that a test starts would compile every module again.
+# Otherwise, every process that a test starts would recompile every module.
 unexport PYTHONDONTWRITEBYTECODE
 
 PYTEST := tools/with-namespaces $(BIN)/python -m pytest --numprocesses $(WORKERS) --dist worksteal
 ifdef MINIMAL_PYTHON
-PYTEST := PYTHONPATH=$(CURDIR)/tools/minimal-python $(PYTEST)
+PYTEST := PYTHONPATH="$$PWD/tools/minimal-python" $(PYTEST)
 endif
 
 QUICK_TESTS := tests/wire tests/ring tests/blocking tests/test_cfg.py tests/test_cmap.py tests/test_cpg.py \
@@ -60,10 +68,13 @@ LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connecti
 	tests/ipc/test_waiting.py tests/cli/test_app.py tests/cli/serve/test_console.py tests/daemon/test_server.py \
 	tests/test_retry.py
 
-.PHONY: demo test tests quick lowest live-picture soak system-calls staleness campaigns planted-bugs mutants lint pages bench format clean deps \
-	model-check compat docs man deb dist pyz
+.PHONY: help demo test tests quick lint format generate docs clean coverage bench pages man pictures lowest \
+	model-check soak system-calls staleness campaigns planted-bugs mutants compat dist deb pyz deps
 
 test: tests lint pages
+
+help:
+	@sed -e '/^$$/Q' -e 's/^# \{0,1\}//' Makefile
 
 tests: $(VENV)/.installed deps
 	@# In a fresh checkout each worker would compile all modules.
@@ -101,8 +112,25 @@ mutants: $(VENV)/.installed deps
 	$(BIN)/python -m pytest --quiet tools/mutation
 	$(BIN)/python -m tools.mutation --sample $(SAMPLE) --seed $(SEED) $(MODULES)
 
-live-picture: $(VENV)/.installed
-	$(BIN)/python tools/live_picture.py docs/live.svg
+generate: $(VENV)/.installed
+	$(BIN)/python -m tools.wire_stubs
+	$(BIN)/python -m tools.blocking_source
+	$(BIN)/python -m protocol_specs.generate
+	$(BIN)/python -m tools.monitoring.document
+	$(BIN)/python tools/drawings.py
+	$(BIN)/python tools/sequences.py
+
+pictures: $(VENV)/.installed-bench deps
+	$(BIN)/python -m tools.live_picture docs/live.svg
+	$(BIN)/python -m tools.monitoring.pictures
+
+# Coverage slows the tests down, so report it even if some of them time out.
+coverage: $(VENV)/.installed deps
+	rm -rf build/coverage
+	-tools/with-namespaces $(BIN)/python -m coverage run -m pytest --numprocesses $(WORKERS) --dist worksteal $(PYTEST_ARGS)
+	$(BIN)/python -m coverage combine --quiet
+	$(BIN)/python -m coverage html --quiet
+	$(BIN)/python -m coverage report
 
 lint: $(VENV)/.installed
 	$(BIN)/ruff check .
@@ -110,7 +138,7 @@ lint: $(VENV)/.installed
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
 
-# Pages refer to what exists. The tests build the man pages themselves.
+# Checks the references in the pages. The tests build the man pages.
 pages: $(VENV)/.installed
 	$(BIN)/python -m sphinx -c docs -b dummy -d build/doctrees/html --fail-on-warning --keep-going --quiet . build/docs
 

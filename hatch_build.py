@@ -1,6 +1,6 @@
-"""What a wheel has besides the package: the man pages, where `make man` has written them.
+"""Adds the man pages to the wheel, if `make man` has built them.
 
-Building a wheel must not need Sphinx, so one without man pages is built where they are missing.
+Building a wheel must not require Sphinx, so missing man pages are not an error.
 """
 
 from __future__ import annotations
@@ -15,6 +15,6 @@ class ManPages(BuildHookInterface[Any]):
     """Adds each page in build/man/ as share/man/man1/PAGE."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """What hatchling calls before it builds a wheel."""
+        """Called by hatchling before it builds a wheel."""
         pages = sorted(Path(self.root, "build", "man").glob("*.1"))
         build_data["shared_data"].update({str(page): f"share/man/man1/{page.name}" for page in pages})

@@ -118,7 +118,7 @@ def test_the_sdist_has_no_stray_files(tmp_path: Path) -> None:
         shutil.copy(ROOT / name, tmp_path)
     for name in ("votequorum_ipc/__init__.py", "my-env/lib/module.py", "notes.txt"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text("pass\n")
+        (tmp_path / name).write_text('__version__ = "1.0"\n')
     command = [sys.executable, "-m", "hatchling", "build", "--target", "sdist"]
     subprocess.run(command, cwd=tmp_path, capture_output=True, check=True)
     with tarfile.open(next(tmp_path.glob("dist/*.tar.gz"))) as sdist:
