@@ -7,12 +7,14 @@ The errno alone is rarely helpful, but the environment often reveals the cause:
 - Our namespaces show whether we are in a container, which may not share the host's network.
 - If a shared file is missing while the server is still connected, we must have a different /dev/shm.
 
-The messages only state facts that we were able to check. None of these checks run unless connecting fails.
+The messages only state facts that we were able to check, and only mention corosync if the service is one of
+corosync's. None of these checks run unless connecting fails.
 """
 
 from __future__ import annotations
 
 import contextlib
+import difflib
 import errno
 import os
 import socket
@@ -56,10 +58,13 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
             if _listens(service, candidate, listening):
                 template = candidate.replace(service, "{service}")
                 return (
-                    f"corosync is listening on {candidate}, but this program tried {where}. This happens "
-                    f"when only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. Make that file "
-                    f"visible to both or neither, or use the address {template!r}"
+                    f"{_server_name(service)} is listening on {candidate}, but this program tried {where}. "
+                    f"This happens when only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. "
+                    f"Make that file visible to both or neither, or use the address {template!r}"
                 )
+
+    if service not in KNOWN_SERVICES:
+        return f"nothing is listening on {where}; {_other_service_hint(service)}"
 
     others = [name for name in KNOWN_SERVICES if name != service and _listens(name, address, listening)]
     if others:
@@ -80,6 +85,18 @@ def _explain_no_listener(service: str, address: Address, where: str) -> str:
             f"correct. You can write '{{service}}' in an address as a placeholder for {service!r}"
         )
     return f"corosync is not running here: nothing is listening on {where}. {_not_running_hint()}"
+
+
+def _server_name(service: str) -> str:
+    return "corosync" if service in KNOWN_SERVICES else "the server"
+
+
+def _other_service_hint(service: str) -> str:
+    hint = f"check that the server for {service!r} is running, and that it is in this network namespace"
+    similar = difflib.get_close_matches(service, KNOWN_SERVICES, n=1, cutoff=0.8)
+    if similar:
+        hint += f". Or did you mean {similar[0]!r}?"
+    return hint
 
 
 def _not_running_hint() -> str:
@@ -153,11 +170,11 @@ def _is_in_a_container() -> bool:
 def refusal(service: str, where: str, number: int) -> CsError:
     """Convert the errno in a server's handshake response to an exception."""
     if number == errno.EACCES:
-        message = _explain_access_denied(where)
-    elif number == errno.EAGAIN:
+        message = _explain_access_denied(service, where)
+    elif number == errno.EAGAIN and service in KNOWN_SERVICES:
         message = f"corosync is still starting up and is not accepting connections on {where} yet; try again"
     elif number == errno.EMFILE:
-        message = f"corosync is out of file descriptors and refused the connection on {where}"
+        message = f"{_server_name(service)} is out of file descriptors and refused the connection on {where}"
     elif number in errno.errorcode:
         reason = f"{errno.errorcode[number]} ({os.strerror(number)})"
         message = f"{where} refused the connection to {service!r}: {reason}"
@@ -166,7 +183,7 @@ def refusal(service: str, where: str, number: int) -> CsError:
     return error_from_errno(number, message)
 
 
-def _explain_access_denied(where: str) -> str:
+def _explain_access_denied(service: str, where: str) -> str:
     # The kernel passes the real ids to the server, not the effective ones.
     uid = os.getuid()
     gid = os.getgid()
@@ -178,6 +195,8 @@ def _explain_access_denied(where: str) -> str:
     else:
         user = f"uid {outer_uid}, gid {outer_gid} (uid {uid}, gid {gid} inside this user namespace)"
         advice = "Allow that user"
+    if service not in KNOWN_SERVICES:
+        return f"{where} denied access to {user}; check which users and groups the server allows"
     return (
         f"{where} denied access to {user}. {advice}: add 'uidgid {{', 'uid: {outer_uid}' and '}}', each on "
         "its own line, to corosync.conf or a file in /etc/corosync/uidgid.d, then run 'corosync-cfgtool -R'"

@@ -45,6 +45,7 @@ def check_server(
     *,
     is_default_address: bool,
     is_listener: bool = False,
+    is_corosync: bool = True,
 ) -> None:
     """Raise `Security` unless the server is trusted.
 
@@ -55,6 +56,7 @@ def check_server(
         is_default_address: Whether the caller passed `address=None`.
         is_listener: True if `server` is the process that called listen(), or False if it is the process that
             sent the handshake response.
+        is_corosync: Whether the service is one of corosync's. This only affects the error message.
     """
     if is_listener and server.uid == 0:
         return
@@ -64,7 +66,8 @@ def check_server(
             raise Security(f"{_describe(server, where)}, which is not in server_uids: {allowed}")
         return
     if is_default_address and not _is_root_or_us(server.uid):
-        raise Security(f"{_describe(server, where)}. {_advice(server)}")
+        advice = _corosync_advice(server) if is_corosync else _general_advice(server)
+        raise Security(f"{_describe(server, where)}. {advice}")
 
 
 def _is_root_or_us(uid: int) -> bool:
@@ -87,7 +90,20 @@ def _describe(server: Credentials, where: str) -> str:
     return f"the server on {where} ({process}) runs as uid {server.uid}{_user_name_suffix(server.uid)}"
 
 
-def _advice(server: Credentials) -> str:
+def _general_advice(server: Credentials) -> str:
+    # Unlike corosync, many servers have their own user. For example, Pacemaker runs as hacluster.
+    if is_unmapped(server.uid):
+        return (
+            "If you trust every user who can listen in this network namespace, connect with "
+            f"server_uids={{{server.uid}}}. Otherwise, run this program outside the user namespace"
+        )
+    return (
+        f"By default, only servers that run as root or as this program's user (uid {os.geteuid()}) are "
+        f"trusted. If this service is meant to run as uid {server.uid}, pass server_uids={{{server.uid}}}"
+    )
+
+
+def _corosync_advice(server: Credentials) -> str:
     if is_unmapped(server.uid):
         return (
             "If you are sure that only the host's corosync can listen in this network namespace, "

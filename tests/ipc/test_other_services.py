@@ -1,0 +1,60 @@
+"""Errors about other libqb services, such as Pacemaker's, must not blame corosync."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+
+import pytest
+
+from votequorum_ipc import Library, Security
+from votequorum_ipc.addresses import abstract
+from votequorum_ipc.ipc import connect, diagnosis, identity
+from votequorum_ipc.ring.sockets import Credentials
+from votequorum_ipc.testing import simulated_cluster
+
+REFUSED = ConnectionRefusedError(errno.ECONNREFUSED, "refused")
+
+
+def test_no_listener():
+    error = diagnosis.unreachable(f"absent-{os.getpid()}", None, "it", REFUSED)
+    assert "nothing is listening on it" in str(error)
+    assert "corosync" not in str(error)
+
+
+async def test_no_listener_beside_corosync():
+    async with simulated_cluster(1) as cluster:
+        with pytest.raises(Library, match="nothing is listening") as caught:
+            async with connect("cib_ro", address=cluster.address(1)):
+                pass
+    assert "corosync" not in str(caught.value)
+
+
+def test_listener_on_other_socket_kind():
+    service = f"elsewhere-{os.getpid()}"
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(abstract(service))
+        listener.listen()
+        error = diagnosis.unreachable(service, None, "it", REFUSED)
+    assert f"the server is listening on @{service}" in str(error)
+
+
+def test_misspelled_service():
+    assert "did you mean 'votequorum'?" in str(diagnosis.unreachable("votequorm", None, "it", REFUSED))
+
+
+@pytest.mark.parametrize("number", [errno.EACCES, errno.EAGAIN, errno.EMFILE])
+def test_refused_handshake(number):
+    assert "corosync" not in str(diagnosis.refusal("cib_ro", "it", number))
+
+
+@pytest.mark.parametrize("is_unmapped", [False, True])
+def test_server_of_another_user(monkeypatch, is_unmapped):
+    """Pacemaker runs as hacluster, which doesn't make it an impostor."""
+    monkeypatch.setattr(identity, "is_unmapped", lambda _: is_unmapped)
+    server = Credentials(7, os.geteuid() + 1, 1)
+    with pytest.raises(Security, match=f"server_uids={{{server.uid}}}") as caught:
+        identity.check_server(server, "it", None, is_default_address=True, is_corosync=False)
+    assert "corosync" not in str(caught.value)
+    assert "stop" not in str(caught.value)
