@@ -1,4 +1,4 @@
-"""Low-level file I/O for recordings. We write pcap ourselves, and read pcap and pcapng with dpkt."""
+"""Low-level file I/O for recordings. We write pcap, and read both pcap (with dpkt) and pcapng."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ import struct
 import zlib
 from collections.abc import Iterator
 from decimal import Decimal
+from fractions import Fraction
 from pathlib import Path
 from typing import Final
 
 from .._util.printing import split_timestamp
 from ..errors import MessageError, NotSupported
+from . import pcapng
 
 LINK_TYPE: Final = 147
 """LINKTYPE_USER0, which is reserved for private use. Our dissector is registered for this link type."""
@@ -38,7 +40,6 @@ _MICROSECONDS: Final = 1_000_000
 _MAX_TIMESTAMP: Final = 2**32
 
 _GZIP_MAGIC: Final = b"\x1f\x8b"
-_PCAPNG_MAGIC: Final = b"\n\r\r\n"
 _UNSUPPORTED_COMPRESSION: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\x04\x22\x4d\x18": "lz4", b"\xfd7zX": "xz"}
 _MAGIC_SIZE: Final = 4
 
@@ -52,14 +53,38 @@ def packet_record(timestamp: float, data: bytes) -> bytes:
     return _PACKET_HEADER.pack(seconds, microseconds, len(data), len(data)) + data
 
 
-def read_packets(path: Path) -> Iterator[tuple[float, bytes]]:
-    """Yield the timestamp and data of each packet in a pcap or pcapng file, which may be gzipped.
+def read_packets(path: Path) -> Iterator[tuple[int, float, bytes]]:
+    """Yield the number, timestamp and data of our packets in a pcap or pcapng file, which may be gzipped.
+
+    Packets of other link types are skipped, so that a recording can be merged with a network capture. They
+    are still numbered, as in Wireshark.
 
     Raises:
         OSError: If the file cannot be read.
-        MessageError: If the format or link type is unsupported, or the file is corrupt or truncated.
-        NotSupported: If dpkt is not installed.
+        MessageError: If the format is unsupported, the file is corrupt or truncated, or all of its packets
+            have other link types.
+        NotSupported: If dpkt is needed but not installed.
     """
+    link_types = set()
+    with _open_decompressed(path) as file:
+        try:
+            if file.peek(_MAGIC_SIZE).startswith(pcapng.MAGIC):
+                packets = pcapng.packets(_StrictReader(file).read)
+            else:
+                packets = _pcap_packets(_StrictReader(file))
+            for number, packet in enumerate(packets, 1):
+                link_types.add(packet.link_type)
+                if packet.link_type == LINK_TYPE:
+                    yield number, _normalize_timestamp(packet.timestamp), packet.data
+        except EOFError as error:
+            raise MessageError("the file is truncated") from error
+        except (ValueError, struct.error, gzip.BadGzipFile, zlib.error) as error:
+            raise MessageError("the file is corrupt") from error
+    if link_types and LINK_TYPE not in link_types:
+        raise _wrong_link_type(min(link_types))
+
+
+def _pcap_packets(file: _StrictReader) -> Iterator[pcapng.Packet]:
     try:
         import dpkt  # part of the cli extra
     except ImportError:
@@ -67,27 +92,23 @@ def read_packets(path: Path) -> Iterator[tuple[float, bytes]]:
             "reading a recording requires dpkt; run: pip install 'votequorum-ipc[cli]'"
         ) from None
 
-    with _open_decompressed(path) as file:
-        try:
-            if file.peek(_MAGIC_SIZE).startswith(_PCAPNG_MAGIC):
-                reader_class = dpkt.pcapng.Reader
-            else:
-                reader_class = dpkt.pcap.Reader
-            try:
-                reader = reader_class(_StrictReader(file))
-            except (ValueError, EOFError, dpkt.Error):
-                raise MessageError("not a pcap or pcapng file") from None
-            if reader.datalink() != LINK_TYPE:
-                raise MessageError(
-                    "this file was not created by the 'trace' command: "
-                    f"the link type is {reader.datalink()}, not USER0"
-                )
-            for timestamp, data in reader:
-                yield _normalize_timestamp(timestamp), data
-        except EOFError as error:
-            raise MessageError("the file is truncated") from error
-        except (ValueError, struct.error, gzip.BadGzipFile, zlib.error, dpkt.Error) as error:
-            raise MessageError("the file is corrupt") from error
+    try:
+        reader = dpkt.pcap.Reader(file)
+    except (ValueError, EOFError, dpkt.Error):
+        raise MessageError("not a pcap or pcapng file") from None
+    if reader.datalink() != LINK_TYPE:
+        raise _wrong_link_type(reader.datalink())
+    try:
+        for timestamp, data in reader:
+            yield pcapng.Packet(LINK_TYPE, timestamp, data)
+    except dpkt.Error as error:
+        raise MessageError("the file is corrupt") from error
+
+
+def _wrong_link_type(link_type: int) -> MessageError:
+    return MessageError(
+        f"this file was not created by the 'trace' command: the link type is {link_type}, not USER0"
+    )
 
 
 @contextlib.contextmanager
@@ -103,7 +124,7 @@ def _open_decompressed(path: Path) -> Iterator[io.BufferedReader | gzip.GzipFile
             yield file
 
 
-def _normalize_timestamp(timestamp: float | Decimal) -> float:
+def _normalize_timestamp(timestamp: float | Decimal | Fraction) -> float:
     """Round to microseconds, so that pcap and pcapng files give the same timestamps."""
     if not 0 <= timestamp < _MAX_TIMESTAMP:
         raise ValueError(f"timestamp out of range: {timestamp}")

@@ -160,7 +160,7 @@ def _parse_packets(path: Path) -> Iterator[_Packet]:
     """
     programs: dict[tuple[int, bytes], Program] = {}
     clients: dict[tuple[Program, bytes], Client] = {}
-    for number, (at, data) in enumerate(read_packets(path), 1):
+    for number, at, data in read_packets(path):
         try:
             version, kind, flags, call_number, pid, service, name = HEADER.unpack_from(data)
             if version > VERSION:
