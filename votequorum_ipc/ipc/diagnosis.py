@@ -52,11 +52,11 @@ def unreachable(service: str, address: Address, where: str, error: OSError) -> C
 def _explain_no_listener(service: str, address: Address, where: str) -> str:
     listening = listening_sockets()
     if address is None:
-        candidates = [f"@{service}"]
-        candidates += [f"{directory}/{service}" for directory in SOCKET_DIRECTORIES]
-        for candidate in candidates:
-            if _listens(service, candidate, listening):
-                template = candidate.replace(service, "{service}")
+        templates = ["@{service}"]
+        templates += [directory + "/{service}" for directory in SOCKET_DIRECTORIES]
+        for template in templates:
+            if _listens(service, template, listening):
+                candidate = template.replace("{service}", service)
                 return (
                     f"{_server_name(service)} is listening on {candidate}, but this program tried {where}. "
                     f"This happens when only one of the two processes can see {FORCE_FILESYSTEM_SOCKETS}. "
