@@ -103,3 +103,25 @@ def test_every_code_of_the_c_library_is_known_here(common: ctypes.CDLL) -> None:
     unknown = common.cs_strerror(-1)
     named = {number for number in range(1, 200) if common.cs_strerror(number) != unknown}
     assert named <= {int(code) for code in CsErrorCode}
+
+
+def test_subclass_named_after_code():
+    """The name only supplies a code that is neither declared nor inherited."""
+
+    class NotExist(CsError):
+        pass
+
+    class Timeout(CsError):
+        code = CsErrorCode.BUSY
+
+    class Busy(votequorum_ipc.TryAgain):
+        pass
+
+    class Unrelated(CsError):
+        pass
+
+    assert NotExist().code is CsErrorCode.NOT_EXIST
+    assert Timeout.code is CsErrorCode.BUSY
+    assert Busy.code is CsErrorCode.TRY_AGAIN
+    assert not hasattr(Unrelated, "code")
+    assert type(error_from_code(CsErrorCode.NOT_EXIST)) is votequorum_ipc.NotExist

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import enum
 import errno
+import re
 import sys
-from typing import ClassVar
+from typing import Any, ClassVar
 
 __all__ = [
     "Access",
@@ -84,9 +85,20 @@ class CsErrorCode(enum.IntEnum):
 
 
 class CsError(Exception):
-    """Base class of all errors that a call can raise. `code` is the corresponding `cs_error_t`."""
+    """Base class of all errors that a call can raise. `code` is the corresponding `cs_error_t`.
+
+    A subclass that neither declares nor inherits a `code` gets the code that it is named after, if any.
+    """
 
     code: ClassVar[CsErrorCode]
+
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        super().__init_subclass__(**kwargs)
+        if hasattr(cls, "code"):
+            return
+        name = re.sub(r"\B(?=[A-Z])", "_", cls.__name__).upper()
+        if name in CsErrorCode.__members__:
+            cls.code = CsErrorCode[name]
 
     def __init__(self, message: str = "") -> None:
         if not message:
