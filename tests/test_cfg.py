@@ -22,15 +22,21 @@ from votequorum_ipc import (
     Access,
     Busy,
     Cmap,
+    CsErrorCode,
     Exist,
     FailedOperation,
     InvalidParam,
+    Library,
     NotExist,
     NotSupported,
     TryAgain,
 )
 from votequorum_ipc.cfg import Cfg
+from votequorum_ipc.daemon.service import status
+from votequorum_ipc.daemon.services.cfg import CfgService
+from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import ShutdownFlags, ShutdownNotification
+from votequorum_ipc.wire import cfg as wire
 
 
 async def connected(node: Daemon) -> Cfg:
@@ -167,6 +173,24 @@ async def test_a_reload_reads_the_file_and_a_bad_file_is_refused(start_daemon: S
         await cfg.reopen_log_files()
 
 
+async def test_reload_error_before_3_1_0(monkeypatch):
+    """Old daemons report a syntax error as CS_ERR_LIBRARY, but `Library` means a lost connection."""
+    responses = [status(wire.RELOAD_CONFIG_RESPONSE, CsErrorCode.LIBRARY)]
+
+    def respond_once(self, client, message):
+        if responses:
+            client.respond(responses.pop())
+        else:
+            client.close()
+
+    monkeypatch.setattr(CfgService, "process", respond_once)
+    async with simulated_cluster(1) as cluster, Cfg.initialize(address=cluster.address(1)) as cfg:
+        with pytest.raises(InvalidParam, match=r"rejected corosync\.conf"):
+            await cfg.reload_config()
+        with pytest.raises(Library):
+            await cfg.reload_config()
+
+
 # --- ends ---
 
 
@@ -228,7 +252,7 @@ async def test_a_shutdown_without_an_answer_is_called_off_and_a_second_one_is_re
 
 async def test_after_trackstop_no_client_is_asked(start_daemon: StartDaemon) -> None:
     if installation.version() <= (3, 1, 2):
-        pytest.skip("corosync 3.1.2 does not answer trackstop")
+        pytest.skip("corosync 3.1.1 and 3.1.2 do not answer trackstop")
     node = start_daemon(Config())
     async with await connected(node) as cfg, await connected(node) as tracking:
         await tracking.trackstart()

@@ -16,7 +16,16 @@ from typing import Final
 
 from ._probe import DaemonProbe
 from ._runtime.backend import move_on_after
-from .errors import CsError, CsErrorCode, FailedOperation, InvalidParam, MessageError, NotExist, NotSupported
+from .errors import (
+    CsError,
+    CsErrorCode,
+    FailedOperation,
+    InvalidParam,
+    Library,
+    MessageError,
+    NotExist,
+    NotSupported,
+)
 from .handle import Handle, event_decoder
 from .ipc import Address, Connection, connect
 from .ipc.connecting import connecting
@@ -48,6 +57,7 @@ _NODE_STATUS_REQUIREMENT: Final = "link status requires corosync 3.1.1 or later"
 _TRACKING_REQUIREMENT: Final = "tracking shutdowns requires corosync 3.1.1 or later"
 
 _NO_ADDRESS: Final = "no address is known for node {nodeid}"
+_FILE_REJECTED: Final = "the local daemon rejected corosync.conf; see its log for the reason"
 _HINTS: Final = {
     "get_node_addrs EXIST": _NO_ADDRESS,
     "get_node_addrs NOT_EXIST": _NO_ADDRESS,
@@ -64,7 +74,7 @@ _HINTS: Final = {
     "replytoshutdown ACCESS": "no shutdown is in progress; it may have been aborted",
     "trackstart INVALID_PARAM": _TRACKING_REQUIREMENT,
     "trackstop INVALID_PARAM": _TRACKING_REQUIREMENT,
-    "reload_config INVALID_PARAM": "the local daemon rejected corosync.conf; see its log for the reason",
+    "reload_config INVALID_PARAM": _FILE_REJECTED,
 }
 
 
@@ -255,6 +265,11 @@ class Cfg(Handle[ShutdownNotification]):
             # corosync 2.x reports success with a different response id.
             if error.field != "reload_config response.id" or not await self._probe.is_version_2():
                 raise
+        except Library:
+            if self._connection.has_failed:
+                raise
+            # Before 3.1.0, corosync responds with CS_ERR_LIBRARY if it cannot parse the file.
+            raise InvalidParam(f"reload_config: {_FILE_REJECTED}") from None
         except InvalidParam as error:
             # We look up the reason only for this error. With any other error, the reload never started, so
             # the message in cmap would be left over from an earlier reload.
@@ -317,8 +332,8 @@ class Cfg(Handle[ShutdownNotification]):
     async def trackstop(self) -> None:
         """Unsubscribe from shutdown requests (corosync_cfg_trackstop).
 
-        If a shutdown request is pending, this counts as agreeing to it. corosync 3.1.2 never responds to this
-        call, so with that version, finalize the handle instead.
+        If a shutdown request is pending, this counts as agreeing to it. corosync 3.1.1 and 3.1.2 never
+        respond to this call, so with those versions, finalize the handle instead.
         """
         await self._probe.reject_version_2(_TRACKING_REQUIREMENT)
         await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
