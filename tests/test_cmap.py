@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import array
 import re
+from collections import UserString
 
 import pytest
 import trio
@@ -188,6 +189,37 @@ async def test_the_two_maps_are_separate_and_the_statistics_can_only_be_cleared(
             assert change.key.startswith("stats.ipcs.service0.")
     with pytest.raises(InvalidParam, match="'cmap' or 'stats'"):
         await Cmap.initialize(map="other")  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("changes", [TrackType.MODIFY, TrackType.DELETE, ALL | TrackType.PREFIX])
+async def test_string_statistic_is_not_tracked(changes):
+    """corosync would copy the string into 8 bytes. The name is only special in the statistics map."""
+    async with simulated_cluster(1) as cluster:
+        async with Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
+            (key,) = [key for key, value in (await stats.items()).items() if isinstance(value, str)]
+            for name in (key, "stats.ipcs.service0.1.0x10.procname"):
+                with pytest.raises(NotSupported, match="can crash corosync"):
+                    await stats.track_add(name, changes)
+        async with Cmap.initialize(address=cluster.address(1)) as cmap:
+            await cmap.track_add(key, changes)
+
+
+async def test_only_procname_is_a_string(knet_daemon):
+    """`track_add` recognizes string statistics by their name."""
+    async with Cmap.initialize(map="stats") as stats:
+        strings = [key for key, value in (await stats.items()).items() if isinstance(value, str)]
+    assert {key.rpartition(".")[2] for key in strings} == {"procname"}
+
+
+async def test_user_string_key():
+    key = UserString("example.key")
+    async with simulated_cluster(1) as cluster, Cmap.initialize(address=cluster.address(1)) as cmap:
+        await cmap.track_add(key, ALL)
+        await cmap.set(key, 1, ValueType.UINT8)
+        await cmap.inc(key)
+        assert await cmap.get(key) == 2
+        assert await cmap.items(UserString("example.")) == {"example.key": 2}
+        await cmap.delete(key)
 
 
 # --- following ---

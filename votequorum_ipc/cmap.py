@@ -9,8 +9,10 @@ as the response arrives. See corosync's include/corosync/cmap.h, cmap_*(3) and c
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import itertools
 import numbers
+from collections import UserString
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Final, cast
 
@@ -70,6 +72,9 @@ _MAX_GET_ATTEMPTS: Final = 5
 """The maximum number of attempts to read a value. We have to retry if the value grows between the request for
 its size and the request for its contents."""
 
+_STRING_STATISTIC: Final = ".procname"
+"""The suffix of the only statistics that are strings (exec/stats.c)."""
+
 _NO_KEY: Final = "key {key_name!r} does not exist"
 _READ_ONLY: Final = "{key_name!r} is read-only while corosync is running; change corosync.conf instead"
 _HINTS: Final = {
@@ -95,10 +100,15 @@ class Cmap(Handle[KeyChange]):
     STARTS_EVENTS = "track_add"
 
     def __init__(
-        self, connection: Connection, notify: Callable[[KeyChange], Awaitable[None] | None] | None
+        self,
+        connection: Connection,
+        notify: Callable[[KeyChange], Awaitable[None] | None] | None,
+        map: MapName = "cmap",
     ) -> None:
         """Use `initialize` instead of calling this directly."""
-        super().__init__(connection, EVENT_DECODERS, {KeyChange: notify}, _HINTS)
+        decoders = _STATS_EVENT_DECODERS if map == "stats" else EVENT_DECODERS
+        super().__init__(connection, decoders, {KeyChange: notify}, _HINTS)
+        self._map = map
         self._track_numbers = itertools.count(1)
         self._track_handles: dict[int, int] = {}
         self._iteration_lock = current().lock()
@@ -133,7 +143,7 @@ class Cmap(Handle[KeyChange]):
         connection = await connect(
             SERVICE, max_msg_size=_MAX_MSG_SIZE, address=address, server_uids=server_uids
         )
-        cmap = cls(connection, notify)
+        cmap = cls(connection, notify, map)
         if map != "cmap":
             try:
                 await cmap._select_map(map)
@@ -183,7 +193,8 @@ class Cmap(Handle[KeyChange]):
         Raises:
             MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys.
         """
-        begin = Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=_key_name(prefix, 0))
+        prefix = _key_name(prefix, 0)
+        begin = Call(wire.ITER_INIT, wire.ITER_INIT_RESPONSE, prefix=prefix)
         self._iterations += 1
         try:
             async with self._iteration_lock:
@@ -320,15 +331,23 @@ class Cmap(Handle[KeyChange]):
         Raises:
             InvalidParam: `changes` is invalid.
             NotSupported: `key` is a prefix in the statistics map, and `changes` doesn't include both ADD and
-                DELETE. For such prefixes, corosync only reports added and deleted keys.
+                DELETE. For such prefixes, corosync only reports added and deleted keys. Also raised for a
+                statistic that is a string (`stats.ipcs.*.procname`), because tracking it can crash corosync.
         """
+        name = _key_name(key, 0)
+        # corosync copies a tracked statistic into an 8-byte buffer. It does so even if the key is given as a
+        # prefix, or is only created later.
+        if self._map == "stats" and name.endswith(_STRING_STATISTIC):
+            raise NotSupported(
+                f"tracking {key!r} can crash corosync, because it is a string; use get instead"
+            )
         self._events_started = True
         number = next(self._track_numbers)
         response = await self._call(
             Call(
                 wire.TRACK_ADD,
                 wire.TRACK_ADD_RESPONSE,
-                key_name=_key_name(key, 0),
+                key_name=name,
                 track_type=int(changes),
                 track_inst_handle=number,
             ),
@@ -390,7 +409,9 @@ def _default_type(value: Value | Buffer) -> ValueType:
     return ValueType.BINARY
 
 
-def _key_name(key: str, min_length: int = 1) -> str:
+def _key_name(key: str | UserString, min_length: int = 1) -> str:
+    if isinstance(key, UserString):
+        key = str(key)
     size = len(encode_text(key, "key"))
     if not min_length <= size <= KEYNAME_MAXLEN:
         raise InvalidParam(f"key name must be {min_length} to {KEYNAME_MAXLEN} bytes, got {key!r}")
@@ -415,6 +436,15 @@ def _key_change(event: wire.NotifyCallback) -> KeyChange:
     )
 
 
+def _statistic_change(event: wire.NotifyCallback) -> KeyChange:
+    # corosync sends a statistic's current value as both the old and the new value. It reads the value of a
+    # deleted key just before the deletion.
+    change = _key_change(event)
+    if change.change == TrackType.DELETE:
+        return dataclasses.replace(change, new=None)
+    return dataclasses.replace(change, old=None)
+
+
 def _value_or_none(type_: int, raw: bytes) -> Value | None:
     # An absent value has type 0 and no bytes. Only a binary value can be present and empty.
     if not raw and type_ != ValueType.BINARY:
@@ -423,3 +453,4 @@ def _value_or_none(type_: int, raw: bytes) -> Value | None:
 
 
 EVENT_DECODERS: Final = event_decoder(wire.NOTIFY_CALLBACK, _key_change)
+_STATS_EVENT_DECODERS: Final = event_decoder(wire.NOTIFY_CALLBACK, _statistic_change)

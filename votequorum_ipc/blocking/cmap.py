@@ -149,7 +149,8 @@ class Cmap(Handle[KeyChange]):
         Raises:
             InvalidParam: `changes` is invalid.
             NotSupported: `key` is a prefix in the statistics map, and `changes` doesn't include both ADD and
-                DELETE. For such prefixes, corosync only reports added and deleted keys.
+                DELETE. For such prefixes, corosync only reports added and deleted keys. Also raised for a
+                statistic that is a string (`stats.ipcs.*.procname`), because tracking it can crash corosync.
         """
         return run_blocking(self._handle.track_add(key, changes), timeout, self._lock)
 

@@ -51,7 +51,8 @@ ALL_TRACK_TYPES: Final = TrackType.DELETE | TrackType.MODIFY | TrackType.ADD | T
 class KeyChange:
     """A key was added, modified or deleted.
 
-    `old` is None if the key had no value before, and `new` is None if it has none now.
+    `old` is None if the key had no value before, and `new` is None if it has none now. In the
+    statistics map, `old` is also None for a modified key, because corosync doesn't report the previous value.
     """
 
     track: int
