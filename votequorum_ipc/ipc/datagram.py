@@ -40,6 +40,9 @@ _REQUEST_FLOW_CONTROL: Final = offset_of(CONTROL_BLOCK, "request.flow_control") 
 _RESPONSE_SENT: Final = offset_of(CONTROL_BLOCK, "response.sent") // WORD
 _EVENT_SENT: Final = offset_of(CONTROL_BLOCK, "event.sent") // WORD
 
+_SEND_BUFFER_RESERVE: Final = 32
+"""Linux fails with EMSGSIZE if a datagram is larger than SO_SNDBUF minus this (`unix_dgram_sendmsg`)."""
+
 _DATAGRAM_OVERHEAD: Final = 1024
 """An upper bound on the socket buffer space that a datagram needs in addition to its data, in bytes."""
 
@@ -72,9 +75,12 @@ class SocketTransport(Transport):
         self._decrement_responses = atomic_adder(self._control, _RESPONSE_SENT, -1)
         self._decrement_events = atomic_adder(self._control, _EVENT_SENT, -1)
         self._unanswered = 0
+        # `net.core.wmem_max` may have limited the buffer to less than we asked for.
+        buffer_size = self.request_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
+        self.max_request_size = min(self._max_msg_size, buffer_size - _SEND_BUFFER_RESERVE)
         # The server drops a response if it doesn't fit into the server's socket buffer. We can't query that
         # buffer, but ours is the same size.
-        self.response_capacity = self.request_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2
+        self.response_capacity = buffer_size // 2
 
     def cost(self, response_size: int) -> int:
         return response_size + _DATAGRAM_OVERHEAD
