@@ -3,7 +3,7 @@
 There is a method for each libcpg function. As in corosync, a handle can join only one group, and only once.
 Messages and membership changes are delivered as events, and all members see them in the same order. The
 sender learns a message's position in that order when the message is delivered back to it, not when `mcast`
-returns.
+returns. corosync can drop a message without telling its sender; `_echoes` explains how we detect that.
 
 A message that does not fit in one request is sent in fragments, and is delivered completely or not at all. If
 the group changes between two fragments, corosync rejects the next one and the sender starts over. Receivers
@@ -18,15 +18,19 @@ from __future__ import annotations
 import contextlib
 import os
 import weakref
-from collections.abc import Awaitable, Callable, Collection
+from collections import UserString
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import Any, Final, TypeVar
 
+from ._echoes import Echoes
 from ._runtime.backend import move_on_after, sleep
+from ._runtime.backend_protocol import INFINITY
 from .errors import (
     BadHandle,
     Busy,
     CsError,
     Exist,
+    FailedOperation,
     Interrupt,
     InvalidParam,
     Library,
@@ -41,9 +45,10 @@ from .ipc import Address, Connection, connect
 from .ipc.connecting import connecting
 from .retry import Backoff
 from .types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgReason, CpgTotemConfchg
-from .types.buffers import Buffer, buffer_size
+from .types.buffers import Payload, as_buffer, buffer_size
 from .wire import cpg as wire
 from .wire.call import Call
+from .wire.header import message_id
 
 T = TypeVar("T")
 
@@ -67,7 +72,16 @@ _INITIAL_DELAY: Final = 0.001
 _MAX_DELAY: Final = 0.05
 
 _CLOSE_TIMEOUT: Final = 5.0
-"""How long to wait for the daemon to accept pending messages at the end of a `with` block, in seconds."""
+"""How long to wait for a daemon that makes no progress at the end of a `with` block, in seconds."""
+
+_MARKER_DELAY: Final = 0.25
+"""How long `finalize` waits for pending messages before it checks whether they were dropped, in seconds."""
+
+_MAX_EARLY_BYTES: Final = 1024
+"""How much we send before we know that flow control applies to the connection; see `_wait_for_flow_control`.
+This is less than one entry in corosync's send queue."""
+
+_DROPPED: Final = "corosync dropped at least one earlier message, probably because its send queue was full"
 
 _PID_MAX_LIMIT: Final = 1 << 22
 """Linux process ids are always below this value."""
@@ -89,8 +103,8 @@ class Cpg(Handle[CpgEvent]):
     the errors listed for each method, any call can raise `Library` if the connection is lost, `BadHandle` if
     the handle has been finalized, and `MessageError` if a response is malformed.
 
-    At the end of an `async with` block, the handle waits up to five seconds for the daemon to accept any
-    pending messages. If the time runs out and messages may have been lost, it raises `Timeout`.
+    At the end of an `async with` block, the handle waits until its messages have been delivered, like
+    `finalize`. If the daemon delivers nothing for five seconds during that wait, it raises `Timeout`.
     """
 
     member: CpgAddress | None = None
@@ -116,9 +130,11 @@ class Cpg(Handle[CpgEvent]):
         self._has_left = False
         self._closing = False
         self._sending_fragments = False
-        self._pending_messages = 0
-        """The number of unfragmented messages that we have sent, and that corosync hasn't delivered back to
-        us yet. corosync doesn't acknowledge these messages in any other way."""
+        self._close_timeout = INFINITY
+        self._echoes = Echoes()
+        """Tracks the unfragmented messages. corosync acknowledges fragments, so they need no tracking."""
+        self._has_flow_control = False
+        self._early_bytes = 0
         self._partial_messages: dict[CpgAddress, bytearray] = {}
 
     @classmethod
@@ -160,14 +176,16 @@ class Cpg(Handle[CpgEvent]):
         return cls(connection, callbacks, flags)
 
     async def finalize(self) -> None:
-        """Wait until the daemon has accepted all messages, then close the connection (cpg_finalize(3)).
+        """Wait until all messages have been delivered, then close the connection (cpg_finalize(3)).
 
-        If the handle is still in a group, it leaves with `CpgReason.PROCDOWN`. The connection is closed even
-        if this call fails or is cancelled, but in that case, any pending messages may be lost.
+        Unread events are discarded. If the handle is still in a group, it leaves with `CpgReason.PROCDOWN`.
+        The connection is closed even if this call fails or is cancelled, but in that case, any pending
+        messages may be lost.
 
         Raises:
             BadHandle: The handle has already been finalized; libcpg reports the same error. It is safe to
                 call `finalize` inside an `async with` block, though.
+            FailedOperation: corosync dropped a message, and `mcast` has not reported that.
             Library: The connection was lost while messages were pending, and no earlier call has reported
                 the loss.
         """
@@ -176,44 +194,79 @@ class Cpg(Handle[CpgEvent]):
             return
         self._closing = True
         try:
-            # Requests are handled in order, so a response means that all earlier messages were accepted.
-            await self._retry(self._call, Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
-            self._pending_messages = 0
-        except CsError as error:
-            self._count_delivered_messages()
-            if self._pending_messages:
-                raise Library(f"{self._describe_pending()}: {error}") from error
-        except BaseException:
-            self._count_delivered_messages()
+            await self._wait_for_delivery()
+            with move_on_after(self._close_timeout):
+                await self._retry(self._call, Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
+        except Timeout:
             raise
+        except CsError as error:
+            if self._echoes.pending:
+                raise Library(f"{self._describe_pending()}: {error}") from error
         finally:
             self._closing = False
             await super().finalize()
+        if self._echoes.take_loss():
+            raise FailedOperation(_DROPPED)
 
     async def __aexit__(self, *exc_info: object) -> None:
+        self._close_timeout = _CLOSE_TIMEOUT
         try:
-            with move_on_after(_CLOSE_TIMEOUT) as scope:
-                await super().__aexit__(*exc_info)
-            if scope.cancelled_caught and self._pending_messages:
-                raise Timeout(
-                    f"{self._describe_pending()}: corosync did not respond within {_CLOSE_TIMEOUT:g} s; "
-                    "call finalize() to wait longer"
-                )
-        except (Library, Timeout):
+            await super().__aexit__(*exc_info)
+        except (FailedOperation, Library, Timeout):
             # Do not replace an exception that is already propagating.
             if not exc_info or exc_info[0] is None:
                 raise
 
-    def _count_delivered_messages(self) -> None:
-        """Update `_pending_messages` by consuming the events that have already arrived."""
-        with contextlib.suppress(CsError):
-            while self._pending_messages and self.next_event_nowait() is not None:
-                pass
+    async def _wait_for_delivery(self) -> None:
+        """Wait until each pending message has either come back or is known to have been dropped."""
+        with move_on_after(_MARKER_DELAY):
+            await self._discard_events_while_pending()
+        if self._echoes.pending and not self._has_left:
+            # corosync rejects the marker if a leave request has reached it. The `CpgConfchg` that reports the
+            # leave then serves the same purpose.
+            with self._close_timeout_scope(), contextlib.suppress(NotExist):
+                await self._retry(self._send_marker)
+        await self._discard_events_while_pending()
+
+    async def _send_marker(self) -> None:
+        """Send an empty first fragment, which comes back after all messages that corosync has accepted.
+
+        Unlike a whole message, a fragment is acknowledged. Receivers never deliver it, and free it when we
+        leave the group.
+        """
+        if self._sending_fragments:
+            raise TryAgain("another task is sending a fragmented message")
+        await self._call(_fragment(wire.PARTIAL_FIRST, b"", message_size=1))
+
+    async def _discard_events_while_pending(self) -> None:
+        """Discard events for as long as messages are pending."""
+        while self._echoes.pending:
+            with self._close_timeout_scope():
+                await self._connection.wait_for_news()
+            self._discard_queued_events()
+
+    def _discard_queued_events(self) -> None:
+        """Decode the events that have arrived, to see which messages have come back, and discard them."""
+        for _ in range(self._connection.queued_events()):
+            raw = self._connection.next_event_nowait()
+            with contextlib.suppress(MessageError):
+                if raw is not None and message_id(raw) in self._decoders:
+                    self._decoders[message_id(raw)](raw)
+
+    @contextlib.contextmanager
+    def _close_timeout_scope(self) -> Iterator[None]:
+        with move_on_after(self._close_timeout) as scope:
+            yield
+        if scope.cancelled_caught:
+            raise Timeout(
+                f"{self._describe_pending()}: corosync delivered nothing for {self._close_timeout:g} s; "
+                "call finalize() to wait longer"
+            )
 
     def _describe_pending(self) -> str:
-        if self._pending_messages == 1:
+        if self._echoes.pending == 1:
             return "the last message may have been lost"
-        return f"the last {self._pending_messages} messages may have been lost"
+        return f"the last {self._echoes.pending} messages may have been lost"
 
     # --- groups ---
 
@@ -230,6 +283,7 @@ class Cpg(Handle[CpgEvent]):
             Exist: This handle has already joined a group; it can't join again, even after `leave`. Also
                 raised if another handle in this process has joined the same group.
         """
+        group = _group_name(group)
         if not group:
             # corosync accepts an empty name, but then does not notify the others when this member exits.
             raise InvalidParam("group name must not be empty")
@@ -305,7 +359,8 @@ class Cpg(Handle[CpgEvent]):
 
         You don't have to join the group first.
         """
-        response = await self._call(Call(wire.MEMBERSHIP, wire.MEMBERSHIP_RESPONSE, group_name=group))
+        call = Call(wire.MEMBERSHIP, wire.MEMBERSHIP_RESPONSE, group_name=_group_name(group))
+        response = await self._call(call)
         raw = response.member_list
         if response.member_count * wire.ADDRESS.sizeof() > len(raw):
             text = f"{response.member_count} members do not fit in {len(raw)} bytes"
@@ -338,7 +393,7 @@ class Cpg(Handle[CpgEvent]):
 
     # --- sending ---
 
-    async def mcast(self, message: Buffer) -> None:
+    async def mcast(self, message: Payload) -> None:
         """Send a message to all members of the group, including this one (cpg_mcast_joined(3)).
 
         This method waits while corosync applies flow control. When it returns, the message has not
@@ -346,21 +401,42 @@ class Cpg(Handle[CpgEvent]):
         as an event. If the call is cancelled, the message is either delivered in full or not at all.
 
         Args:
-            message: Any bytes-like object.
+            message: A bytes-like object, an object with a `__bytes__` method, or a sequence of ints.
 
         Raises:
             NotExist: This handle is not in a group.
-            TooBig: The message is larger than `MAX_MESSAGE_SIZE` bytes.
+            TooBig: The message is larger than `MAX_MESSAGE_SIZE` bytes. With the socket transport, the
+                `net.core.wmem_max` sysctl can impose a lower limit.
+            FailedOperation: The events that you have read show that corosync dropped an earlier message. This
+                message was not sent. The handle remains usable.
         """
         self._check_can_send()
-        size = buffer_size(message, "message")
+        buffer = as_buffer(message, "message")
+        size = buffer_size(buffer, "message")
         if size > MAX_MESSAGE_SIZE:
             raise TooBig(f"message must be at most {MAX_MESSAGE_SIZE} bytes, got {size}")
-        if size <= _FRAGMENT_SIZE:
-            request = wire.MCAST.encode(guarantee=wire.AGREED, message=bytes(message))
-            await self._retry(self._send_message, request)
-        else:
-            await self._retry(self._send_fragments, bytes(message))
+        if self._echoes.take_loss():
+            raise FailedOperation(f"{_DROPPED}; this message was not sent")
+        data = bytes(buffer)
+        if size > _FRAGMENT_SIZE:
+            await self._retry(self._send_fragments, data)
+            return
+        request = wire.MCAST.encode(guarantee=wire.AGREED, message=data)
+        if not self._has_flow_control:
+            await self._wait_for_flow_control(len(request))
+        await self._retry(self._send_message, request, data)
+
+    async def _wait_for_flow_control(self, size: int) -> None:
+        """Wait until corosync's flow control applies to this connection, unless we have sent very little.
+
+        libqb only throttles the connections that exist when the send queue fills up, so a newer connection
+        can overflow the queue. Our first event shows that this is over: either our join has passed through
+        the queue, or the cluster has synchronized, which updates the flow control of every connection.
+        """
+        self._early_bytes += size
+        if self._early_bytes > _MAX_EARLY_BYTES:
+            await self._connection.wait_for_news()
+            self._has_flow_control = True
 
     def _check_can_send(self) -> None:
         # corosync silently drops a message that follows a leave request, and may never read one that follows
@@ -370,16 +446,18 @@ class Cpg(Handle[CpgEvent]):
         if self._closing:
             raise BadHandle("this handle has been finalized")
 
-    async def _send_message(self, request: bytes) -> None:
+    async def _send_message(self, request: bytes, message: bytes) -> None:
         self._check_can_send()
-        self._pending_messages += 1
+        number = self._echoes.expect(message)
         try:
             await self._connection.send(request, refuse_if_paused=True)
-        except CsError:
-            self._pending_messages -= 1
+        except BaseException as error:
+            self._echoes.withdraw(number, maybe_sent=not isinstance(error, CsError))
             raise
+        self._echoes.sent(number)
 
     async def _send_fragments(self, message: bytes) -> None:
+        self._check_can_send()
         if self._sending_fragments:
             # Receivers reassemble fragments per sender, so we must not interleave two messages.
             raise TryAgain("another task is sending a fragmented message")
@@ -394,14 +472,7 @@ class Cpg(Handle[CpgEvent]):
                     fragment_type = wire.PARTIAL_CONTINUED
                 else:
                     fragment_type = wire.PARTIAL_LAST
-                call = Call(
-                    wire.PARTIAL_MCAST,
-                    wire.PARTIAL_MCAST_RESPONSE,
-                    guarantee=wire.AGREED,
-                    msglen=len(message),
-                    type=fragment_type,
-                    message=message[start:end],
-                )
+                call = _fragment(fragment_type, message[start:end], message_size=len(message))
                 try:
                     await self._retry(self._call, call)
                     start = end
@@ -423,15 +494,24 @@ class Cpg(Handle[CpgEvent]):
 
     # --- events ---
 
+    def _fetch_event(self) -> bool:
+        if self._closing:
+            # `finalize` discards events. If other tasks got the remaining ones, they would see gaps.
+            self._discard_queued_events()
+            return False
+        return super()._fetch_event()
+
     def _deliver(self, event: wire.DeliverCallback) -> CpgMessage:
         sender = _sender(event)
-        if self._pending_messages and sender == self.member:
-            self._pending_messages -= 1
+        if sender == self.member:
+            self._echoes.receive(event.message)
         return CpgMessage(event.group_name, sender, event.message)
 
     def _add_fragment(self, event: wire.PartialDeliverCallback) -> CpgMessage | None:
         """Store a fragment. If it completes a message, return that message; otherwise return None."""
         sender = _sender(event)
+        if self._closing and sender == self.member and not event.message:  # See `_send_marker`.
+            self._echoes.end()
         if event.type == wire.PARTIAL_FIRST:
             self._partial_messages[sender] = bytearray()
         if sender not in self._partial_messages:
@@ -460,7 +540,10 @@ class Cpg(Handle[CpgEvent]):
         return CpgMessage(event.group_name, sender, bytes(message))
 
     def _confchg(self, event: wire.ConfchgCallback) -> CpgConfchg:
+        self._has_flow_control = True
         left = _changes(event.left_list)
+        if self._leave_requested and (self.member, CpgReason.LEAVE) in left.items():
+            self._echoes.end()
         for member in left:
             self._partial_messages.pop(member, None)
         members = tuple(CpgAddress(nodeid, pid) for nodeid, pid, _ in event.member_list)
@@ -469,6 +552,21 @@ class Cpg(Handle[CpgEvent]):
 
 _joined_handles: Final = weakref.WeakSet[Cpg]()
 """All handles in this process that have joined a group."""
+
+
+def _group_name(group: str | UserString) -> str:
+    return str(group) if isinstance(group, UserString) else group
+
+
+def _fragment(fragment_type: int, data: bytes, *, message_size: int) -> Call[Any]:
+    return Call(
+        wire.PARTIAL_MCAST,
+        wire.PARTIAL_MCAST_RESPONSE,
+        guarantee=wire.AGREED,
+        msglen=message_size,
+        type=fragment_type,
+        message=data,
+    )
 
 
 def _changes(addresses: tuple[tuple[int, int, int], ...]) -> dict[CpgAddress, CpgReason]:

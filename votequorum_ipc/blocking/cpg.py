@@ -9,7 +9,7 @@ from .._runtime.blocking_backend import RunLock, run_blocking
 from ..cpg import Cpg as AsyncCpg
 from ..ipc import Address
 from ..types import CpgAddress, CpgConfchg, CpgEvent, CpgMessage, CpgTotemConfchg
-from ..types.buffers import Buffer
+from ..types.buffers import Payload
 from .handle import Handle
 
 
@@ -111,7 +111,7 @@ class Cpg(Handle[CpgEvent]):
         """Return the members of all groups (cpg_iteration_initialize(3))."""
         return run_blocking(self._handle.members(), timeout, self._lock)
 
-    def mcast(self, message: Buffer, *, timeout: float | None = None) -> None:
+    def mcast(self, message: Payload, *, timeout: float | None = None) -> None:
         """Send a message to all members of the group, including this one (cpg_mcast_joined(3)).
 
         This method waits while corosync applies flow control. When it returns, the message has not
@@ -119,10 +119,13 @@ class Cpg(Handle[CpgEvent]):
         as an event. If the call is cancelled, the message is either delivered in full or not at all.
 
         Args:
-            message: Any bytes-like object.
+            message: A bytes-like object, an object with a `__bytes__` method, or a sequence of ints.
 
         Raises:
             NotExist: This handle is not in a group.
-            TooBig: The message is larger than `MAX_MESSAGE_SIZE` bytes.
+            TooBig: The message is larger than `MAX_MESSAGE_SIZE` bytes. With the socket transport, the
+                `net.core.wmem_max` sysctl can impose a lower limit.
+            FailedOperation: The events that you have read show that corosync dropped an earlier message. This
+                message was not sent. The handle remains usable.
         """
         run_blocking(self._handle.mcast(message), timeout, self._lock)

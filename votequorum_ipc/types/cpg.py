@@ -32,6 +32,11 @@ class CpgAddress(NamedTuple):
     nodeid: int
     pid: int
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
 
 @dataclass(frozen=True, slots=True)
 class CpgMessage:

@@ -1,0 +1,248 @@
+"""A cpg message is delivered intact and in order, or its sender gets an error."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+from collections import UserString
+
+import pytest
+import trio
+
+from harness.backends import all_backends, fail_after, settled
+from harness.waiting import DEADLINE
+from tests.test_cpg import ECHO, WHOLE, member, running
+from votequorum_ipc import BadHandle, Cpg, CpgMessage, CpgReason, FailedOperation, InvalidParam, NotExist
+from votequorum_ipc._echoes import Echoes
+from votequorum_ipc.daemon.services.cpg import CpgService
+from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES
+from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.wire import cpg as wire
+from votequorum_ipc.wire import message_id
+
+
+@pytest.fixture(autouse=True)
+def no_marker_delay(monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.cpg._MARKER_DELAY", 0)
+
+
+@pytest.fixture
+def dropping(monkeypatch):
+    """Make the simulator drop each message that ends with "lost", as corosync does if its queue is full."""
+    process = CpgService.process
+
+    def drop(self, client, message):
+        if message_id(message) != wire.MCAST.id or not message.endswith(b"lost"):
+            process(self, client, message)
+
+    monkeypatch.setattr(CpgService, "process", drop)
+
+
+@contextlib.asynccontextmanager
+async def simulated_member():
+    """Yield a member that has read no events. Only the errors of the handle itself propagate."""
+    with fail_after(DEADLINE):
+        async with simulated_cluster(1) as cluster, Cpg.initialize(address=cluster.address(1)) as cpg:
+            await cpg.join("group")
+            yield cpg
+
+
+async def next_message(cpg):
+    async for event in cpg:
+        if isinstance(event, CpgMessage):
+            break
+    return event.message
+
+
+@pytest.mark.parametrize("leave", [False, True])
+@pytest.mark.parametrize(
+    "messages",
+    [[b"lost"], [b"a", b"lost"], [b"lost", b"a"], [bytes(999) + b"lost", bytes(999) + b"kept"]],
+    ids=["only", "last", "first", "similar"],
+)
+async def test_finalize_reports_drop(dropping, messages, leave):
+    async with simulated_member() as cpg:
+        for message in messages:
+            await cpg.mcast(message)
+        if leave:
+            await cpg.leave()
+        with pytest.raises(FailedOperation, match="dropped"):
+            await cpg.finalize()
+        with pytest.raises(BadHandle):
+            await cpg.local_get()
+
+
+async def test_mcast_reports_drop_once(dropping):
+    async with simulated_member() as cpg:
+        await cpg.mcast(b"lost")
+        await cpg.mcast(b"a")
+        assert await next_message(cpg) == b"a"
+        with pytest.raises(FailedOperation, match="this message was not sent"):
+            await cpg.mcast(b"refused")
+        await cpg.mcast(b"b")
+        assert await next_message(cpg) == b"b"
+
+
+async def test_mcast_needs_membership(dropping):
+    """corosync would drop the message silently."""
+    async with simulated_member() as cpg:
+        await cpg.mcast(b"delivered before the leave")
+        await cpg.leave()
+        for message in (b"short", bytes(WHOLE + 1)):
+            with pytest.raises(NotExist):
+                await cpg.mcast(message)
+
+
+@all_backends()
+async def test_block_reports_drop(daemon, monkeypatch):
+    """The real daemon returns the marker, and a member that uses libcpg is not disturbed by it."""
+
+    async def drop(*args, **kwargs):
+        pass
+
+    async with member() as cpg:
+        with running(daemon, ECHO):
+            await cpg.next_event()
+            with pytest.raises(FailedOperation, match="dropped"):  # noqa: PT012
+                async with Cpg.initialize() as sender:
+                    sender._pid = 4242  # A process can only join a group once.
+                    await sender.join("group")
+                    monkeypatch.setattr(sender.connection, "send", drop)
+                    await sender.mcast(b"lost")
+            assert (await cpg.next_event()).joined == {sender.member: CpgReason.JOIN}
+            assert (await cpg.next_event()).left == {sender.member: CpgReason.PROCDOWN}
+            await cpg.mcast(b"alive?")
+            assert [await next_message(cpg), await next_message(cpg)] == [b"alive?", b"?evila"]
+
+
+async def test_sender_that_never_reads(shm_daemon):
+    """`finalize` also finds the messages that the daemon holds back because our queue is full."""
+    async with member() as cpg:
+        for _ in range(MAX_UNREAD_EVENT_BYTES // WHOLE + 4):
+            await cpg.mcast(bytes(WHOLE))
+
+
+@pytest.mark.parametrize("is_sent", [False, True])
+async def test_cancelled_mcast_is_no_drop(monkeypatch, is_sent):
+    async with simulated_member() as cpg:
+        send = cpg.connection.send
+
+        async def cancelled_send(*args, **kwargs):
+            if is_sent:
+                await send(*args, **kwargs)
+            scope.cancel()
+            await trio.sleep_forever()
+
+        with monkeypatch.context() as patch, trio.CancelScope() as scope:
+            patch.setattr(cpg.connection, "send", cancelled_send)
+            await cpg.mcast(b"a")
+        await cpg.mcast(b"b")
+        await cpg.mcast(b"a")
+
+
+def test_refusal_after_later_echo():
+    """A thread may learn that its message was refused after another thread's message has come back."""
+    echoes = Echoes()
+    refused = echoes.expect(b"a")
+    echoes.sent(echoes.expect(b"b"))
+    echoes.receive(b"b")
+    assert not echoes.take_loss()
+    echoes.withdraw(refused, maybe_sent=False)
+    echoes.end()
+    assert not echoes.take_loss()
+
+
+async def test_finalize_during_fragments(dropping):
+    """The marker must not come between two fragments, where it would corrupt the message."""
+    message = bytes(3 * WHOLE)
+    with fail_after(DEADLINE):
+        async with (
+            simulated_cluster(2) as cluster,
+            Cpg.initialize(address=cluster.address(1)) as sender,
+            Cpg.initialize(address=cluster.address(2)) as receiver,
+        ):
+            await receiver.join("group")
+            await receiver.next_event()
+            await sender.join("group")
+            await sender.next_event()
+            await sender.mcast(b"lost")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(sender.mcast, message)
+                await trio.lowlevel.checkpoint()
+                await trio.lowlevel.checkpoint()
+                with pytest.raises(FailedOperation):
+                    await sender.finalize()
+            assert await next_message(receiver) == message
+
+
+async def test_no_gaps_while_finalizing():
+    """`finalize` discards events, so another task must not get any later ones."""
+    received = []
+
+    async def read(cpg):
+        with contextlib.suppress(BadHandle):
+            while True:
+                received.append(await next_message(cpg))
+
+    messages = [bytes([number]) for number in range(200)]
+    async with simulated_member() as cpg, trio.open_nursery() as nursery:
+        for message in messages:
+            await cpg.mcast(message)
+        nursery.start_soon(read, cpg)
+        await cpg.finalize()
+    assert received == messages[: len(received)]
+
+
+async def test_newcomer_waits_for_its_join(monkeypatch):
+    """Flow control may not apply to a new connection, so its messages could overflow corosync's queue."""
+    held = []
+
+    def hold(self, client, output):
+        if hasattr(output, "joined"):
+            held.append(lambda: deliver(self, client, output))
+        else:
+            deliver(self, client, output)
+
+    deliver = CpgService._deliver
+    monkeypatch.setattr(CpgService, "_deliver", hold)
+    async with simulated_member() as cpg:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cpg.mcast, bytes(10_000))
+            await settled()
+            await cpg.local_get()
+            assert cpg.connection.queued_events() == 0
+            held.pop()()
+        assert await next_message(cpg) == bytes(10_000)
+
+
+class Scalar(ctypes.c_uint32):
+    """Like `numpy.uint32`: a buffer that `bytes` takes for a length."""
+
+    def __index__(self):
+        return self.value
+
+
+class Packet:
+    def __bytes__(self):
+        return b"abc"
+
+
+async def test_payload_types():
+    async with simulated_member() as cpg:
+        await cpg.mcast(Scalar(0x01000001))
+        assert await next_message(cpg) == b"\1\0\0\1"
+        for message in (Packet(), [97, 98, 99], range(97, 100), memoryview(b"a.b.c")[::2]):
+            await cpg.mcast(message)
+            assert await next_message(cpg) == b"abc"
+        for message in (3, True, None, "", [256], ["a"]):
+            with pytest.raises(InvalidParam):
+                await cpg.mcast(message)
+
+
+async def test_user_string_group():
+    async with simulated_cluster(1) as cluster, Cpg.initialize(address=cluster.address(1)) as cpg:
+        await cpg.join(UserString("group"))
+        assert (await cpg.next_event()).group == "group"
+        (address,) = await cpg.membership_get(UserString("group"))
+        assert address.node_id == address.nodeid == 1
+        await cpg.leave()
