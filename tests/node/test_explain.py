@@ -10,9 +10,17 @@ import pytest
 from votequorum_ipc import Cmap, Votequorum, cluster_status
 from votequorum_ipc.cluster import TieBreaker
 from votequorum_ipc.ipc import sibling
-from votequorum_ipc.node.explain import configuration_warnings, why_not_quorate
+from votequorum_ipc.node.explain import configuration_warnings, connectivity_remarks, why_not_quorate
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
-from votequorum_ipc.types import ClusterStatus, ConfiguredNode, InfoFlags, QuorumType, ValueType
+from votequorum_ipc.types import (
+    ClusterStatus,
+    ConfiguredNode,
+    InfoFlags,
+    Link,
+    LinkStatus,
+    QuorumType,
+    ValueType,
+)
 
 
 async def why(cluster: SimulatedCluster, node: int = 1) -> str:
@@ -136,3 +144,26 @@ async def test_the_expected_votes_last_heard_from_another_node_are_no_warning() 
         status = await cluster_status(cluster.address(1))
     assert {member.info.node_expected_votes for member in status.members if member.info} != {3}
     assert not any(configuration_warnings(status).values())
+
+
+@pytest.mark.parametrize(("seconds", "text"), [(2.9, "2 s"), (119.9, "119 s"), (179.0, "2 min")])
+async def test_pending_time_is_a_lower_bound(seconds: float, text: str) -> None:
+    """We only know how long we have been watching, so the time must not be rounded up either."""
+    async with simulated_cluster(nodes=3) as cluster:
+        status = await cluster_status(cluster.address(1))
+    pending = replace(status, quorate=False, being_decided=True, undecided_for=seconds)
+    assert f"pending for at least {text} " in why_not_quorate(pending)
+
+
+async def test_excluded_node_names_broken_path() -> None:
+    """Nodes 1 and 2 both reach node 3 but not each other, and node 1 ends up alone."""
+    async with simulated_cluster(nodes=3) as cluster:
+        cluster.partition({1}, {2, 3})
+        status = await cluster_status(cluster.address(1))
+    links = [
+        Link(node, 0, LinkStatus(True, node == 3, False, 0, "192.0.2.1", f"192.0.2.{node}"), None)
+        for node in (2, 3)
+    ]
+    [remark] = connectivity_remarks(status, links)
+    assert remark.startswith("node3 is connected, but not a member: ")
+    assert "with node2, which this node cannot reach" in remark

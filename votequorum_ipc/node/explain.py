@@ -71,15 +71,17 @@ def why_undecided(status: ClusterStatus) -> str:
     """Explain a pending quorum decision.
 
     Returns:
-        A message such as "a quorum decision has been pending for about 12 s (previously quorate). The quorum
-        device has not voted yet", or an empty string if no decision is pending.
+        A message such as "a quorum decision has been pending for at least 12 s (previously quorate). The
+        quorum device has not voted yet", or an empty string if no decision is pending.
     """
     if not status.being_decided:
         return ""
-    if status.undecided_for >= 100:
-        summary = f"a quorum decision has been pending for about {status.undecided_for / 60:.0f} min"
-    elif status.undecided_for >= 2:
-        summary = f"a quorum decision has been pending for about {status.undecided_for:.0f} s"
+    # This is a lower bound, because the decision may have been pending before we connected.
+    seconds = int(status.undecided_for)
+    if seconds >= 120:
+        summary = f"a quorum decision has been pending for at least {seconds // 60} min"
+    elif seconds >= 2:
+        summary = f"a quorum decision has been pending for at least {seconds} s"
     else:
         summary = "a quorum decision is pending"
     summary += " (previously quorate)" if status.quorate_before else " (previously not quorate)"
@@ -197,11 +199,13 @@ def connectivity_remarks(status: ClusterStatus, links: Collection[Link]) -> list
             )
 
     members = {member.node_id for member in status.members}
+    unreachable = [node_id for node_id, is_reachable in reachable.items() if not is_reachable]
     for node_id, is_reachable in reachable.items():
         node = name_of(node_id, names)
         if is_reachable:
             if node_id not in members:
-                remarks.append(f"{node} is connected, but not a member: {_why_not_member(status)}")
+                reasons = _why_not_member(status, unreachable)
+                remarks.append(f"{node} is connected, but not a member: {reasons}")
         elif node_id in members:
             remarks.append(
                 f"{node} is still a member, but all links to it are down, so it is about to drop out"
@@ -211,17 +215,29 @@ def connectivity_remarks(status: ClusterStatus, links: Collection[Link]) -> list
     return remarks
 
 
-def _why_not_member(status: ClusterStatus) -> str:
-    """List the possible reasons why a connected node is not a member."""
+def _why_not_member(status: ClusterStatus, unreachable: Collection[int]) -> str:
+    """List the possible reasons why a connected node is not a member.
+
+    Args:
+        status: This node's status.
+        unreachable: The nodes to which this node has no working link.
+    """
     reasons = ["it is joining"]
+    if unreachable:
+        peer = _one_of(unreachable, status.names)
+        reasons.append(f"it has formed a membership with {peer}, which this node cannot reach")
     remote_members = [member.node_id for member in status.members if not member.local]
     if remote_members:
-        peer = names_label(remote_members, status.names)
-        if len(remote_members) > 1:
-            peer = f"one of {peer}"
-        reasons.append(f"it has no connection to {peer}")
+        reasons.append(f"it has no connection to {_one_of(remote_members, status.names)}")
     reasons.append("it is not in every node's corosync.conf")
     return ", or ".join(reasons)
+
+
+def _one_of(node_ids: Collection[int], names: Mapping[int, str]) -> str:
+    label = names_label(node_ids, names)
+    if len(node_ids) > 1:
+        return f"one of {label}"
+    return label
 
 
 # --- Configuration problems ---
