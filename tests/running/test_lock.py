@@ -18,7 +18,7 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually_async
 from votequorum_ipc import Cfg, Cmap, Cpg, Quorum, Votequorum
 from votequorum_ipc._util.kernel import boottime
-from votequorum_ipc.errors import Access, InvalidParam
+from votequorum_ipc.errors import Access, InvalidParam, NotSupported
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.running import lock
 from votequorum_ipc.running.group import LockGroup, decode, encode
@@ -112,6 +112,39 @@ async def test_a_member_that_corosync_refuses_asks_more_and_more_rarely(
         with trio.move_on_after(60):
             await permit.next_permission()
     assert attempts < 20
+
+
+@pytest.mark.parametrize("error", [InvalidParam, NotSupported], ids=["3.0", "2.x"])
+async def test_old_corosync_is_an_error(monkeypatch: pytest.MonkeyPatch, error: type[Exception]) -> None:
+    """corosync before 3.1.0 rejects quorum model 1, and retrying does not change that."""
+
+    async def reject_model(*_: object) -> NoReturn:
+        raise error
+
+    monkeypatch.setattr(Quorum, "_select_model", reject_model)
+    async with (
+        simulated_cluster(nodes=1) as cluster,
+        aclosing(LockPermit("old", stop_within=1, address=cluster.address(1))) as permit,
+    ):
+        with pytest.raises(NotSupported, match=r"corosync 3\.1\.0 or later"):
+            await permit.next_permission()
+
+
+async def test_crash_is_not_reported_as_slow(virtual_time: trio.testing.MockClock) -> None:
+    async with (
+        simulated_cluster(nodes=1) as cluster,
+        aclosing(LockPermit("crash", stop_within=1, address=cluster.address(1))) as permit,
+    ):
+        while (await permit.next_permission()).deadline is None:
+            pass
+        cluster.kill(1)
+        while not (permission := await permit.next_permission()).detail and permission.deadline:
+            pass
+        assert permission.deadline is not None
+        assert permission.reason == "the lock cannot be renewed"
+        while (permission := await permit.next_permission()).deadline is not None:
+            pass
+        assert permission.reason.startswith("the lease expired: nothing is listening")
 
 
 async def test_the_configuration_is_looked_at_again_after_a_reload(

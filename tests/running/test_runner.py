@@ -129,6 +129,15 @@ async def test_the_log_tells_why_nobody_could_tell_until_the_end(soon: float) ->
 
 
 @in_each_loop
+async def test_stop_reports_latest_detail(soon: float) -> None:
+    """A change of detail is not logged, but it must not leave an outdated cause in the last message."""
+    unknown = [Permission(soon, "unknown", detail) for detail in ("it is slow", "it has crashed")]
+    permit = Script(Permission(soon, "yes"), *unknown)
+    await permit.run(None, "done")
+    assert permit.announced[2].startswith("stops: unknown: it has crashed;")
+
+
+@in_each_loop
 async def test_the_end_is_not_told_if_something_may_still_run() -> None:
     permit = Script(YES)
     with pytest.raises(StopFailed):

@@ -15,7 +15,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable, Iterator
 from numbers import Real
-from typing import Final, TypeVar
+from typing import Final, TypeVar, TypeVarTuple
 
 from .._util.kernel import KillTimer
 from .._util.printing import printable
@@ -25,6 +25,7 @@ from .permit import Permit, QuorumPermit
 from .runner import Action, run_permitted
 
 T = TypeVar("T")
+ArgsT = TypeVarTuple("ArgsT")
 
 STOP_WITHIN: Final = 10.0
 """The default time that a command or function is given to stop, in seconds."""
@@ -39,8 +40,8 @@ _log = logging.getLogger(__package__)
 
 
 async def run_while_quorate(
-    work: Callable[..., Awaitable[T]],
-    *args: object,
+    work: Callable[[*ArgsT], Awaitable[T]],
+    *args: *ArgsT,
     lock: str | None = None,
     stop_within: float = STOP_WITHIN,
     fenced: bool = False,
@@ -88,6 +89,7 @@ async def run_while_quorate(
     Raises:
         Access: corosync does not accept connections from this user.
         InvalidParam: An argument is invalid, or the cluster's configuration is unsafe for a lock.
+        NotSupported: `lock` was given, and corosync is older than 3.1.0.
         OSError: The watchdog timer could not be created.
     """
     if not callable(work):

@@ -16,7 +16,7 @@ from .._util.kernel import boottime
 from ..addresses import Address, locate, sibling
 from ..cmap import Cmap
 from ..cpg import Cpg
-from ..errors import InvalidParam, Library, Timeout
+from ..errors import InvalidParam, Library, NotSupported, Timeout
 from ..ipc import wait_for_any
 from ..node.nodelist import PREFIX, listed_nodes
 from ..quorum import Quorum
@@ -78,11 +78,16 @@ class LockGroup:
         configuration."""
 
     async def connect(self) -> Self:
-        """Connect to corosync and join the group."""
+        """Connect to corosync and join the group.
+
+        Raises:
+            NotSupported: corosync is older than 3.1.0.
+            CsError: corosync is unreachable.
+        """
         address = self._address
         async with contextlib.AsyncExitStack() as stack:
             enter = stack.enter_async_context
-            self._quorum = await enter(Quorum.initialize(address=sibling(address, "quorum")))
+            self._quorum = await enter(await self._connect_to_quorum())
             await self._quorum.trackstart()
             self.votequorum = None
             if self._quorum.quorum_type is QuorumType.SET:
@@ -103,6 +108,13 @@ class LockGroup:
             await self._cpg.join(self._group_name)
             self._connections = stack.pop_all()
         return self
+
+    async def _connect_to_quorum(self) -> Quorum:
+        try:
+            return await Quorum.initialize(address=sibling(self._address, "quorum"))
+        except (InvalidParam, NotSupported) as error:
+            # We need model 1, because only its notifications identify the ring that a decision applies to.
+            raise NotSupported("locks require corosync 3.1.0 or later, but this daemon is older") from error
 
     async def aclose(self) -> None:
         """Close the connections, even if corosync is not responding."""

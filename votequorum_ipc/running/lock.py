@@ -13,9 +13,8 @@ import os
 from typing import Final
 
 from .._runtime.backend import checkpoint, move_on_after
-from .._runtime.preload import survive_upgrades
 from .._util.kernel import boottime
-from ..errors import Access, CsError, InvalidParam, Security, TryAgain
+from ..errors import Access, CsError, InvalidParam, NotSupported, Security, TryAgain
 from ..node.failover import FailoverTimes
 from ..node.services import ReconnectBackoff, Reconnecting
 from .group import LockGroup
@@ -54,7 +53,6 @@ class LockPermit:
             raise InvalidParam(
                 "stop_within must be finite when a lock is used; otherwise, other nodes would wait forever"
             )
-        survive_upgrades()
         self._name = name
         self._address = address
         self._stop_within = stop_within
@@ -78,6 +76,7 @@ class LockPermit:
         Raises:
             InvalidParam: The configuration is unsafe for a lock, or the holder uses a different
                 `stop_within`.
+            NotSupported: corosync is older than 3.1.0.
             Access: corosync rejected this user when we first tried to connect.
             Security: The server was running as an untrusted user when we first tried to connect.
         """
@@ -91,7 +90,7 @@ class LockPermit:
                 # We won a lease and lost it again before we could report it. The caller never started the
                 # work, so it won't call `release`.
                 self._contender.on_work_stopped(boottime())
-            permission = Permission(self._contender.deadline, self._contender.reason)
+            permission = self._current_permission()
             if permission != self._last_permission:
                 self._last_permission = permission
                 if permission.deadline is not None:
@@ -120,6 +119,12 @@ class LockPermit:
         self._contender.on_work_stopped(boottime(), final=True)
         while not self._contender.finished:
             await self._step()
+
+    def _current_permission(self) -> Permission:
+        contender = self._contender
+        if contender.deadline is not None and contender.connection_error:
+            return Permission(contender.deadline, "the lock cannot be renewed", contender.connection_error)
+        return Permission(contender.deadline, contender.reason)
 
     def _reset_connection(self) -> None:
         group = LockGroup(self._name, self._address)
@@ -152,6 +157,8 @@ class LockPermit:
         with move_on_after(_RESPONSE_TIMEOUT):
             try:
                 await self._group.call(self._exchange)
+            except NotSupported:
+                raise
             except CsError as error:
                 if isinstance(error, Access | Security) and not self._has_read_terms:
                     raise

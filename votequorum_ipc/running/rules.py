@@ -349,7 +349,10 @@ class Contender:
         """
         self._apply_terms(now)
         if self.deadline is not None and now >= self.deadline:
-            self._drop_lease("the lease expired because the cluster did not respond in time")
+            if self.connection_error:
+                self._drop_lease(f"the lease expired: {self.connection_error}")
+            else:
+                self._drop_lease("the lease expired because the cluster did not respond in time")
 
         if self._stop_unannounced:
             self._send(MessageKind.STOPPED, now)

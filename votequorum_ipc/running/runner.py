@@ -106,6 +106,13 @@ async def _release_finally(permit: Permit) -> None:
     await shielded(RELEASE_TIMEOUT, functools.partial(permit.release, final=True))
 
 
+def _expiry_cause(latest: Permission) -> str:
+    """Explain why a deadline was not extended, given the latest permission."""
+    if latest.detail:
+        return latest.text
+    return "corosync did not respond in time"
+
+
 class _PermitTracker:
     """Waits for a permit to be granted, keeps its deadline up to date, and reports changes."""
 
@@ -162,20 +169,19 @@ class _PermitTracker:
 
         The returned `Permission` has no deadline, and its `reason` says why we have to stop.
         """
+        cause = _expiry_cause(self._reported_permission)
         while True:
             with move_on_after(max(self._deadline - boottime(), 0)) as timeout:
                 permission = await self._permit.next_permission()
             # A late renewal does not count, because the watchdog may already have stopped the work.
             if timeout.cancelled_caught or boottime() >= self._deadline:
-                cause = "corosync did not respond in time"
-                if self._reported_permission.detail:
-                    cause = self._reported_permission.text
                 return Permission(None, f"{cause}; the other nodes may continue without this one")
             if permission.deadline is None:
                 return permission
             self._deadline = permission.deadline
             self._set_deadline(self._deadline)
             self._report_if_new(Action.CONTINUE, permission)
+            cause = _expiry_cause(permission)
 
     def _report_if_new(self, action: Action, permission: Permission) -> None:
         """Call the `report` callback if the action or the reason has changed.
