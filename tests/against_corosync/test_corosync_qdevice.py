@@ -8,13 +8,16 @@ import sys
 from collections.abc import Iterator
 
 import pytest
+import trio
 
 from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import ROOT, Process
-from harness.waiting import eventually
+from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartDaemon
-from tests.qdevice.support import need
+from tests.qdevice.support import CAST, need, no
+from votequorum_ipc import Cmap, Exist, NodelistNotification, Votequorum
+from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
 
 QNETD = {"host": "127.0.0.1", "tls": "off", "algorithm": "ffsplit"}
 
@@ -97,5 +100,39 @@ def test_a_node_accepts_only_one_of_them(node: Daemon) -> None:
     ours = start(node, other)
     ours.wait()
     log = (node.directory / "device.log").read_text()
-    assert "cannot register quorum device 'ours': " in log
+    assert f"cannot register quorum device 'ours': corosync-qdevice (pid {theirs.pid}) is serving" in log
     end(theirs)
+
+
+async def test_refused_beside_corosync_qdevice(node: Daemon) -> None:
+    """votequorum accepts the same name twice, so our polls would override qnetd's vote."""
+    theirs = start(node, ["corosync-qdevice", "-f"])
+    shown(node, QUORATE)
+    with node.namespace(), trio.fail_after(DEADLINE):
+        async with Votequorum.initialize() as votequorum, Cmap.initialize() as cmap:
+            with pytest.raises(Exist, match=r"corosync-qdevice .* is serving this node"):
+                await run_qdevice("Qdevice", no, report=lambda ballot: pytest.fail(f"cast {ballot}"))
+            assert CAST in (await votequorum.getinfo()).flags
+
+            # Most of corosync's services stall while it waits for the device's poll.
+            theirs.signal(signal.SIGSTOP)
+            await votequorum.trackstart()
+            ring_id = (await votequorum.next_event()).ring_id
+            await cmap.set("runtime.force_gather", "yes")
+            async for event in votequorum:
+                if isinstance(event, NodelistNotification) and event.ring_id != ring_id:
+                    break
+            with pytest.raises(Exist, match=r"corosync-qdevice .* is serving this node"):
+                await QuorumDevice("Qdevice").__aenter__()
+    theirs.signal(signal.SIGCONT)
+    end(theirs)
+
+
+async def test_takeover_with_model_net(node: Daemon) -> None:
+    """Neither `model: net`, nor the name, nor an existing registration implies corosync-qdevice."""
+    with node.namespace():
+        async with QuorumDevice("Qdevice", leave_registered=True) as device:
+            await device.cast(True)
+        async with QuorumDevice("Qdevice") as device, Votequorum.initialize() as votequorum:
+            assert CAST in (await votequorum.getinfo()).flags
+            await device.cast(True)

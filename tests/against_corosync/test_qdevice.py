@@ -527,7 +527,7 @@ async def test_after_a_split_an_unused_device_name_is_remembered_until_a_device_
         await until_name(one, "device")
         assert not (await one.info()).flags & REGISTERED
         with pytest.raises(
-            Exist, match=r"'device' is already registered on another node.* start and stop a device named"
+            Exist, match=r"'device' is already registered on another node.* start and stop that device"
         ):
             async with device_on(pair[1], "another"):
                 pass

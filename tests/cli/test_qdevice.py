@@ -102,6 +102,15 @@ def test_a_device_votes_while_its_commands_succeed(shell: Shell, tmp_path: Path)
     assert "Votes:           1, once a device is registered\n" in shell.run("status")
 
 
+def test_wait_for_corosync(shell: Shell) -> None:
+    shell.cluster.kill(1)
+    assert "nothing is listening" in shell.run("run", "--name", "device", "--exec", "true", exits=1)
+    with shell.device("--exec", "true", "--wait-for-corosync") as device:
+        assert "corosync cannot be reached" in line(device)
+        shell.cluster.up(1)
+        line(device, "device votes")
+
+
 def test_a_device_that_is_left_registered_can_be_unregistered(shell: Shell) -> None:
     with shell.device("--exec", "false", "--exec", "true", "--require", "any", "--leave-registered") as it:
         assert "device votes: 1 of 2" in line(it)
@@ -120,7 +129,7 @@ def test_a_device_with_another_name_is_not_unregistered_but_named(shell: Shell) 
     with shell.device("--exec", "true") as process:
         line(process)
         complaint = shell.run("unregister", "--name", "wrong", exits=1)
-        assert "is named 'device', not 'wrong'; use that name" in complaint
+        assert "is named 'device', not 'wrong'; omit --name" in complaint
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
 

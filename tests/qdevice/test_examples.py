@@ -229,6 +229,13 @@ async def test_a_record_that_cannot_be_read_raises(tmp_path: Path, text: str) ->
         await Lease(tmp_path)(view(1))
 
 
+async def test_dangling_record_raises(tmp_path: Path) -> None:
+    """A record that is listed but cannot be opened must not be retried forever."""
+    (tmp_path / "lease.7").symlink_to(tmp_path / "gone")
+    with trio.fail_after(DEADLINE), pytest.raises(FileNotFoundError):
+        await LeaseDirectory(tmp_path).read()
+
+
 async def test_a_directory_that_is_not_there_raises(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         await Lease(tmp_path / "gone")(view(1))

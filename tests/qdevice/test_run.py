@@ -594,12 +594,39 @@ async def test_a_device_that_cannot_start_says_why(pair: SimulatedCluster) -> No
     async with QuorumDevice("device", address=address):
         refused = await _raised(lambda: run_qdevice("other", yes, address=address))
         assert type(refused) is Exist
-        assert "'device' is already registered on this node; use that name, or run" in str(refused)
+        assert "'device' is already registered on this node; stop that device first" in str(refused)
     assert type(await _raised(lambda: run_qdevice("", yes, address=address))) is InvalidParam
     pair.kill(1)
     assert type(await _raised(lambda: run_qdevice("device", yes, address=address))) is Library
     with pytest.raises(ValueError, match="interval"):
         await run_qdevice("device", yes, 0.0, address=address)
+
+
+@pytest.mark.parametrize("node", [1, 2])
+async def test_name_conflict_advice(pair: SimulatedCluster, node: int) -> None:
+    """Taking the name of corosync-qdevice, even on another node, would bypass qnetd."""
+    async with await pair.connect(node) as theirs:
+        await theirs.qdevice_register("Qdevice")
+        refused = await _raised(lambda: run_qdevice("device", yes, address=pair.address(1)))
+    assert "stop that device first" in str(refused)
+    assert not re.search("(that|same) name|device named", str(refused))
+
+
+async def test_wait_for_corosync(pair: SimulatedCluster, running: Running) -> None:
+    pair.kill(1)
+    running.nursery.start_soon(partial(running.start, pair, yes, wait_for_corosync=True))
+    await running.until(None, "corosync cannot be reached")
+    pair.up(1)
+    await running.until(True)
+
+
+@pytest.mark.parametrize("error", [Access("denied"), Security("untrusted"), Library("another /dev/shm")])
+async def test_wait_raises_permanent_errors(
+    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
+) -> None:
+    Attempts(monkeypatch, Votequorum, 1, error)
+    run = partial(run_qdevice, "device", yes, address=pair.address(1), wait_for_corosync=True)
+    assert await _raised(run) is error
 
 
 async def test_a_device_trusts_only_the_users_that_the_caller_names(pair: SimulatedCluster) -> None:

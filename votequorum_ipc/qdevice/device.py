@@ -23,6 +23,7 @@ from ..types import DispatchFlags, InfoFlags, NodeInfo, NodelistNotification, Ri
 from ..votequorum import Votequorum
 from .schedule import MAX_VOTE_AGE, Round, Schedule, Timeouts
 from .settings import MODEL_NOT_SET, Settings
+from .upstream import find_corosync_qdevice
 from .withdrawal import withdraw
 
 
@@ -80,7 +81,8 @@ class QuorumDevice:
         Security: On entry, if the server runs as an untrusted user.
         Access: On entry, if this user may not connect, or the configuration does not allow a device. The
             error message says which setting is the problem.
-        Exist: On entry, if a device with another name is registered anywhere in the cluster.
+        Exist: On entry, if corosync-qdevice is serving this node, or if a device with another name is
+            registered anywhere in the cluster.
         InvalidParam: On entry, if the name is invalid.
         TryAgain: On entry, if the daemon remains busy.
     """
@@ -274,6 +276,8 @@ class QuorumDevice:
         stack.push_async_callback(self._settings.aclose)
         self._schedule.timeouts = await self._settings.refresh()
 
+        # This must come first, or the cleanup would unregister corosync-qdevice's device.
+        await retry(self._check_no_corosync_qdevice, deadline=deadline)
         stack.push_async_callback(shielded, INFINITY, self._withdraw)
         await self._register(deadline)
         self._left_behind = ()
@@ -291,6 +295,19 @@ class QuorumDevice:
 
     def _on_nodelist(self, event: NodelistNotification) -> None:
         self._schedule.on_ring(event.ring_id, event.members, current_time())
+
+    async def _check_no_corosync_qdevice(self) -> None:
+        """Raise `Exist` if corosync-qdevice is serving this node. votequorum would let us share its name."""
+        info = await self._votequorum.getinfo()
+        if InfoFlags.QDEVICE_REGISTERED not in info.flags:
+            return
+        pid = await find_corosync_qdevice(self._address, self._server_uids)
+        if pid is not None:
+            raise Exist(
+                f"cannot register quorum device {self._name!r}: corosync-qdevice (pid {pid}) is serving this "
+                "node, and a cluster can have only one quorum device; to replace corosync-qdevice, first "
+                "stop and disable it on all nodes"
+            )
 
     async def _register(self, deadline: float) -> None:
         try:
@@ -394,23 +411,24 @@ class QuorumDevice:
             return Exist(_explain_name_conflict(self._name, info))
         return InvalidParam(
             f"the registered quorum device is now {info.qdevice_name!r}, not {self._name!r}; "
-            f"restart with the new name, or unregister {info.qdevice_name!r} first"
+            "another program has renamed or replaced the device"
         )
 
 
 def _explain_name_conflict(name: str, info: NodeInfo) -> str:
+    """Never advise taking the existing name: it may belong to a device that decides differently."""
     existing = info.qdevice_name
     if InfoFlags.QDEVICE_REGISTERED in info.flags:
         return (
             f"cannot register quorum device {name!r}: {existing!r} is already registered on this node; "
-            "use that name, or run 'votequorum-ipc qdevice unregister' first"
+            "stop that device first, or run 'votequorum-ipc qdevice unregister' if its program has exited"
         )
     # Each node remembers the device name until the last device in its partition has been unregistered. As
     # long as a node remembers the name, it announces that name to all other nodes at each membership change
     # (see message_handler_req_exec_votequorum_qdevice_reg).
     return (
         f"cannot register quorum device {name!r}: {existing!r} is already registered on another node. "
-        f"Use the same name, or unregister {existing!r} on that node first. That name may also be left "
-        "over from a node that crashed or was partitioned. To clear it, start and stop a device named "
-        f"{existing!r} while all nodes are in the cluster"
+        "All nodes must run the same device, so stop that device first. Its name may also be left over "
+        "from a node that crashed or was partitioned. To clear the name, start and stop that device again "
+        "while all nodes are in the cluster"
     )

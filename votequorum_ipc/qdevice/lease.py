@@ -228,14 +228,18 @@ class LeaseDirectory:
             await sleep(backoff.pause())
 
     def _read(self) -> tuple[int, bytes] | None:
-        while True:
-            newest = self._newest_number()
-            if newest is None:
-                return None
+        newest = self._newest_number()
+        while newest is not None:
             try:
                 return newest, self._path(newest).read_bytes()
-            except FileNotFoundError:  # A writer removed this record after we listed the directory.
-                continue
+            except FileNotFoundError:
+                # Normally, a writer has removed this record since we listed the directory. If the record is
+                # still listed, as a dangling symlink would be, retrying won't help.
+                missing = newest
+                newest = self._newest_number()
+                if newest == missing:
+                    raise
+        return None
 
     def _write(self, number: int, record: bytes) -> bool:
         # link(2) is atomic and fails if the target exists, so if two nodes try to create the same lease file,

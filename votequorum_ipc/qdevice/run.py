@@ -23,11 +23,11 @@ from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from .._runtime.backend import current_time, move_on_after
-from .._runtime.preload import survive_upgrades
 from .._runtime.tasks import run_with_background_task
 from .._util.printing import printable
 from ..errors import Access, CsError, Library, MessageError, QueueFull, Timeout, TryAgain
 from ..ipc import Address
+from ..ipc.handshake import nothing_listens
 from ..node.services import REFUSALS, ReconnectBackoff
 from .device import QuorumDevice, View
 from .record import Ballot, recording
@@ -63,6 +63,7 @@ async def run_qdevice(
     address: Address = None,
     master_wins: bool = False,
     leave_registered: bool = False,
+    wait_for_corosync: bool = False,
     server_uids: Collection[int] | None = None,
     report: OnBallot | None = None,
     task_status: trio.TaskStatus[QuorumDevice] | None = None,
@@ -89,6 +90,8 @@ async def run_qdevice(
         address: Same as in `QuorumDevice`.
         master_wins: Same as in `QuorumDevice`.
         leave_registered: Keep the registration and the vote on cancellation.
+        wait_for_corosync: If corosync has not started yet, wait for it instead of raising `Library` or
+            `TryAgain`. Errors that waiting cannot fix, such as `Access`, are still raised.
         server_uids: Same as in `QuorumDevice`.
         report: Called with each `Ballot`. `votequorum-ipc qdevice status` also shows the most recent one.
         task_status: Under trio, `await nursery.start(run_qdevice, name, vote)` returns the `QuorumDevice`
@@ -96,12 +99,12 @@ async def run_qdevice(
 
     Raises:
         ValueError: `interval` is not a positive, finite number.
+        Exist: corosync-qdevice is serving this node, or a device with another name is registered.
         CsError: The first registration failed (see `QuorumDevice`), or another program unregistered or
             renamed the device (see `QuorumDevice.cast`).
     """
     if not (math.isfinite(interval) and interval > 0):
         raise ValueError(f"interval must be a positive number of seconds, got {interval!r}")
-    survive_upgrades()
     device = QuorumDevice(
         name,
         address=address,
@@ -111,7 +114,7 @@ async def run_qdevice(
     )
     with recording(name, address) as record:
         listeners = [listener for listener in (record, report) if listener is not None]
-        await _VotingLoop(device, vote, interval, listeners).run(task_status)
+        await _VotingLoop(device, vote, interval, listeners).run(task_status, wait_for_corosync)
 
 
 class _VotingLoop:
@@ -126,7 +129,9 @@ class _VotingLoop:
         self._has_polled = False
         """Whether corosync has ever accepted a poll from this device."""
 
-    async def run(self, task_status: trio.TaskStatus[QuorumDevice] | None) -> NoReturn:
+    async def run(
+        self, task_status: trio.TaskStatus[QuorumDevice] | None, wait_for_corosync: bool
+    ) -> NoReturn:
         backoff = ReconnectBackoff()
         has_registered = False
         while True:
@@ -147,7 +152,9 @@ class _VotingLoop:
                 self._report(Ballot(None, str(error)))
                 backoff.failed(error)
             except (*REFUSALS, Library, QueueFull, TryAgain) as error:
-                if not has_registered:
+                not_started = nothing_listens(error) or isinstance(error, TryAgain)
+                should_retry = has_registered or (wait_for_corosync and not_started)
+                if not should_retry:
                     raise
                 self._report(Ballot(None, f"corosync cannot be reached: {error}"))
                 backoff.failed(error)

@@ -76,6 +76,11 @@ def _parse_requirement(text: str) -> int | None:
     help="Don't withdraw the vote on exit. The vote keeps counting until quorum.device.timeout expires.",
 )
 @click.option(
+    "--wait-for-corosync",
+    is_flag=True,
+    help="If corosync has not started yet, wait for it instead of exiting.",
+)
+@click.option(
     "--state-dir",
     type=click.Path(file_okay=False, path_type=Path),
     help="Where to record the last vote for 'qdevice status'. Default for root: /run/votequorum-ipc.",
@@ -90,6 +95,7 @@ def command(
     shell: bool,
     master_wins: bool,
     leave_registered: bool,
+    wait_for_corosync: bool,
     state_dir: Path | None,
     as_json: bool,
     address: str | None,
@@ -99,6 +105,8 @@ def command(
     All commands run concurrently. They are started every --interval seconds, and also immediately after each
     membership change. Their environment contains QDEVICE_NODE_ID, QDEVICE_RING_ID, QDEVICE_MEMBERS,
     QDEVICE_QUORATE, QDEVICE_EXPECTED_VOTES and QDEVICE_TOTAL_VOTES.
+
+    The device refuses to start while corosync-qdevice is serving this node.
 
     On SIGTERM or Ctrl-C, the device withdraws its vote and exits. The device keeps running even if its
     standard output is closed or blocked. It also supports systemd's readiness notification and watchdog.
@@ -121,6 +129,7 @@ def command(
         address=address,
         master_wins=master_wins,
         leave_registered=leave_registered,
+        wait_for_corosync=wait_for_corosync,
         report=reporter.report,
     )
     directory = state_dir or runtime_directory()

@@ -29,7 +29,7 @@ def command(name: str | None, timeout: float, as_json: bool, address: str | None
         if name is not None and name != registered:
             raise InvalidParam(
                 f"the quorum device on this node is named {registered!r}, not {name!r}; "
-                "use that name, or omit --name"
+                "omit --name to unregister it anyway"
             )
         await votequorum.qdevice_unregister(registered)
         return registered
