@@ -1,7 +1,9 @@
 """Tests that message definitions can be used like any other object from the `construct` library."""
 
 import array
+import collections
 import copy
+import ctypes
 import dataclasses
 import io
 import pickle
@@ -260,3 +262,18 @@ def test_size_that_changes_the_length(shop):
     layout = shop.request("odd", 1, c.Padding(lambda this: this._io.getvalue()[8] + 1))
     with pytest.raises(InvalidParam, match=r"odd request\.size: the length of the message depends"):
         layout.encode()
+
+
+def test_payload_that_is_also_a_number():
+    class Scalar(ctypes.c_uint32):
+        """A buffer with `__index__`, like `numpy.uint32`."""
+
+        def __index__(self):
+            return self.value
+
+    assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=Scalar(1))).message == struct.pack("=I", 1)
+
+
+def test_user_string_is_a_string():
+    layout = votequorum.QDEVICE_REGISTER
+    assert layout.encode(name=collections.UserString("disk")) == layout.encode(name="disk")

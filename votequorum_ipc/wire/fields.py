@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import struct
 import sys
+from collections import UserString
 from collections.abc import Mapping
 from typing import IO, Any, Final
 
@@ -20,6 +21,8 @@ from .exceptions import BuildError, ParseError, TruncatedError
 
 NATIVE_BYTE_ORDER: Final = ("=", "<" if sys.byteorder == "little" else ">")
 """The `struct` prefixes that select this machine's byte order."""
+
+_STRINGS: Final = (str, UserString)
 
 AS_TUPLES: Final = "_as_tuples"
 """`Layout.decode` sets this context key to make `ListOf` return plain tuples."""
@@ -115,7 +118,7 @@ class FixedField(Copyable, c.Subconstruct):  # type: ignore[misc]
 
 
 def _encode_string(value: Any, max_length: int, path: str, *, allow_nul: bool = False) -> bytes:
-    if not isinstance(value, str):
+    if not isinstance(value, _STRINGS):
         raise BuildError(f"expected a str, got {value!r}", path)
     try:
         raw = value.encode("utf-8", "surrogateescape")
@@ -292,7 +295,13 @@ class CountedField(c.Construct):  # type: ignore[misc]
             return len(value)
 
     def _pack(self, value: Any, path: str) -> bytes:
-        return bytes(value)
+        if type(value) is bytes:
+            return value
+        try:
+            # `bytes` would treat a NumPy integer as a length.
+            return memoryview(value).tobytes()
+        except TypeError:
+            return bytes(value)
 
     def _unpack(self, data: bytes, context: Mapping[str, Any]) -> Any:
         return data
