@@ -63,6 +63,22 @@ def test_a_node_whose_derived_id_is_zero_never_joins(corosync: RealReader) -> No
     check(content, corosync)
 
 
+@pytest.mark.parametrize(
+    "timers",
+    [
+        ["token: 4294966646"],
+        ["token: 4294966700"],
+        ["token_coefficient: 4294964296"],
+        ["token: 4294967295", "token_coefficient: 3001"],
+    ],
+)
+def test_token_sum_wraps_around(timers: list[str], corosync: RealReader) -> None:
+    """With three nodes, corosync adds the coefficient to the token timeout in 32 bits."""
+    content = edited(2, []) + "\n".join(["", "totem {", *timers, "}", ""]).encode()
+    assert len(parse_corosync_conf(edited(2, [])).cluster.nodes) == 3
+    check(content, corosync)
+
+
 @settings(max_examples=20, derandomize=True)
 @given(files)
 def test_changed_files_are_read_alike(corosync: RealReader, content: bytes) -> None:
@@ -136,3 +152,10 @@ def figures(conf: CorosyncConf, nodeid: int) -> tuple[int, int, int]:
     assert isinstance(answer, Response)
     assert isinstance(answer.value, NodeInfo)
     return answer.value.node_expected_votes, answer.value.quorum, int(answer.value.flags)
+
+
+def test_duplicate_key_in_a_logger(corosync: RealReader) -> None:
+    logger = "logging {\nlogging_daemon {\nname: corosync\nsubsys: QUORUM\ndebug: off\ndebug: maybe\n}\n}\n"
+    content = edited(0, []) + logger.encode()
+    assert parse_corosync_conf(content).keys["logging.logger_subsys.QUORUM.debug"] == "off"
+    check(content, corosync)

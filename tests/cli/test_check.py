@@ -303,3 +303,9 @@ def test_a_running_cluster_is_read_back_from_its_cmap() -> None:
     assert config.wait_for_all
     assert config.device is not None
     assert config.device.votes == 1
+
+
+def test_endless_file_is_refused() -> None:
+    result = run("/dev/zero")
+    assert result.exit_code == 1
+    assert "the limit is 16 MiB" in result.stderr

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ..cluster import ClusterConfig, effective_rules
+from ..cluster.config import MAX_UINT32
 from ..cluster.corosync_conf import CorosyncConf
 from ..cluster.corosync_conf.keys import FileKey
 from ..cluster.corosync_conf.totem import crypto
@@ -235,6 +236,7 @@ def _resolve_timers(settings: Settings, node_count: int) -> None:
     for key, default in _NONZERO_TOTEM_DEFAULTS.items():
         _set_default_if_zero(settings, key, default)
     token = int(settings["totem.token"]) + max(0, node_count - 2) * int(settings["totem.token_coefficient"])
+    token &= MAX_UINT32
     attempts = int(settings["totem.token_retransmits_before_loss_const"])
     retransmit = _set_default_if_zero(settings, "totem.token_retransmit", int(token / (attempts + 0.2)))
     _set_default_if_zero(settings, "totem.hold", int(retransmit * 0.8 - 10))

@@ -73,3 +73,52 @@ def test_a_key_that_came_later_has_no_effect_before() -> None:
 
 def test_versions_after_the_last_release_are_read_as_main() -> None:
     assert (release("3.1.7"), release("3.1.11"), release("4.0")) == (REFERENCE, MAIN, MAIN)
+
+
+def keys_in_3_1_10(content: bytes):
+    return parse_corosync_conf(content, release("3.1.10")).keys
+
+
+@pytest.mark.parametrize(
+    ("content", "starts", "starts_with_3_1_10"),
+    [
+        (conf("rrp_problem_count_timeout: soon"), False, True),
+        (conf(":1"), True, False),
+        (conf(": 1"), True, True),
+        (conf("interface {", "member {", "memberaddr: 10.0.0.1", "}", "inner {", "}", "}"), False, True),
+        (conf(after="logging {\nlogger_subsys {\nsubsys: A\ninner {\n}\n}\n}\n"), False, True),
+        (conf(after="logging {\nlogging_daemon {\ninner {\n}\nname: a\n}\n}\n"), False, True),
+        (conf(after="logging {\nlogger_subsys {\ninner {\nsubsys: A\n}\n}\n}\n"), False, False),
+        *[(conf(f"ip_dscp: {value}"), True, True) for value in ["", "+5", "-0", "0X0a", "0077", "cs7"]],
+        *[(conf(f"ip_dscp: {value}"), True, False) for value in ["64", "-1", "08", "0x", "1_0", "EF"]],
+    ],
+)
+def test_parser_changes_in_3_1_10(content, starts, starts_with_3_1_10):
+    assert (refusal(content, "3.1.9") == "", refusal(content, "3.1.10") == "") == (starts, starts_with_3_1_10)
+
+
+def test_node_subsection_in_3_1_10():
+    keys = keys_in_3_1_10(conf().replace(b"name: a", b"site {\nnodeid: x\n}\nname: a"))
+    assert {name: value for name, value in keys.items() if name.startswith("nodelist.")} == {
+        "nodelist.node.0.nodeid": 1,
+        "nodelist.node.0.site.nodeid": "x",
+        "nodelist.node.0.name": "a",
+        "nodelist.node.0.ring0_addr": "10.0.0.1",
+    }
+
+
+def test_logger_subsection_in_3_1_10():
+    keys = keys_in_3_1_10(conf(after="logging {\nlogger_subsys {\ninner {\ndebug: x\n}\nsubsys: A\n}\n}\n"))
+    assert keys["logging.logger_subsys.A.inner.debug"] == "x"
+
+
+def test_no_break_byte_inside_a_value():
+    """The byte 0xA0 is whitespace only around a value. It is also the second byte of "à"."""
+    assert (
+        keys_in_3_1_10(conf("\xa0cluster_name\xa0:\xa0l\xc3\xa0-bas\xa0"))["totem.cluster_name"] == "là-bas"
+    )
+
+
+def test_name_of_the_corosync_logger():
+    keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
+    assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]

@@ -16,6 +16,7 @@ from ...check.checker import validated_rules
 from ...check.report import BUILT_IN_NAMES
 from ...cluster import ConfigurationError
 from ...cluster.corosync_conf import CorosyncConf, parse_corosync_conf
+from ...cluster.corosync_conf.files import read_content
 from ...cluster.corosync_conf.releases import Release
 from ...types import ClusterStatus
 from ..common import DEFAULT_TIMEOUT, FAILED, print_error, run_without_loop
@@ -35,7 +36,7 @@ class Source:
 def read_file(file: Path, release: Release) -> Source:
     """Read a corosync.conf. Exit with an error if it is unreadable or cannot be checked."""
     try:
-        conf = parse_corosync_conf(file.read_bytes(), release)
+        conf = parse_corosync_conf(read_content(file), release)
     except OSError as error:
         _reject(str(file), [error.strerror or str(error)])
     except ConfigurationError as error:

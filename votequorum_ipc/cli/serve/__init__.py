@@ -30,6 +30,7 @@ from ...cluster import (
     effective_rules,
 )
 from ...cluster.corosync_conf import CorosyncConf, parse_corosync_conf
+from ...cluster.corosync_conf.files import read_content
 from ...daemon.admission import AccessRule
 from ...daemon.simulation import Simulation, open_simulation
 from ...errors import CsError
@@ -111,7 +112,7 @@ def _load_conf(file: Path | None, nodes: int, device_votes: int | None) -> Coros
     """
     try:
         if file is not None:
-            conf = parse_corosync_conf(file.read_bytes())
+            conf = parse_corosync_conf(read_content(file))
         elif device_votes is not None:
             conf = CorosyncConf(configuration(nodes, {"device": DeviceConfig(votes=device_votes)}), None)
         else:
@@ -190,7 +191,7 @@ def _resolve_ids(names: Iterable[str], kind: str, look_up: Callable[[str], int])
 
 
 def _read_config(file: Path) -> ClusterConfig:
-    return parse_corosync_conf(file.read_bytes()).cluster
+    return parse_corosync_conf(read_content(file)).cluster
 
 
 async def _run_console(cluster: Simulation, file: Path | None) -> None:

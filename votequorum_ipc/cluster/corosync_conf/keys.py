@@ -4,7 +4,7 @@ Most keys are named after the sections that contain them, such as `totem.token`.
 number or a name: nodes are numbered from 0 within each node list, interfaces use their link number, and
 loggers use their name. If a section is repeated and omits a key, the earlier value is kept.
 
-This follows `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7.
+This follows `main_config_parser_cb` in exec/coroparse.c of corosync 3.1.7 and 3.1.10.
 """
 
 from __future__ import annotations
@@ -38,6 +38,12 @@ _BUFFERED_SECTIONS: Final = ("totem.interface", "logging.logger_subsys", "loggin
 For example, an interface with `linknumber: 1` is stored under `totem.interface.1`. That value can appear
 anywhere in the section, so we have to read the whole section before we can store any of its keys.
 """
+
+_LOGGER_NAMES: Final = (
+    "logging.logger_subsys.subsys",
+    "logging.logging_daemon.subsys",
+    "logging.logging_daemon.name",
+)
 
 _SPECIAL_SECTIONS: Final = (*_BUFFERED_SECTIONS, "totem.interface.member", "nodelist.node", "uidgid")
 """Sections with their own parsing rules, which also apply to their subsections."""
@@ -132,13 +138,18 @@ class ParsedFile:
     def _set(self, setting: Setting) -> None:
         self.settings.append(setting)
         special = _special_section(setting.section)
+        key = setting.key
+        if self.release >= FLAT_SECTIONS:
+            key = setting.path.removeprefix(f"{special}.")
         name = setting.path
         if special == "nodelist.node":
-            name = f"nodelist.node.{self._node_number}.{setting.key}"
+            name = f"nodelist.node.{self._node_number}.{key}"
         entry = _convert(setting, name, self.release)
         match special:
             case "logging.logger_subsys" | "logging.logging_daemon":
-                self._buffered[setting.key] = entry
+                # corosync stores these keys in reverse order, so the first of two duplicates wins.
+                if key not in self._buffered or f"{special}.{key}" in _LOGGER_NAMES:
+                    self._buffered[key] = entry
             case "totem.interface" if setting.key in KNOWN_KEYS.get(setting.section, ()):
                 self._buffered[setting.key] = entry
             case "totem.interface.member":
@@ -153,6 +164,8 @@ class ParsedFile:
 
     def _close(self, closing: Closing) -> None:
         special = _special_section(closing.section)
+        if self.release >= FLAT_SECTIONS and closing.section != special:
+            return
         if self._buffer_freed and special in _BUFFERED_SECTIONS:
             # This is a use-after-free in corosync. It frees the buffered keys at the end of a subsection, and
             # then reads them again at the end of the enclosing section.
@@ -161,8 +174,8 @@ class ParsedFile:
             raise ConfigurationError(reason, line=closing.line, remedy=remedy)
         match special:
             case "nodelist.node":
-                # corosync treats the end of a subsection as the end of the enclosing `node` section, so any
-                # keys after the subsection are assigned to the next node.
+                # Before 3.1.10, the end of a subsection also ends the enclosing `node` section, so any keys
+                # after the subsection are assigned to the next node.
                 self._node_number += 1
             case "totem.interface":
                 link = self._buffered.get("linknumber", FileKey(0, 0)).value
@@ -172,7 +185,11 @@ class ParsedFile:
             case "logging.logger_subsys":
                 self._store_buffered(f"logging.logger_subsys.{self._required(closing, 'subsys')}")
             case "logging.logging_daemon":
-                self._store_buffered(self._daemon_prefix(closing))
+                prefix = self._daemon_prefix(closing)
+                name = self._buffered.pop("name")
+                self._store_buffered(prefix)
+                if name.value != "corosync":
+                    self._store(f"{prefix}.name", name)
 
     def _daemon_prefix(self, closing: Closing) -> str:
         """Return the cmap prefix of a `logging_daemon` section."""
@@ -239,7 +256,7 @@ def _check_uidgid(setting: Setting) -> None:
 
 def _convert(setting: Setting, name: str, release: Release) -> FileKey:
     """Convert a setting to the type that cmap stores under `name`, or raise `ConfigurationError`."""
-    kind = _type_of(setting)
+    kind = _type_of(setting, release)
     if isinstance(kind, Choice):
         # Logging values are only validated after the whole file has been read.
         is_validated = release >= kind.since and not setting.section.startswith("logging")
@@ -252,10 +269,10 @@ def _convert(setting: Setting, name: str, release: Release) -> FileKey:
     match = NUMBER.fullmatch(setting.value)
     minimum, maximum = _RANGES[kind]
     if match is None or not minimum <= int(match[1]) <= maximum:
-        reason = (
-            f'Value of key "{name}" is expected to be integer in range ({minimum}..{maximum}), '
-            f'but "{setting.value}" was given'
-        )
+        expected = f"integer in range ({minimum}..{maximum})"
+        if kind is ValueType.UINT64 and release >= FLAT_SECTIONS:
+            expected = "unsigned integer"
+        reason = f'Value of key "{name}" is expected to be {expected}, but "{setting.value}" was given'
         remedy = "use 1 for yes or 0 for no" if kind is ValueType.UINT8 else ""
         raise _setting_error(setting, reason, remedy)
     number = int(match[1])
@@ -264,8 +281,10 @@ def _convert(setting: Setting, name: str, release: Release) -> FileKey:
     return FileKey(number, setting.line, kind)
 
 
-def _type_of(setting: Setting) -> ValueType | Choice:
+def _type_of(setting: Setting, release: Release) -> ValueType | Choice:
     section = setting.section
+    if release >= FLAT_SECTIONS and (section.startswith("nodelist.node.") or setting.key.startswith("rrp_")):
+        return ValueType.STRING
     if section.startswith(("nodelist.node.", "resources.")):
         # In subsections of `node` or `resources`, corosync determines the type from the key name alone.
         while section not in KNOWN_KEYS:

@@ -15,12 +15,13 @@ This follows `parse_section` in exec/coroparse.c of corosync 3.1.7.
 from __future__ import annotations
 
 import io
+import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from ..config import ConfigurationError
 from .hints import line_hint
-from .releases import NO_BREAK_SPACE, REFERENCE, Release
+from .releases import FLAT_SECTIONS, NO_BREAK_SPACE, REFERENCE, Release
 
 _MAX_LINE_LENGTH: Final = 511
 """Maximum length of a line, including the newline. corosync calls `fgets` with a 512-byte buffer."""
@@ -29,6 +30,7 @@ _MAX_KEY_LENGTH: Final = 255
 """The maximum length of a key's full path, in bytes (ICMAP_KEYNAME_MAXLEN)."""
 
 _WHITESPACE: Final = " \t"
+_SURROUNDING_SPACE: Final = re.compile(rb"\A[ \t\xa0]+|[ \t\xa0]+\Z")
 
 
 class Opening(NamedTuple):
@@ -61,12 +63,10 @@ class Setting(NamedTuple):
 
 def read_lines(content: bytes, release: Release = REFERENCE) -> Iterator[Opening | Closing | Setting]:
     """Parse a file, skipping blank lines and comments. Raises `ConfigurationError` on a syntax error."""
-    if release >= NO_BREAK_SPACE:
-        content = content.replace(b"\xa0", b" ")
     sections = [""]
     number = 0
     for number, raw in enumerate(_split_lines(content), 1):
-        line = raw.decode(errors="surrogateescape").strip(_WHITESPACE)
+        line = _decode(raw, release).strip(_WHITESPACE)
         if not line or line.startswith("#"):
             continue
         try:
@@ -77,6 +77,10 @@ def read_lines(content: bytes, release: Release = REFERENCE) -> Iterator[Opening
             sections.append(event.section)
         elif isinstance(event, Closing):
             sections.pop()
+        elif not event.key and release >= FLAT_SECTIONS:
+            raise ConfigurationError(
+                "Key name can't be empty", line=number, remedy="put a name before the ':'"
+            )
         yield event
     if len(sections) > 1:
         remedy = f"close the {sections[-1]} section with a '}}' on its own line"
@@ -97,6 +101,14 @@ def _split_lines(content: bytes) -> Iterator[bytes]:
         yield line.removesuffix(b"\n").removesuffix(b"\r")
 
 
+def _decode(raw: bytes, release: Release) -> str:
+    if release >= NO_BREAK_SPACE:
+        # Inside a value, this byte is kept. It is also part of many UTF-8 characters.
+        name, colon, value = raw.partition(b":")
+        raw = name.replace(b"\xa0", b" ") + colon + _SURROUNDING_SPACE.sub(b" ", value)
+    return raw.decode(errors="surrogateescape")
+
+
 def _parse_line(number: int, line: str, section: str) -> Opening | Closing | Setting:
     """Parse one line within `section`.
 
@@ -113,6 +125,8 @@ def _parse_line(number: int, line: str, section: str) -> Opening | Closing | Set
         return Opening(number, _join(section, name))
     key, colon, value = line.partition(":")
     if colon:
+        if not key and value.startswith(tuple(_WHITESPACE)):
+            key = ":"  # corosync cuts the line just before the value, and only strips trailing colons.
         key = _strip_name(key)
         _check_length(section, key, "New key makes total cmap path too long")
         return Setting(number, section, key, value.strip(_WHITESPACE))

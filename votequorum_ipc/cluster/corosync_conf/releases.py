@@ -24,7 +24,11 @@ NO_BREAK_SPACE: Final[Release] = (3, 1, 8)
 """The first release that treats the byte 0xA0 as whitespace."""
 
 FLAT_SECTIONS: Final[Release] = (3, 1, 10)
-"""The first release that supports `totem.ip_dscp` and rejects subsections inside `uidgid` and `member`."""
+"""The first release with the reworked parser.
+
+It keeps the keys of a subsection apart from those of the enclosing section, and rejects subsections inside
+`uidgid` and `member`. It also rejects empty key names, supports `totem.ip_dscp`, and ignores `totem.rrp_*`.
+"""
 
 ENCRYPTED: Final[Release] = MAIN
 """The first release that requires knet and encryption. The requirements can be disabled at build time."""

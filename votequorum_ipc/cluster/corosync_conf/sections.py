@@ -20,6 +20,16 @@ from .releases import FLAT_SECTIONS, Release
 _MAX_LISTED_CHOICES: Final = 20
 
 
+def _c_number(text: str) -> int | None:
+    """Parse a decimal, hexadecimal or octal number as strtol does. An empty string is 0."""
+    if not text:
+        return 0
+    for pattern, base in ((r"0[xX][0-9a-fA-F]+", 16), (r"0[0-7]*", 8), (r"[1-9][0-9]*", 10)):
+        if re.fullmatch(rf"\s*[+-]?{pattern}", text, re.ASCII):
+            return int(text, base)
+    return None
+
+
 class Choice(NamedTuple):
     """Describes a string setting that must have one of a fixed set of values."""
 
@@ -29,11 +39,13 @@ class Choice(NamedTuple):
     ignore_case: bool = False
     since: Release = ()
     """The first release that recognizes and validates the key."""
+    numbers: range = range(0)
+    """The numbers that are also valid, in any notation that strtol accepts in base 0."""
 
     def accepts(self, value: str) -> bool:
         if self.ignore_case:
             value = value.lower()
-        return value in self.values
+        return value in self.values or _c_number(value) in self.numbers
 
     def __str__(self) -> str:
         if len(self.values) > _MAX_LISTED_CHOICES:
@@ -47,15 +59,13 @@ _YES_NO: Final = ("yes", "no")
 
 
 def _dscp_values() -> tuple[str, ...]:
-    """Return the DSCP class names, and each code point in decimal, hexadecimal and octal."""
+    """Return the DSCP class names."""
     values = ["ef", "af41"]  # Listed first because error messages use them as examples.
     for selector in range(8):
         values.append(f"cs{selector}")
     for traffic_class in range(1, 5):
         for drop_precedence in range(1, 4):
             values.append(f"af{traffic_class}{drop_precedence}")
-    for code_point in range(64):
-        values += [f"{code_point}", f"{code_point:#x}", f"0{code_point:o}"]
     return tuple(values)
 
 
@@ -100,6 +110,7 @@ _TOTEM: Final[KeyTypes] = {
         _dscp_values(),
         "totem.ip_dscp is expected to be number (0..63) or symbolical dscp value",
         since=FLAT_SECTIONS,
+        numbers=range(64),
     ),
     "knet_compression_model": Choice(
         ("zlib", "lz4", "lz4hc", "lzo2", "lzma", "bzip2", "zstd"), "Invalid compression model"

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ..config import ConfigurationError
+from ..config import MAX_UINT32, ConfigurationError
 from .keys import FileKeys, config_error, get_number
 
 _MIN_TIMEOUT_MS: Final = 30
@@ -27,6 +27,8 @@ def check_timers(entries: FileKeys, node_count: int) -> None:
     token = value("token", 3000)
     if node_count > 2:
         token += (node_count - 2) * get_number(entries, "totem.token_coefficient", 650)
+    overflows = token > MAX_UINT32
+    token &= MAX_UINT32
     retransmit_count = value("token_retransmits_before_loss_const", 4)
     retransmit = value("token_retransmit", int(token / (retransmit_count + 0.2)))
     hold = value("hold", int(retransmit * 0.8 - 10))
@@ -51,7 +53,10 @@ def check_timers(entries: FileKeys, node_count: int) -> None:
     ]
     for key, name, milliseconds, minimum in limits:
         if milliseconds < minimum:
-            raise _too_short(entries, key, name, milliseconds, minimum)
+            error = _too_short(entries, key, name, milliseconds, minimum)
+            if overflows and key in ("token", "token_retransmit"):
+                error.remedy = "token + (nodes - 2) * token_coefficient overflows 32 bits; use smaller values"
+            raise error
 
 
 def _too_short(entries: FileKeys, key: str, name: str, milliseconds: int, minimum: int) -> ConfigurationError:

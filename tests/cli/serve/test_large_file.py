@@ -1,0 +1,8 @@
+"""`serve` refuses a configuration file that would exhaust the memory."""
+
+from tests.cli.command import without_daemon
+
+
+def test_endless_file_is_refused():
+    result = without_daemon("serve", "--config", "/dev/zero")
+    assert "the limit is 16 MiB" in result.stderr
