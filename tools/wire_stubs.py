@@ -72,6 +72,8 @@ def module_stub(module: ModuleType) -> Iterator[str]:
         if isinstance(value, type) and value.__module__ == module.__name__:
             yield f"\nclass {name}(NamedTuple):"
             yield from (f"    {field}: int" for field in value._fields)
+            if hasattr(value, "node_id"):
+                yield "    @property\n    def node_id(self) -> int: ..."
         elif not name.isupper() or name.startswith("_") or name in imported:
             continue
         elif isinstance(value, wire.Layout):

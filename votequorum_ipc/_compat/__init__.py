@@ -23,3 +23,4 @@ if TYPE_CHECKING:
         status,
         watch,
     )
+    from .commands import session

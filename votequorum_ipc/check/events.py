@@ -43,6 +43,11 @@ class Start(Event):
     nodeid: int
     others: Group
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
     def __str__(self) -> str:
         if self.others:
             return f"node {self.nodeid} starts and joins {_name_nodes(self.others)}"
@@ -103,6 +108,11 @@ class ExpectedVotes(Event):
 
     nodeid: int
     expected_votes: int
+
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
 
     def __str__(self) -> str:
         return f"the operator sets expected votes to {self.expected_votes} on node {self.nodeid}"

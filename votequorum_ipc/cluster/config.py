@@ -89,6 +89,11 @@ class NodeConfig:
     addresses: tuple[str, ...] = ()
 
     @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
+    @property
     def links(self) -> dict[int, str]:
         """The node's addresses, by link number."""
         return {number: address for number, address in enumerate(self.addresses) if address}
@@ -177,6 +182,18 @@ class ClusterConfig:
             if node.nodeid == nodeid:
                 return node
         raise KeyError(nodeid)
+
+
+def _restore_config(config: ClusterConfig, values: list[Any]) -> None:
+    """Unpickle a `ClusterConfig`. Older pickles lack the last fields, which get their defaults."""
+    members = fields(config)
+    defaults = [member.default for member in members[len(values) :]]
+    for member, value in zip(members, [*values, *defaults], strict=True):
+        object.__setattr__(config, member.name, value)
+
+
+# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
+ClusterConfig.__setstate__ = _restore_config  # type: ignore[attr-defined]
 
 
 def configuration(

@@ -48,6 +48,11 @@ class GetInfo(Request):
 
     nodeid: int = 0
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
 
 @dataclass(frozen=True, slots=True)
 class SetExpected(Request):
@@ -70,6 +75,11 @@ class SetVotes(Request):
 
     nodeid: int
     votes: int
+
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +168,11 @@ class QdeviceGetExtraInfo(Request):
     """
 
     nodeid: int
+
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +267,11 @@ class Conn:
     nodeid: int
     service: ServiceKind
     number: int
+
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,6 +54,11 @@ class MarCpgAddress(NamedTuple):
     pid: int
     reason: int
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
 
 ADDRESS = FastStruct(
     *padded("nodeid" / c.Int32un),

@@ -24,6 +24,8 @@ class MarCpgAddress(NamedTuple):
     nodeid: int
     pid: int
     reason: int
+    @property
+    def node_id(self) -> int: ...
 
 ADDRESS: Any
 

@@ -28,6 +28,11 @@ class NodeEntry(NamedTuple):
     nodeid: int
     state: int
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
 
 _NODE = Tupled(NodeEntry, c.Struct("nodeid" / c.Int32un, "state" / c.Int32un))
 

@@ -13,6 +13,8 @@ MESSAGES: ServiceMessages
 class NodeEntry(NamedTuple):
     nodeid: int
     state: int
+    @property
+    def node_id(self) -> int: ...
 
 STATUS_RESPONSE = message(Status)
 
