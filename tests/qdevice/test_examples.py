@@ -21,6 +21,7 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from examples.qdevice.http_endpoint import Endpoint
 from examples.qdevice.ping_gateway import ping_gateway
@@ -35,21 +36,28 @@ from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulate
 
 from .support import ALIVE, CAST, REGISTERED, need
 
-SECONDS = 0.3
-"""A very short lease time. This is safe here, because each test knows when the holder is gone."""
-
-
 Leases = Callable[..., Lease]
 
 
 @pytest.fixture(autouse=True)
+def lease_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
+    """Stop the clock of all leases, and return a function that advances it.
+
+    A store must respond within one second, which a busy machine can't guarantee.
+    """
+    clock = trio.testing.MockClock()
+    monkeypatch.setattr("votequorum_ipc.qdevice.lease.current_time", clock.current_time)
+    return clock.jump
+
+
+@pytest.fixture(autouse=True)
 def without_fsync(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A lease store must respond within one second, but fsync(2) can take longer on a busy disk."""
+    """fsync(2) can take seconds on a busy disk, and a device's callback has a deadline."""
     monkeypatch.setattr(os, "fsync", lambda fd: None)
 
 
-def view(node: int, *members: int, vote_life: float = 42.0) -> View:
-    return View(RingId(1, 4), members or (node,), node, True, 3, 2, trio.current_time(), vote_life)
+def view(node: int, *members: int) -> View:
+    return View(RingId(1, 4), members or (node,), node, True, 3, 2, trio.current_time(), vote_life=42.0)
 
 
 @pytest.fixture(params=["directory", "redis"])
@@ -120,12 +128,6 @@ def redis(tmp_path: Path) -> Iterator[int]:
             server.kill()
 
 
-async def until(decision: Vote, about: Callable[[], View], answer: bool) -> None:
-    with trio.fail_after(DEADLINE):
-        while await decision(about()) is not answer:
-            await trio.sleep(0.01)
-
-
 # --- individual callbacks ---
 
 
@@ -165,20 +167,30 @@ async def test_a_lease_is_for_the_part_that_its_holder_is_in(leases: Leases) -> 
     assert await first(view(1))
 
 
-async def test_a_silent_holder_loses_its_lease_and_notices(leases: Leases) -> None:
-    first, second = leases(silence=SECONDS), leases(silence=SECONDS)
+async def test_a_silent_holder_loses_its_lease_and_notices(leases: Leases, lease_time) -> None:
+    async def take_over(lease: Lease, node: int) -> None:
+        assert not await lease(view(node))
+        lease_time(10.5)  # The holder has been silent for too long.
+        assert not await lease(view(node))
+        lease_time(42)  # Its votes have expired.
+        assert await lease(view(node))
+
+    first, second = leases(), leases()
     assert await first(view(1))
-    await until(second, lambda: view(2, vote_life=SECONDS), True)
+    await take_over(second, 2)
     assert not await first(view(1))
     # Now the first node waits, and gets the lease back.
-    await until(first, lambda: view(1, vote_life=SECONDS), True)
+    await take_over(first, 1)
     assert not await second(view(2))
 
 
-async def test_a_new_holder_has_no_vote_until_the_old_ones_votes_have_expired(leases: Leases) -> None:
+async def test_a_new_holder_has_no_vote_until_the_old_ones_votes_have_expired(
+    leases: Leases, lease_time
+) -> None:
     first, second = leases(), leases(silence=0.0)
     assert await first(view(1))
     assert not await second(view(2))  # The first call only reads the record.
+    lease_time(0.5)
     assert not await second(view(2))  # The record hasn't changed, so this call takes over.
     assert second.reason.startswith("node 2 holds the lease, but the previous holder's votes may take")
     assert not await first(view(1))
@@ -198,14 +210,14 @@ async def test_of_many_nodes_that_take_a_lease_at_once_one_gets_it(leases: Lease
     assert sum(answers.values()) == 1
 
 
-async def test_a_store_that_is_slow_gives_no_vote(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_store_that_is_slow_gives_no_vote(lease_time) -> None:
     class Slow:
         async def read(self) -> tuple[int, bytes] | None:
-            await trio.sleep(5)
+            lease_time(5)
             return None
 
         async def write(self, number: int, record: bytes) -> bool:
-            await trio.sleep(5)
+            lease_time(5)
             return True
 
     with pytest.raises(Timeout, match="store took longer"):

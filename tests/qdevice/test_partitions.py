@@ -143,7 +143,7 @@ class Walk:
     async def _pass_time(self, seconds: float) -> None:
         self._clock.jump(seconds)
         self.cluster.advance(seconds)
-        await trio.testing.wait_all_tasks_blocked(0.001)
+        await trio.testing.wait_all_tasks_blocked()
 
     def _quorate_parts(self) -> list[tuple[int, ...]]:
         model = self.cluster.model
@@ -160,7 +160,6 @@ async def walk(
 ) -> AsyncIterator[Walk]:
     clock = trio.lowlevel.current_clock()
     assert isinstance(clock, trio.testing.MockClock)
-    clock.rate = 1
     async with (
         simulated_cluster(nodes=nodes, device=DeviceConfig(votes=votes)) as cluster,
         trio.open_nursery() as nursery,
@@ -168,9 +167,7 @@ async def walk(
         for node in cluster.config.nodeids:
             run = partial(run_qdevice, "device", vote(node), address=cluster.address(node))
             await nursery.start(run)
-        clock.rate = 0
         yield Walk(cluster, clock, store, seed)
-        clock.rate = 1
         nursery.cancel_scope.cancel()
 
 

@@ -1,4 +1,7 @@
-"""Tests `run_qdevice` against an embedded cluster, with each possible result of the vote callback."""
+"""Tests `run_qdevice` against an embedded cluster, with each possible result of the vote callback.
+
+The tests run on a mock clock, because a device discards its vote if the process is delayed for a second.
+"""
 
 from __future__ import annotations
 
@@ -121,12 +124,15 @@ async def running(nursery: trio.Nursery) -> Running:
 # --- callback results ---
 
 
-async def test_a_view_says_what_the_decision_is_about(pair: SimulatedCluster, running: Running) -> None:
+async def test_a_view_says_what_the_decision_is_about(
+    autojump_clock, pair: SimulatedCluster, running: Running
+) -> None:
     views: list[View] = []
+    time_left: list[float] = []
 
     async def vote(view: View) -> bool:
         views.append(view)
-        assert 8 < view.time_left < 10
+        time_left.append(view.time_left)
         return True
 
     await running.start(pair, vote)
@@ -135,12 +141,13 @@ async def test_a_view_says_what_the_decision_is_about(pair: SimulatedCluster, ru
     async with await pair.connect(1) as handle:
         await handle.trackstart()
         ring_id = (await handle.next_event()).ring_id  # type: ignore[union-attr]
+    assert time_left[:2] == pytest.approx([9, 9 - INTERVAL])
     for view, total in zip(views, (2, 3), strict=False):
         assert (view.ring_id, view.members, view.node_id) == (ring_id, (1, 2), 1)
         assert (view.quorate, view.expected_votes, view.total_votes) == (True, 3, total)
 
 
-async def test_the_first_decision_and_the_one_after_a_change_start_at_once() -> None:
+async def test_the_first_decision_and_the_one_after_a_change_start_at_once(autojump_clock) -> None:
     hour = 3600
     device = DeviceConfig(votes=1, timeout=3 * hour * 1000)
     async with simulated_cluster(nodes=2, device=device) as cluster, trio.open_nursery() as nursery:
@@ -154,7 +161,9 @@ async def test_the_first_decision_and_the_one_after_a_change_start_at_once() -> 
         nursery.cancel_scope.cancel()
 
 
-async def test_yes_votes_and_no_withdraws_the_vote(pair: SimulatedCluster, running: Running) -> None:
+async def test_yes_votes_and_no_withdraws_the_vote(
+    autojump_clock, pair: SimulatedCluster, running: Running
+) -> None:
     answers = [True]
 
     async def vote(_: View) -> bool:
@@ -170,7 +179,7 @@ async def test_yes_votes_and_no_withdraws_the_vote(pair: SimulatedCluster, runni
 
 @pytest.mark.parametrize("answer", [None, 1, "yes"])
 async def test_a_decision_that_is_neither_true_nor_false_is_no_vote(
-    pair: SimulatedCluster, running: Running, answer: Any
+    autojump_clock, pair: SimulatedCluster, running: Running, answer: Any
 ) -> None:
     async def vote(_: View) -> bool:
         return answer  # type: ignore[no-any-return]
@@ -180,7 +189,7 @@ async def test_a_decision_that_is_neither_true_nor_false_is_no_vote(
 
 
 async def test_a_decision_that_raises_withdraws_the_vote_and_is_made_again(
-    pair: SimulatedCluster, running: Running, caplog: pytest.LogCaptureFixture
+    autojump_clock, pair: SimulatedCluster, running: Running, caplog: pytest.LogCaptureFixture
 ) -> None:
     broken: list[bool] = []
 
@@ -205,7 +214,7 @@ async def test_a_decision_that_raises_withdraws_the_vote_and_is_made_again(
 
 
 async def test_a_late_decision_is_cancelled_and_casts_no_vote(
-    short_timeout_pair: SimulatedCluster, running: Running
+    autojump_clock, short_timeout_pair: SimulatedCluster, running: Running
 ) -> None:
     cancelled = 0
 
@@ -226,7 +235,7 @@ async def test_a_late_decision_is_cancelled_and_casts_no_vote(
 
 
 async def test_without_answers_the_vote_is_lost_at_the_daemons_timeout(
-    short_timeout_pair: SimulatedCluster, running: Running
+    autojump_clock, short_timeout_pair: SimulatedCluster, running: Running
 ) -> None:
     hangs: list[bool] = []
 
@@ -260,7 +269,6 @@ async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(
     mock_clock: trio.testing.MockClock, pair: SimulatedCluster
 ) -> None:
     """Simulate a process that is paused after its callback returns, but before it casts the vote."""
-    mock_clock.rate = 1
     async with QuorumDevice("device", address=pair.address(1)) as device:
         view = await device.next_view()
         await device.cast(True, view)
@@ -275,7 +283,6 @@ async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(
 async def test_a_yes_is_not_cast_if_the_loop_is_blocked_before_it_is_sent(
     mock_clock: trio.testing.MockClock, pair: SimulatedCluster
 ) -> None:
-    mock_clock.rate = 1
     async with QuorumDevice("device", address=pair.address(1)) as device, trio.open_nursery() as nursery:
         view = await device.next_view()
 
@@ -293,7 +300,7 @@ async def test_a_yes_is_not_cast_if_the_loop_is_blocked_before_it_is_sent(
 
 
 async def test_a_membership_change_cancels_the_decision_and_starts_one_about_the_new_ring(
-    pair: SimulatedCluster, running: Running
+    autojump_clock, pair: SimulatedCluster, running: Running
 ) -> None:
     views: list[View] = []
     cancelled: list[View] = []
@@ -320,7 +327,9 @@ async def test_a_membership_change_cancels_the_decision_and_starts_one_about_the
     assert running.ballots[1].ring_id == views[1].ring_id != views[0].ring_id
 
 
-async def test_a_yes_given_as_the_ring_changes_is_dropped(pair: SimulatedCluster, running: Running) -> None:
+async def test_a_yes_given_as_the_ring_changes_is_dropped(
+    autojump_clock, pair: SimulatedCluster, running: Running
+) -> None:
     """The callback itself partitions the network, then returns True without yielding."""
     views: list[View] = []
 
@@ -341,7 +350,7 @@ async def test_a_yes_given_as_the_ring_changes_is_dropped(pair: SimulatedCluster
 
 
 async def test_an_answer_in_a_hand_written_loop_is_about_the_membership_of_the_last_call(
-    pair: SimulatedCluster,
+    autojump_clock, pair: SimulatedCluster
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         await device.cast(True)
@@ -356,7 +365,7 @@ async def test_an_answer_in_a_hand_written_loop_is_about_the_membership_of_the_l
 
 
 async def test_a_missed_ring_is_fetched_when_the_daemon_refuses_the_old_one(
-    pair: SimulatedCluster,
+    autojump_clock, pair: SimulatedCluster
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         view = await device.next_view()
@@ -375,7 +384,7 @@ async def test_a_missed_ring_is_fetched_when_the_daemon_refuses_the_old_one(
 # --- startup and shutdown ---
 
 
-async def test_cancelling_withdraws_the_vote_and_unregisters(pair: SimulatedCluster) -> None:
+async def test_cancelling_withdraws_the_vote_and_unregisters(autojump_clock, pair: SimulatedCluster) -> None:
     async with trio.open_nursery() as nursery:
         running = Running(nursery)
         await running.start(pair, yes)
@@ -384,7 +393,9 @@ async def test_cancelling_withdraws_the_vote_and_unregisters(pair: SimulatedClus
     assert await flags(pair) & (REGISTERED | CAST) == NONE
 
 
-async def test_cancelled_at_any_moment_a_device_leaves_nothing(pair: SimulatedCluster) -> None:
+async def test_cancelled_at_any_moment_a_device_leaves_nothing(
+    autojump_clock, pair: SimulatedCluster
+) -> None:
     """Cancel at the first checkpoint, then the second, and so on, until the device gets as far as voting."""
     ballots: list[Ballot] = []
     for checkpoints in range(1000):
@@ -401,7 +412,9 @@ async def test_cancelled_at_any_moment_a_device_leaves_nothing(pair: SimulatedCl
     assert checkpoints > 5
 
 
-async def test_a_device_that_shall_stay_registered_keeps_its_vote(pair: SimulatedCluster) -> None:
+async def test_a_device_that_shall_stay_registered_keeps_its_vote(
+    autojump_clock, pair: SimulatedCluster
+) -> None:
     async with trio.open_nursery() as nursery:
         running = Running(nursery)
         await running.start(pair, yes, leave_registered=True, master_wins=True)
@@ -412,7 +425,7 @@ async def test_a_device_that_shall_stay_registered_keeps_its_vote(pair: Simulate
 
 
 async def test_a_device_waits_for_a_dead_daemon_and_registers_again(
-    pair: SimulatedCluster, running: Running
+    autojump_clock, pair: SimulatedCluster, running: Running
 ) -> None:
     await running.start(pair, yes, master_wins=True)
     await running.until(True)
@@ -425,7 +438,7 @@ async def test_a_device_waits_for_a_dead_daemon_and_registers_again(
 
 
 async def test_the_end_of_the_daemon_ends_the_decision_and_is_reported_as_such(
-    pair: SimulatedCluster, running: Running
+    autojump_clock, pair: SimulatedCluster, running: Running
 ) -> None:
     ended: list[bool] = []
 
@@ -445,7 +458,11 @@ async def test_the_end_of_the_daemon_ends_the_decision_and_is_reported_as_such(
 
 @pytest.mark.parametrize("error", [Library, NoMemory, NoResources, NoSpace, QueueFull])
 async def test_a_temporary_failure_to_connect_again_does_not_end_a_device(
-    pair: SimulatedCluster, running: Running, monkeypatch: pytest.MonkeyPatch, error: type[CsError]
+    autojump_clock,
+    pair: SimulatedCluster,
+    running: Running,
+    monkeypatch: pytest.MonkeyPatch,
+    error: type[CsError],
 ) -> None:
     await running.start(pair, yes)
     await running.until(True)
@@ -460,7 +477,7 @@ async def test_a_temporary_failure_to_connect_again_does_not_end_a_device(
 
 
 async def test_pauses_grow_while_the_daemon_is_away_and_start_over_after_its_return(
-    pair: SimulatedCluster, running: Running, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, pair: SimulatedCluster, running: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Keyed by `Backoff`, because the device's cmap connection has its own.
     pauses: dict[Backoff, list[float]] = defaultdict(list)
@@ -468,7 +485,7 @@ async def test_pauses_grow_while_the_daemon_is_away_and_start_over_after_its_ret
     class Noted(Backoff):
         def pause(self) -> float:
             pauses[self].append(self._next_delay)
-            return super().pause() / 100
+            return super().pause()
 
     monkeypatch.setattr(services, "Backoff", Noted)
     await running.start(pair, yes)
@@ -484,7 +501,7 @@ async def test_pauses_grow_while_the_daemon_is_away_and_start_over_after_its_ret
 
 @pytest.mark.parametrize("descriptors", [0, 2, 5])
 async def test_a_device_without_descriptors_connects_when_some_are_free(
-    pair: SimulatedCluster, running: Running, descriptors: int
+    autojump_clock, pair: SimulatedCluster, running: Running, descriptors: int
 ) -> None:
     await running.start(pair, yes)
     await running.until(True)
@@ -499,7 +516,9 @@ async def test_a_device_without_descriptors_connects_when_some_are_free(
 
 
 @pytest.mark.parametrize("excluding", [{"device": None}, {"expected_votes": 2}], ids=["no device", "no room"])
-async def test_a_device_that_a_reload_has_excluded_votes_again_when_it_may(excluding, pair, running):
+async def test_a_device_that_a_reload_has_excluded_votes_again_when_it_may(
+    autojump_clock, excluding, pair, running
+):
     await running.start(pair, yes)
     await running.until(True)
     before = pair.config
@@ -510,7 +529,9 @@ async def test_a_device_that_a_reload_has_excluded_votes_again_when_it_may(exclu
     await running.until(True)
 
 
-async def test_a_running_device_can_be_renamed(pair: SimulatedCluster, running: Running) -> None:
+async def test_a_running_device_can_be_renamed(
+    autojump_clock, pair: SimulatedCluster, running: Running
+) -> None:
     await running.start(pair, yes)
     await running.device.rename("another")
     count = len(running.ballots)
@@ -546,7 +567,7 @@ def busy_once(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
 
 @pytest.mark.parametrize("name", ["initialize", "qdevice_register", "qdevice_master_wins", "trackstart"])
 async def test_registration_with_a_busy_daemon_is_repeated(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, name: str
+    autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     busy_once(monkeypatch, name)
     async with QuorumDevice("device", address=pair.address(1), master_wins=True):
@@ -554,7 +575,7 @@ async def test_registration_with_a_busy_daemon_is_repeated(
 
 
 async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
-    short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:
         await trio.lowlevel.checkpoint()
@@ -574,7 +595,11 @@ async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
     ],
 )
 async def test_a_device_that_another_client_unregisters_ends_with_an_error(
-    pair: SimulatedCluster, foreign: Callable[[Votequorum], Awaitable[None]], error: type[CsError], text: str
+    autojump_clock,
+    pair: SimulatedCluster,
+    foreign: Callable[[Votequorum], Awaitable[None]],
+    error: type[CsError],
+    text: str,
 ) -> None:
     async def run() -> None:
         async with trio.open_nursery() as nursery:
@@ -589,7 +614,7 @@ async def test_a_device_that_another_client_unregisters_ends_with_an_error(
     assert re.search(text, str(raised))
 
 
-async def test_a_device_that_cannot_start_says_why(pair: SimulatedCluster) -> None:
+async def test_a_device_that_cannot_start_says_why(autojump_clock, pair: SimulatedCluster) -> None:
     address = pair.address(1)
     async with QuorumDevice("device", address=address):
         refused = await _raised(lambda: run_qdevice("other", yes, address=address))
@@ -603,7 +628,7 @@ async def test_a_device_that_cannot_start_says_why(pair: SimulatedCluster) -> No
 
 
 @pytest.mark.parametrize("node", [1, 2])
-async def test_name_conflict_advice(pair: SimulatedCluster, node: int) -> None:
+async def test_name_conflict_advice(autojump_clock, pair: SimulatedCluster, node: int) -> None:
     """Taking the name of corosync-qdevice, even on another node, would bypass qnetd."""
     async with await pair.connect(node) as theirs:
         await theirs.qdevice_register("Qdevice")
@@ -612,7 +637,7 @@ async def test_name_conflict_advice(pair: SimulatedCluster, node: int) -> None:
     assert not re.search("(that|same) name|device named", str(refused))
 
 
-async def test_wait_for_corosync(pair: SimulatedCluster, running: Running) -> None:
+async def test_wait_for_corosync(autojump_clock, pair: SimulatedCluster, running: Running) -> None:
     pair.kill(1)
     running.nursery.start_soon(partial(running.start, pair, yes, wait_for_corosync=True))
     await running.until(None, "corosync cannot be reached")
@@ -622,14 +647,16 @@ async def test_wait_for_corosync(pair: SimulatedCluster, running: Running) -> No
 
 @pytest.mark.parametrize("error", [Access("denied"), Security("untrusted"), Library("another /dev/shm")])
 async def test_wait_raises_permanent_errors(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
+    autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
     Attempts(monkeypatch, Votequorum, 1, error)
     run = partial(run_qdevice, "device", yes, address=pair.address(1), wait_for_corosync=True)
     assert await _raised(run) is error
 
 
-async def test_a_device_trusts_only_the_users_that_the_caller_names(pair: SimulatedCluster) -> None:
+async def test_a_device_trusts_only_the_users_that_the_caller_names(
+    autojump_clock, pair: SimulatedCluster
+) -> None:
     address, other = pair.address(1), os.getuid() + 1
     refused = await _raised(lambda: run_qdevice("device", yes, address=address, server_uids={other}))
     assert type(refused) is Security
@@ -637,7 +664,7 @@ async def test_a_device_trusts_only_the_users_that_the_caller_names(pair: Simula
         assert device.name == "device"
 
 
-async def test_without_a_device_in_the_configuration_the_setting_is_named() -> None:
+async def test_without_a_device_in_the_configuration_the_setting_is_named(autojump_clock) -> None:
     async with simulated_cluster(nodes=2) as cluster:
         error = await _raised(lambda: run_qdevice("device", yes, address=cluster.address(1)))
         assert isinstance(error, Access)
@@ -645,7 +672,9 @@ async def test_without_a_device_in_the_configuration_the_setting_is_named() -> N
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_a_report_that_raises_ends_the_device_and_withdraws_it(pair: SimulatedCluster) -> None:
+async def test_a_report_that_raises_ends_the_device_and_withdraws_it(
+    autojump_clock, pair: SimulatedCluster
+) -> None:
     def report(_: Ballot) -> None:
         raise RuntimeError("full")
 
@@ -671,9 +700,8 @@ def caused(error: CsError, number: int) -> CsError:
         Library("the connection broke during setup"),
     ],
 )
-@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_a_cmap_that_is_unavailable_for_a_moment_is_tried_again_after_polls(
-    short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
+    autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
     attempts = Attempts(monkeypatch, Cmap, 2, error)
     async with QuorumDevice("device", address=short_timeout_pair.address(1)) as device:
@@ -682,13 +710,14 @@ async def test_a_cmap_that_is_unavailable_for_a_moment_is_tried_again_after_poll
         # The first failure happened during registration. After some errors, we back off before retrying cmap.
         assert device._schedule.timeouts == Timeouts()
         while device._schedule.timeouts == Timeouts():
+            await trio.sleep(INTERVAL)
             await device.cast(True)
         assert device._schedule.timeouts == Timeouts(0.15, 0.15)
     assert attempts.number == 3
 
 
 async def test_a_cmap_that_was_slow_at_the_start_still_ends_a_device_without_votes(
-    monkeypatch: pytest.MonkeyPatch,
+    autojump_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with simulated_cluster(nodes=2) as cluster:
         Attempts(monkeypatch, Cmap, 1, TryAgain("corosync is still starting"))
@@ -698,9 +727,8 @@ async def test_a_cmap_that_was_slow_at_the_start_still_ends_a_device_without_vot
         assert REGISTERED not in await flags(cluster)
 
 
-@pytest.mark.usefixtures("long_cmap_timeout")
 async def test_the_configuration_is_believed_only_if_the_caller_trusts_its_user(
-    short_timeout_pair: SimulatedCluster,
+    autojump_clock, short_timeout_pair: SimulatedCluster
 ) -> None:
     for user, believed in ((os.getuid(), Timeouts(0.15, 0.15)), (os.getuid() + 1, Timeouts())):
         settings = Settings(short_timeout_pair.address(1), {user})

@@ -29,7 +29,7 @@ from votequorum_ipc import (
     Votequorum,
 )
 from votequorum_ipc.cluster import DeviceConfig
-from votequorum_ipc.qdevice import QuorumDevice, withdrawal
+from votequorum_ipc.qdevice import QuorumDevice
 from votequorum_ipc.retry import retry
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
@@ -182,7 +182,9 @@ async def test_a_vote_that_cannot_be_withdrawn_is_reported(
     assert [record.levelno for record in caplog.records] == [logging.WARNING]
 
 
-async def test_a_lost_connection_to_a_living_daemon_leaves_no_vote(pair: SimulatedCluster) -> None:
+async def test_a_lost_connection_to_a_living_daemon_leaves_no_vote(
+    autojump_clock, pair: SimulatedCluster
+) -> None:
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         # Simulate the socket being closed from outside the process.
@@ -201,7 +203,7 @@ def pair_is_connected(device: QuorumDevice) -> bool:
 
 
 async def test_a_connection_that_ended_because_its_events_were_not_taken_leaves_no_vote(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         await device.cast(True)
@@ -210,7 +212,7 @@ async def test_a_connection_that_ended_because_its_events_were_not_taken_leaves_
 
 
 async def test_a_dead_daemon_needs_no_withdrawal(
-    pair: SimulatedCluster, caplog: pytest.LogCaptureFixture
+    autojump_clock, pair: SimulatedCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
@@ -219,7 +221,7 @@ async def test_a_dead_daemon_needs_no_withdrawal(
 
 
 async def test_leftovers_are_forgotten_when_the_device_is_registered_again(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = QuorumDevice("device", address=pair.address(1))
     async with device:
@@ -231,7 +233,9 @@ async def test_leftovers_are_forgotten_when_the_device_is_registered_again(
         assert device.left_behind == ()
 
 
-async def test_a_device_that_was_refused_has_left_nothing_behind(pair: SimulatedCluster) -> None:
+async def test_a_device_that_was_refused_has_left_nothing_behind(
+    autojump_clock, pair: SimulatedCluster
+) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -244,12 +248,8 @@ async def test_a_device_that_was_refused_has_left_nothing_behind(pair: Simulated
 
 
 @pytest.fixture(params=[{"device": None}, {"expected_votes": 2}], ids=["no device", "no room"])
-async def shut_out(
-    pair: SimulatedCluster, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
-) -> AsyncIterator[SimulatedCluster]:
+async def shut_out(pair: SimulatedCluster, request: pytest.FixtureRequest) -> AsyncIterator[SimulatedCluster]:
     """Two nodes that have been reconfigured to reject devices. "device" is still registered on node 1."""
-    # If reading cmap timed out on a busy machine, the device would not learn that it is excluded.
-    monkeypatch.setattr("votequorum_ipc.qdevice.settings._READ_TIMEOUT", 60)
     async with await pair.connect(1) as handle:
         await handle.qdevice_register("device")
         await handle.qdevice_master_wins("device", True)
@@ -258,7 +258,7 @@ async def shut_out(
 
 
 async def test_a_device_that_a_reload_has_excluded_withdraws_its_old_registration(
-    shut_out: SimulatedCluster,
+    autojump_clock, shut_out: SimulatedCluster
 ) -> None:
     device = QuorumDevice("device", address=shut_out.address(1))
     with pytest.raises(Access):
@@ -270,9 +270,8 @@ async def test_a_device_that_a_reload_has_excluded_withdraws_its_old_registratio
 
 
 async def test_an_old_registration_that_cannot_be_withdrawn_is_reported(
-    shut_out: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, shut_out: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(withdrawal, "STEP_TIMEOUT", 0.1)
     monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
     device = QuorumDevice("device", address=shut_out.address(1))
     with pytest.raises(Access):
@@ -283,7 +282,7 @@ async def test_an_old_registration_that_cannot_be_withdrawn_is_reported(
 
 @pytest.mark.parametrize(("name", "stays"), [("another", False), ("device", True)])
 async def test_a_refused_device_leaves_a_foreign_registration_and_one_that_shall_stay(
-    shut_out: SimulatedCluster, name: str, stays: bool
+    autojump_clock, shut_out: SimulatedCluster, name: str, stays: bool
 ) -> None:
     device = QuorumDevice(name, address=shut_out.address(1), leave_registered=stays)
     with pytest.raises(Access):
@@ -304,7 +303,7 @@ async def leaving_its_vote(cluster: SimulatedCluster, monkeypatch: pytest.Monkey
 
 
 async def test_leftovers_are_still_reported_while_registering_again_fails(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await leaving_its_vote(pair, monkeypatch)
     before = device.left_behind
@@ -315,7 +314,7 @@ async def test_leftovers_are_still_reported_while_registering_again_fails(
 
 
 async def test_nothing_is_left_behind_once_the_daemon_is_gone(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await leaving_its_vote(pair, monkeypatch)
     pair.kill(1)
@@ -325,7 +324,7 @@ async def test_nothing_is_left_behind_once_the_daemon_is_gone(
 
 
 async def test_nothing_is_left_behind_once_another_client_has_unregistered_it(
-    pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+    autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = await leaving_its_vote(pair, monkeypatch)
     async with await pair.connect(1) as handle:

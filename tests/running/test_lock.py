@@ -32,19 +32,22 @@ from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
 
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shorten the lock's quiet period to 1.5 seconds, but use a lease that outlasts any scheduling delay."""
-    monkeypatch.setattr(Terms, "quiet_period", 1.5)
+    """For a lock with one member: skip the quiet period, and use a lease that outlasts any delay."""
+    monkeypatch.setattr(Terms, "quiet_period", 0.0)
     monkeypatch.setattr(FailoverTimes, "total", DEADLINE)
 
 
 @all_backends()
-async def test_the_permission_is_renewed_until_the_work_has_ended(shm_daemon: Daemon, quick: None) -> None:
+async def test_the_permission_is_renewed_until_the_work_has_ended(
+    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with aclosing(LockPermit("renewed", stop_within=0.1)) as permit:
         while (first := await permit.next_permission()).deadline is None:
             pass
         renewed = await permit.next_permission()
         assert renewed.deadline is not None
         assert boottime() < first.deadline < renewed.deadline < math.inf
+        monkeypatch.setattr(Terms, "quiet_period", 10 * DEADLINE)
         await permit.release(final=False)
         assert (await permit.next_permission()).deadline is None
         # The group has been notified, so the lock can be claimed again immediately.
@@ -77,17 +80,17 @@ async def test_a_lease_that_expires_before_it_is_reported_is_claimed_again(
 
 @all_backends()
 async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
-    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
+    shm_daemon: Daemon, quick: None, lock_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lock, "_RESPONSE_TIMEOUT", 1.5)
-    monkeypatch.setattr(FailoverTimes, "total", 0.4)  # This lease has to expire.
-    with shm_daemon.frozen():
+    with shm_daemon.frozen(), monkeypatch.context() as patch:
+        patch.setattr(lock, "_RESPONSE_TIMEOUT", 0.05)
         async with aclosing(LockPermit("frozen", stop_within=0.1)) as permit:
             assert await permit.next_permission() == Permission(None, "corosync is not responding")
     async with aclosing(LockPermit("frozen", stop_within=0.1)) as permit:
         while (await permit.next_permission()).deadline is None:
             pass
         with shm_daemon.frozen():
+            lock_clock.jump(DEADLINE)
             while (permission := await permit.next_permission()).deadline is not None:
                 pass
             assert "did not respond in time" in permission.reason
@@ -274,7 +277,7 @@ def test_any_other_configuration_is_refused_with_advice(info: NodeInfo | None, a
     assert advice in unsafe_reason(info, NODELIST)
 
 
-async def test_the_next_of_three_nodes_gets_it_when_the_first_is_cut_off(quick: None) -> None:
+async def test_the_next_of_three_nodes_gets_it_when_the_first_is_cut_off(virtual_time) -> None:
     """There is no real command here, so we release the permit as soon as it is revoked."""
     holders: list[int] = []
 

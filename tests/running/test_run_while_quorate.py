@@ -16,11 +16,13 @@ from typing import Any
 import pytest
 
 from harness.backends import TASKS, all_backends, task_group
-from harness.waiting import DEADLINE
+from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
 from tests.running.support import hurry
 from votequorum_ipc import InvalidParam, run_while_quorate
 from votequorum_ipc._runtime.backend import shielded, sleep
+from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.running.rules import Contender
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
 in_each_loop = all_backends(without={"blocking": TASKS}, uvloop=True)
@@ -85,9 +87,18 @@ async def test_cancelling_ends_the_work(cluster: SimulatedClusterProxy) -> None:
 
 
 @in_each_loop
-async def test_with_a_lock_it_runs_on_one_node_after_the_other(cluster: SimulatedClusterProxy) -> None:
-    hurry(cluster)
+async def test_with_a_lock_it_runs_on_one_node_after_the_other(
+    cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     running, seen = False, []
+    contenders: list[Contender] = []
+
+    def record_contender(*args: Any) -> Contender:
+        contenders.append(Contender(*args))
+        return contenders[-1]
+
+    monkeypatch.setattr("votequorum_ipc.running.lock.Contender", record_contender)
+    monkeypatch.setattr(FailoverTimes, "total", DEADLINE)
 
     async def work(node: int) -> None:
         nonlocal running
@@ -101,6 +112,9 @@ async def test_with_a_lock_it_runs_on_one_node_after_the_other(cluster: Simulate
         for node in (1, 2):
             options = {"lock": "web", "stop_within": 0.1, "watchdog": False, "address": cluster.address(node)}
             group.start(functools.partial(run_while_quorate, work, node, **options))
+        # Skip the quiet period once both have joined, so that they compete for the lock.
+        await eventually_async(lambda: [each.quorate for each in contenders] == [True, True])
+        lock_clock.jump(2 * DEADLINE)
     assert sorted(seen) == [1, 2]
 
 
@@ -123,20 +137,19 @@ def test_work_that_swallows_its_cancellation_is_started_again(cluster: Simulated
 
 
 BLOCKS = """
-import sys, time, trio
+import sys, trio
 from votequorum_ipc import run_while_quorate
 
-async def work(seconds):
-    time.sleep(seconds)
+async def work():
+    print("blocks", flush=True)
+    sys.stdin.read()
 
 # On a busy machine, this process may not get a CPU in time to print the traceback.
 from votequorum_ipc.running import coroutine
 coroutine._TRACEBACK_LEAD_TIME = 1
 
-for seconds, watchdog in ((3, False), (float(sys.argv[2]), True)):
-    trio.run(lambda: run_while_quorate(
-        work, seconds, address=sys.argv[1], stop_within=0.1, watchdog=watchdog))
-    print("has ended", flush=True)
+trio.run(lambda: run_while_quorate(
+    work, address=sys.argv[1], stop_within=0.1, watchdog=sys.argv[2] == "watchdog"))
 """
 
 
@@ -170,13 +183,21 @@ def test_a_traceback_shows_what_work_does_that_does_not_end(
 def test_the_process_is_killed_if_the_work_blocks_its_loop_but_not_without_a_watchdog(
     cluster: SimulatedClusterProxy,
 ) -> None:
+    """The unguarded process blocks first, so its deadline has passed when the guarded one is killed."""
+
+    @contextlib.contextmanager
+    def blocked(mode: str) -> Iterator[subprocess.Popen[str]]:
+        program = [sys.executable, "-c", BLOCKS, cluster.address(1), mode]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        with subprocess.Popen(program, env=ENVIRONMENT, text=True, **pipes) as process:
+            assert process.stdout.readline() == "blocks\n"
+            yield process
+
     hurry(cluster)
-    program = [sys.executable, "-c", BLOCKS, cluster.address(1), str(2 * DEADLINE)]
-    done = subprocess.run(
-        program, env=ENVIRONMENT, timeout=DEADLINE, check=False, capture_output=True, text=True
-    )
-    assert (done.returncode, done.stdout) == (-signal.SIGKILL, "has ended\n")
-    assert 'File "<string>", line 6 in work' in done.stderr
+    with blocked("no watchdog") as unguarded, blocked("watchdog") as guarded:
+        assert guarded.wait(DEADLINE) == -signal.SIGKILL
+        assert 'File "<string>", line 7 in work' in guarded.stderr.read()
+        assert unguarded.poll() is None
 
 
 @in_each_loop
