@@ -82,6 +82,18 @@ wire.votequorum.GETINFO.encode(node=1)
 wire.votequorum.GETINFO_RESPONSE.decode(b"").vote
 """
 
+RUNNING = """
+from typing import assert_type
+from votequorum_ipc import run_while_quorate
+
+async def serve(port: int) -> str:
+    return str(port)
+
+async def main() -> None:
+    assert_type(await run_while_quorate(serve, 80, lock="web"), str)
+    await run_while_quorate(serve, "http")
+"""
+
 
 def programs_of(*pages: Path) -> dict[str, str]:
     """Return the examples on the given pages, keyed by the file name to save each example under."""
@@ -97,9 +109,10 @@ PROGRAMS = {
     "in_asyncio.py": ASYNCIO,
     "blocking.py": BLOCKING,
     "mistakes.py": MISTAKES,
+    "running.py": RUNNING,
     **programs_of(ROOT / "README.md", *PAGES),
 }
-NOTICED = [("mistakes.py", line) for line in (9, 12, 13, 14, 15, 16)]
+NOTICED = [("mistakes.py", line) for line in (9, 12, 13, 14, 15, 16)] + [("running.py", 10)]
 
 
 @pytest.fixture
@@ -125,7 +138,7 @@ def test_mypy_accepts_each_program_and_notices_mistakes(programs: Path) -> None:
         env={"MYPYPATH": str(ROOT), "PATH": ""},
     )
     found = re.findall(r"^(\w+\.py):(\d+): error", done.stdout, re.MULTILINE)
-    assert [(name, int(line)) for name, line in found] == NOTICED, done.stdout + done.stderr
+    assert sorted((name, int(line)) for name, line in found) == NOTICED, done.stdout + done.stderr
 
 
 def test_pyright_accepts_each_program_and_notices_mistakes(programs: Path) -> None:
