@@ -14,6 +14,7 @@ from functools import partial
 from typing import Self
 
 import pytest
+import trio
 from click.testing import CliRunner
 
 from harness.skipping import skip_unavailable
@@ -21,8 +22,10 @@ from harness.waiting import eventually
 from protocol_specs.conversations import DIRECTORY
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.cli.app import app
-from votequorum_ipc.daemon import simulation
+from votequorum_ipc.daemon import Service, open_server, simulation
 from votequorum_ipc.daemon.services.votequorum import VotequorumService
+from votequorum_ipc.fuzzing import conversations
+from votequorum_ipc.ipc import connect
 from votequorum_ipc.testing import simulated_cluster_in_thread
 from votequorum_ipc.trace.messages import Client, Program, SeenCall, Trouble
 from votequorum_ipc.trace.recording import Recorder
@@ -159,6 +162,21 @@ def test_wireshark_dissects_a_message_larger_than_its_packet_limit(tmp_path, tsh
     assert done.stdout.splitlines()[1:] == ["mcast request", "request, continued", "mcast request"]
 
 
+def test_wireshark_shows_other_services(tmp_path, tshark_with_lua):
+    script = tmp_path / "corosync.lua"
+    script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
+    recorder = Recorder(tmp_path / "file")
+    for service in ("usbguard", "a-long-service-name"):
+        recorder.add(SeenCall(1, Client(Program(7, "a"), service), b"", bytes(24)))
+    recorder.close()
+    argv = ["tshark", "-X", f"lua_script:{script}", "-r", tmp_path / "file", "-T", "fields"]
+    argv += ["-e", "corosync.service", "-e", "_ws.col.Info"]
+    done = subprocess.run(
+        argv, capture_output=True, text=True, check=True, env={**os.environ, "HOME": str(tmp_path)}
+    )
+    assert done.stdout.splitlines()[1:] == ["usbguard\tresponse, id 0", "a-long-service-name\tresponse, id 0"]
+
+
 class Tracing:
     """A running `trace`, whose output goes to a file."""
 
@@ -233,6 +251,50 @@ def test_it_shows_the_clients_of_a_simulated_daemon(tmp_path):
             handle.setexpected(1)
 
         assert f"[{os.getpid()}]" in tracing.line_after(set_expected, "setexpected")
+
+
+class Echo(Service):
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def process(self, client, message):
+        client.respond(message)
+
+
+@pytest.mark.parametrize("prefix", ["", "mine-"])
+async def test_other_service_as_seed(tmp_path, prefix):
+    """libqb names the rings after the socket, which differs from the service if the address has a prefix."""
+    service = f"echo_service-{os.getpid()}"
+    address = f"@{prefix}{{service}}"
+    request = votequorum.SETVOTES.encode(nodeid=1, votes=1)
+    kept = tmp_path / "kept"
+
+    def trace(*options):
+        return Tracing(tmp_path, "--service", service, "--address", address, *options)
+
+    async with open_server() as server:
+        server.listen(Echo(prefix + service), f"@{prefix}{service}")
+        with await trio.to_thread.run_sync(trace, "--write", str(kept)) as tracing:
+            async with connect(service, address=address) as connection:
+                await connection.request(request)
+                await trio.to_thread.run_sync(tracing.wait_for, f"{service}.response: id 2, 24 bytes")
+            assert await trio.to_thread.run_sync(tracing.end) == 0
+
+    [(first, second)] = conversations(kept)
+    assert (first.service, second.data) == (service, request)
+    lines = CliRunner().invoke(app, ["trace", "--read", str(kept), "--json"]).output.splitlines()
+    messages = [(each["message"], each["data"]) for each in map(json.loads, lines) if "message" in each]
+    assert messages == [("request", request.hex()), ("response", request.hex())]
+
+
+async def test_services_of_two_servers(shm_daemon):
+    with shm_daemon.namespace():
+        async with open_server() as server:
+            server.listen(Echo("echo"))
+            options = ["--service", "cpg", "--service", "echo"]
+            result = await trio.to_thread.run_sync(votequorum_ipc, shm_daemon, "trace", *options)
+    assert result.returncode == 1
+    assert "different processes" in result.stderr
 
 
 def test_it_needs_only_the_service_that_is_asked_for(tmp_path, monkeypatch):

@@ -122,6 +122,12 @@ def large_messages():
     return [SeenCall(1, client, cpg.MCAST.encode(guarantee=2, message=payload)) for payload in payloads]
 
 
+@pytest.mark.parametrize("length", [11, 12, 13, 107])
+def test_long_service_name(tmp_path, length):
+    events = [SeenEvent(1, Client(TOOL, "s" * length), bytes(size)) for size in (24, 300_000)]
+    assert summary(read(editcap(recorded(tmp_path / "file", *events)))) == summary(events)
+
+
 def test_large_messages_survive_wireshark(tmp_path):
     calls = large_messages()
     path = recorded(tmp_path / "file", *calls)
@@ -145,7 +151,7 @@ def test_a_missing_fragment_is_reported(tmp_path, dropped):
         (lambda raw: b"\x28\xb5\x2f\xfd" + raw, "compressed with zstd"),
         (lambda raw: raw[:20] + (1).to_bytes(4, sys.byteorder) + raw[24:], "the link type is 1"),
         (lambda raw: raw[:32] + b"\xff" * 4 + raw[36:], "the file is corrupt"),
-        (lambda raw: raw[:40] + b"\3" + raw[41:], "unsupported format version 3"),
+        (lambda raw: raw[:40] + b"\4" + raw[41:], "unsupported format version 4"),
     ],
 )
 def test_the_error_names_what_is_wrong_with_a_file(tmp_path, change, problem):

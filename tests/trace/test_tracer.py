@@ -207,6 +207,25 @@ def test_it_works_with_file_descriptors_above_the_limit_of_select():
             assert len(of(until(tracer, lambda seen: of(seen, GETINFO)), GETINFO)) == 1
 
 
+def test_other_service_is_not_paired():
+    """Pacemaker answers some requests with an event, so pairing in order would shift all later responses."""
+    with Tracer(os.getpid(), is_corosync=False) as tracer:
+        tracer.poll()
+        with Talk("cib_ro") as talk:
+            talk.ask(1)
+            talk.ask(2)
+            talk.answer(2)
+            seen = until(tracer, lambda seen: len(seen) == 3)
+    assert [(each.name, each.error) for each in seen] == [("request", ""), ("request", ""), ("response", "")]
+
+
+def test_other_server_refuses(monkeypatch, empty_directory):
+    monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
+    with Tracer(os.getpid(), is_corosync=False) as tracer:
+        seen = until(tracer, lambda seen: troubles(seen, "was refused"))
+    assert not troubles(seen, "corosync")
+
+
 def test_a_limited_number_of_connections_is_followed(monkeypatch):
     monkeypatch.setattr("votequorum_ipc.trace.tracer.MAX_CONNECTIONS", 1)
     with Talk(), Talk(), Tracer(os.getpid()) as tracer:

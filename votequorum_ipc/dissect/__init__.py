@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from ..errors import CsErrorCode, MessageError
 from ..types import QDEVICE_NODEID, InfoFlags, NodeState, QuorumType, ShutdownFlags, TrackFlags, TrackType
-from ..wire import Kind, Layout, reply_error
+from ..wire import Kind, Layout, message_id, reply_error
 from ..wire.values import decode_value
 
 __all__ = ["changes", "describe"]
@@ -89,6 +89,14 @@ def describe(message: Layout, data: bytes) -> str:
     return "OK"
 
 
+def describe_opaque(data: bytes) -> str:
+    """Describe a message whose layout is unknown, such as "id 7, 58 bytes with 'some readable text'"."""
+    try:
+        return f"id {message_id(data)}, {_summarize_bytes(data)}"
+    except MessageError as error:
+        return f"malformed: {error}"
+
+
 def error_name(error: int) -> str:
     """Return the name of a `cs_error_t`, or of the negative errno in a connection response."""
     try:
@@ -112,6 +120,10 @@ def _describe_fields(message: Layout, fields: Any) -> str:
 def _format_value(value: Any) -> str:
     if not isinstance(value, bytes) or len(value) <= _MAX_SHOWN_BYTES:
         return repr(value)
+    return _summarize_bytes(value)
+
+
+def _summarize_bytes(value: bytes) -> str:
     text = _ASCII_STRING.search(value)
     if text:
         return f"{len(value)} bytes with {text[0].decode()!r}"

@@ -6,6 +6,7 @@
 local kinds = {[0] = "request", "response", "event", "trouble", "program"}
 local REQUEST, RESPONSE, EVENT = 0, 1, 2
 local CONTINUATION_FLAG = 2
+local LONG_SERVICE_VERSION = 3
 local CS_OK = 1
 
 local corosync = Proto("corosync", "corosync IPC")
@@ -24,7 +25,9 @@ local function key_of(message, field)
   return "corosync." .. message:match("%a+") .. "." .. field[1], field[2]
 end
 
+local corosync_services = {[""] = true}
 for message, parts in pairs(messages) do
+  corosync_services[message:match("%a+")] = true
   for number = 2, #parts do
     local key, type = key_of(message, parts[number])
     fields[key .. type] = fields[key .. type] or ProtoField[type](key, parts[number][1])
@@ -37,16 +40,22 @@ local function read_int(buffer)
 end
 
 function corosync.dissector(buffer, packet, tree)
-  local kind, service, program = buffer(1, 1):uint(), buffer(8, 12):stringz(), buffer(20, 32):stringz()
+  local service_range, body_offset = buffer(8, 12), header_size
+  if buffer(0, 1):uint() >= LONG_SERVICE_VERSION then
+    service_range = buffer(header_size, buffer(header_size):strsize())
+    body_offset = header_size + service_range:len()
+  end
+  local kind, service, program = buffer(1, 1):uint(), service_range:stringz(), buffer(20, 32):stringz()
+  local server = corosync_services[service] and "corosync" or service
   local client = program .. "[" .. read_int(buffer(4, 4)) .. "]"
   local top = tree:add(corosync, buffer())
   top:add(fields.way, buffer(1, 1))
   top:add(fields.pid, buffer(4, 4), read_int(buffer(4, 4)))
-  top:add(fields.service, buffer(8, 12))
+  top:add(fields.service, service_range)
   top:add(fields.program, buffer(20, 32))
   packet.cols.protocol = service == "" and "corosync" or service
-  packet.cols.src = kind == REQUEST and client or "corosync"
-  packet.cols.dst = kind == REQUEST and "corosync" or client
+  packet.cols.src = kind == REQUEST and client or server
+  packet.cols.dst = kind == REQUEST and server or client
 
   local flags = buffer(2, 1):uint()
   if math.floor(flags / CONTINUATION_FLAG) % 2 == 1 then
@@ -54,10 +63,14 @@ function corosync.dissector(buffer, packet, tree)
     return
   end
 
-  local body = buffer(header_size):tvb()
+  local body = buffer(body_offset):tvb()
   if kind > EVENT then
     top:add(fields.text, body())
     packet.cols.info = kinds[kind] .. ": " .. body():string()
+    return
+  end
+  if not corosync_services[service] then
+    packet.cols.info = kinds[kind] .. ", id " .. read_int(body(0, 4))
     return
   end
   local message = service .. " " .. kinds[kind] .. " " .. read_int(body(0, 4))

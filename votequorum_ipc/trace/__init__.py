@@ -1,4 +1,4 @@
-"""Passive tracing of the messages between corosync and its clients.
+"""Passive tracing of the messages between a libqb server, usually corosync, and its clients.
 
 Each client has three ring buffers in /dev/shm, which root can read. The modules, from the bottom up:
 

@@ -7,6 +7,9 @@ Before we can pair them up in order, we need an idle point, which is a moment wh
 also need an idle point to resynchronize if messages were overwritten before we read them. To recover the
 calls that came before the idle point, we work backwards: we pair the last response with the last request, and
 so on. If a request's response has been overwritten, we report the call as lost.
+
+All of this only holds for corosync. Other servers may respond with an event, or not at all, so we report their
+requests and responses separately.
 """
 
 from __future__ import annotations
@@ -89,6 +92,9 @@ class WatchedConnection:
 
     def poll(self, now: float) -> Iterator[Seen]:
         """Yield the new calls and events. Raises `MessageError` if a ring is corrupt."""
+        if self.client.is_opaque:
+            yield from self._poll_unpaired(now)
+            return
         if self._in_sync:
             yield from self._poll_calls(now)
         if not self._in_sync:
@@ -126,15 +132,32 @@ class WatchedConnection:
             self._in_sync = False
 
     def _poll_events(self, now: float) -> Iterator[Seen]:
-        is_first_poll = self._events.position is None
-        events = self._events.take()
-        if events is None:
-            events = self._events.history(self._events.write_pointer())
+        return self._poll_ring(self._events, Kind.EVENT, now)
+
+    def _poll_unpaired(self, now: float) -> Iterator[Seen]:
+        # Read the requests last, so that no response or event is reported before the request that caused it.
+        events = list(self._poll_events(now))
+        responses = list(self._poll_ring(self._responses, Kind.RESPONSE, now))
+        yield from self._poll_ring(self._requests, Kind.REQUEST, now)
+        yield from responses
+        yield from events
+
+    def _poll_ring(self, ring: WatchedRing, kind: Kind, now: float) -> Iterator[Seen]:
+        """Yield one record for each new message in a ring."""
+        is_first_poll = ring.position is None
+        messages = ring.take()
+        if messages is None:
+            messages = ring.history(ring.write_pointer())
             if not is_first_poll:
-                yield Trouble(now, self.client, "events were overwritten before they could be traced")
+                yield Trouble(now, self.client, f"{kind.value}s were overwritten before they could be traced")
         at = 0 if is_first_poll else now
-        for data in events:
-            yield SeenEvent(at, self.client, data)
+        for data in messages:
+            if kind is Kind.REQUEST:
+                yield SeenCall(at, self.client, request=data)
+            elif kind is Kind.RESPONSE:
+                yield SeenCall(at, self.client, request=b"", answer=data)
+            else:
+                yield SeenEvent(at, self.client, data)
 
     def _is_one_way(self, request: bytes) -> bool:
         layout = self.client.layout(Kind.REQUEST, request)
@@ -213,7 +236,9 @@ class WatchedConnection:
             text = f"does not read its events: {self._events.unread_count()} unread"
             used_words = (written - read) % self._events.words
             if used_words > _NEARLY_FULL * self._events.words:
-                text += "; the ring is full, so corosync queues further events in memory"
+                text += "; the ring is full"
+                if not self.client.is_opaque:
+                    text += ", so corosync queues further events in memory"
             yield Trouble(now, self.client, text)
 
     def _should_report(self, stall: str, seconds: float) -> bool:

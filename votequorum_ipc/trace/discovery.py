@@ -1,4 +1,4 @@
-"""Finds new connections to corosync and opens their ring files.
+"""Finds new connections to a server and opens their ring files.
 
 Connections can be very short-lived. For example, `corosync-quorumtool -e 3` is connected for about two
 milliseconds, and then its ring files are deleted. We can still read the files afterwards if we opened them in
@@ -43,7 +43,7 @@ _RING_FILES: Final = (
 )
 """The files of a connection, in the order in which corosync creates them."""
 
-_LAST_RING_FILE: Final = re.compile(_RING_FILES[-1].format(service="([a-z]+)"))
+_LAST_RING_FILE: Final = re.compile(_RING_FILES[-1].format(service="(.+)"))
 
 _DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _FILE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -97,9 +97,9 @@ class _Arrival(NamedTuple):
 
 
 class Discovery:
-    """Starts a helper process that watches for clients of the corosync process `server_pid`."""
+    """Starts a helper process that watches for clients of the process `server_pid`."""
 
-    def __init__(self, server_pid: int) -> None:
+    def __init__(self, server_pid: int, *, is_corosync: bool = True) -> None:
         self.server_exited = False
         self.uses_inotify = True
         self._socket, helper_socket = socket.socketpair(type=socket.SOCK_SEQPACKET)
@@ -109,7 +109,7 @@ class Discovery:
             # The child must never return into the caller's code.
             with contextlib.suppress(BaseException):
                 self._socket.close()
-                _Helper(server_pid, helper_socket).run()
+                _Helper(server_pid, helper_socket, is_corosync=is_corosync).run()
             os._exit(0)
         helper_socket.close()
         self._initial_scan_done = False
@@ -162,7 +162,8 @@ class Discovery:
 class _Helper:
     """The code that runs in the helper process."""
 
-    def __init__(self, server_pid: int, tracer: socket.socket) -> None:
+    def __init__(self, server_pid: int, tracer: socket.socket, *, is_corosync: bool) -> None:
+        self._is_corosync = is_corosync
         self._server_directory = Path(f"/proc/{server_pid}")
         self._tracer = tracer
         self._connection_name = re.compile(rf"qb-{server_pid}-(?P<client_pid>\d+)-\d+-\w+")
@@ -238,9 +239,9 @@ class _Helper:
                 if time.monotonic() < arrival.deadline:
                     self._incomplete[name] = arrival
                     return
-                problem = _explain_refusal(credentials)
+                problem = _explain_refusal(credentials, is_corosync=self._is_corosync)
             except FileNotFoundError:
-                problem = _explain_refusal(credentials)
+                problem = _explain_refusal(credentials, is_corosync=self._is_corosync)
             except OSError as error:
                 problem = f"cannot be traced: {error.strerror or error}"
             message = {
@@ -306,8 +307,10 @@ def _open_ring_files(directory: int, service: str, stack: contextlib.ExitStack) 
     return fds
 
 
-def _explain_refusal(credentials: _Credentials | None) -> str:
-    """Guess why corosync refused a client. See `cs_ipcs_connection_accept` in exec/ipc_glue.c."""
+def _explain_refusal(credentials: _Credentials | None, *, is_corosync: bool) -> str:
+    """Guess why a client was refused. See `cs_ipcs_connection_accept` in corosync's exec/ipc_glue.c."""
+    if not is_corosync:
+        return "was refused, or disconnected before it could be traced"
     if credentials is None:
         return "was refused and has since exited"
     uid, gid = credentials

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from ..addresses import KNOWN_SERVICES
 from ..dissect import error_name
 from ..errors import CsErrorCode, MessageError
 from ..wire import SERVICES, Kind, Layout, message_id, reply_error
@@ -44,7 +45,15 @@ class Client:
 
     program: Program
     service: str
-    """The name of the service, or "" if corosync refused the connection."""
+    """The name of the service, or "" if the server refused the connection."""
+
+    @property
+    def is_opaque(self) -> bool:
+        """Whether the service is not one of corosync's.
+
+        We don't know the messages of such a service, which of them succeed, or which requests get responses.
+        """
+        return self.service not in KNOWN_SERVICES
 
     def layout(self, kind: Kind, message: bytes) -> Layout | None:
         """Return the layout of a message, or None if the message is empty or unknown."""
@@ -55,7 +64,7 @@ class Client:
 
 @dataclass(slots=True)
 class SeenCall:
-    """A request and its response."""
+    """A request and its response. For an opaque service, each of the two gets its own record."""
 
     at: float
     """The Unix time at which the response was seen, or 0 if the call finished before the trace began."""
@@ -75,6 +84,8 @@ class SeenCall:
 
     @property
     def name(self) -> str:
+        if self.client.is_opaque:
+            return "request" if self.request else "response"
         if not self.request:
             return message_name(self.client.layout(Kind.RESPONSE, self.answer))
         return message_name(self.layout)
@@ -82,6 +93,8 @@ class SeenCall:
     @property
     def error(self) -> str:
         """The error name (such as "ACCESS") or another description of the failure, or "" on success."""
+        if self.client.is_opaque:
+            return ""
         if not self.answer:
             layout = self.layout
             is_one_way = layout is not None and not layout.is_answered
@@ -106,7 +119,7 @@ class SeenCall:
 
 @dataclass(slots=True)
 class SeenEvent:
-    """An event that corosync sent to a client."""
+    """An event that the server sent to a client."""
 
     at: float
     client: Client
@@ -118,6 +131,8 @@ class SeenEvent:
 
     @property
     def name(self) -> str:
+        if self.client.is_opaque:
+            return "event"
         return message_name(self.layout)
 
 

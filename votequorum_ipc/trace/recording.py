@@ -5,6 +5,8 @@ followed by its response packet. A PROGRAM packet describes a process, and appli
 same pid. `dissect/wireshark.lua` decodes the same format.
 
 Version 2 of the format added the flags and the call number. In version 1, those bytes are always zero.
+Version 3 is for service names that don't fit in `HEADER`: the full name and a NUL precede the payload. Each
+packet has its own version, and we only use version 3 where we need it, so older releases can read the rest.
 
 A user may save any subset of the packets with Wireshark, so the reader must not assume that any particular
 packet is present.
@@ -26,13 +28,14 @@ from ..errors import MessageError
 from .capture_files import MAX_PACKET_SIZE, MAX_READ_SIZE, file_header, packet_record, read_packets
 from .messages import Client, Program, Seen, SeenCall, SeenEvent, Trouble
 
-VERSION: Final = 2
+VERSION: Final = 3
+_SHORT_SERVICE_VERSION: Final = 2
 
 HEADER: Final = struct.Struct("=BBBBI12s32s")
 """The format version, `PacketKind`, `PacketFlags`, call number, pid, service and program name."""
 
 _MAX_NAME_BYTES: Final = 31
-_MAX_FRAGMENT_SIZE: Final = MAX_PACKET_SIZE - HEADER.size
+_MAX_SHORT_SERVICE_BYTES: Final = 11
 _CALL_NUMBERS: Final = 256
 
 
@@ -110,17 +113,23 @@ class Recorder:
     ) -> None:
         """Write a payload as one packet, or as several if it is large. An empty payload is skipped."""
         pid = client.program.pid
-        service = client.service.encode()
         name = _truncated_name(client.program)
-        for start in range(0, len(payload), _MAX_FRAGMENT_SIZE):
-            end = start + _MAX_FRAGMENT_SIZE
+        service = client.service.encode(errors="replace")
+        version = _SHORT_SERVICE_VERSION
+        long_service = b""
+        if len(service) > _MAX_SHORT_SERVICE_BYTES:
+            version = VERSION
+            long_service = service + b"\0"
+        fragment_size = MAX_PACKET_SIZE - HEADER.size - len(long_service)
+        for start in range(0, len(payload), fragment_size):
+            end = start + fragment_size
             fragment_flags = flags
             if start > 0:
                 fragment_flags |= PacketFlags.CONTINUATION
             if end < len(payload):
                 fragment_flags |= PacketFlags.MORE_FRAGMENTS
-            header = HEADER.pack(VERSION, kind, fragment_flags, self._call_number, pid, service, name)
-            self._file.write(packet_record(at, header + payload[start:end]))
+            header = HEADER.pack(version, kind, fragment_flags, self._call_number, pid, service, name)
+            self._file.write(packet_record(at, header + long_service + payload[start:end]))
 
 
 def _truncated_name(program: Program) -> bytes:
@@ -167,6 +176,8 @@ def _parse_packets(path: Path) -> Iterator[_Packet]:
                 raise MessageError(f"unsupported format version {version}; upgrade votequorum-ipc")
             name = name.rstrip(b"\0")
             payload = data[HEADER.size :]
+            if version > _SHORT_SERVICE_VERSION:
+                service, payload = payload.split(b"\0", 1)
             if kind == PacketKind.PROGRAM:
                 programs[pid, name] = _parse_program(payload)
                 continue

@@ -1,4 +1,4 @@
-"""Traces all connections to one corosync process.
+"""Traces all connections to one server process.
 
 Nothing notifies us of new messages, so we poll the rings, and poll faster while there is traffic. After each
 poll, we sleep for at least as long as the poll took. That way we use at most half a CPU, no matter how busy
@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final, Self
 
 from ..errors import MessageError
 from .connection import WatchedConnection
 from .discovery import ConnectionChange, Discovery
 from .messages import Client, Program, Seen, Trouble
+from .programs import program
 
 MAX_CONNECTIONS: Final = 150
 """The maximum number of connections to trace. Each takes 6 file descriptors, and the usual limit is 1024."""
@@ -32,17 +33,29 @@ _FLOW_CONTROL_THRESHOLD: Final = 0.2
 
 
 class Tracer:
-    """A context manager that traces the connections to one corosync process.
+    """A context manager that traces the connections to one server process.
 
     Args:
-        server_pid: corosync's process id.
+        server_pid: The server's process id.
         wanted: A predicate that selects the clients to trace.
+        is_corosync: Whether the server is corosync or stands in for it.
+        aliases: Maps the name that a server uses for a service, such as "mine-votequorum", to the name that
+            we report.
     """
 
-    def __init__(self, server_pid: int, wanted: Callable[[Client], bool] = lambda _: True) -> None:
-        self._corosync = Client(Program(server_pid, "corosync"), "")
+    def __init__(
+        self,
+        server_pid: int,
+        wanted: Callable[[Client], bool] = lambda _: True,
+        *,
+        is_corosync: bool = True,
+        aliases: Mapping[str, str] | None = None,
+    ) -> None:
+        server_name = "corosync" if is_corosync else program(server_pid).name
+        self._server = Client(Program(server_pid, server_name), "")
         self._wanted = wanted
-        self._discovery = Discovery(server_pid)
+        self._aliases = aliases or {}
+        self._discovery = Discovery(server_pid, is_corosync=is_corosync)
         self._connections: dict[str, WatchedConnection] = {}
         self._cpu_time_at_wakeup = time.process_time()
         self._last_activity = 0.0
@@ -81,7 +94,8 @@ class Tracer:
             if change.client is None:
                 closed.add(change.directory)
             else:
-                records += self._add_connection(change, change.client)
+                service = self._aliases.get(change.client.service, change.client.service)
+                records += self._add_connection(change, Client(change.client.program, service))
         self._cpu_time_at_wakeup = time.process_time()
         started = time.monotonic()
         now = time.time()
@@ -126,7 +140,7 @@ class Tracer:
             yield Trouble(time.time(), client, problem)
 
     def _check_flow_control(self, now: float) -> Iterator[Trouble]:
-        """Report when corosync stops accepting requests, and when it resumes."""
+        """Report when the server stops accepting requests, and when it resumes."""
         services = set()
         for connection in self._connections.values():
             if connection.is_flow_controlled():
@@ -139,9 +153,9 @@ class Tracer:
         duration = now - self._flow_controlled_since
         if not services:
             if self._flow_control_reported:
-                yield Trouble(now, self._corosync, f"resumed accepting requests after {duration:.1f} s")
+                yield Trouble(now, self._server, f"resumed accepting requests after {duration:.1f} s")
             self._flow_controlled_since = None
             self._flow_control_reported = False
         elif duration > _FLOW_CONTROL_THRESHOLD and not self._flow_control_reported:
             self._flow_control_reported = True
-            yield Trouble(now, self._corosync, f"is not accepting requests for {', '.join(sorted(services))}")
+            yield Trouble(now, self._server, f"is not accepting requests for {', '.join(sorted(services))}")

@@ -13,15 +13,15 @@ from typing import Final
 
 import click
 
-from ...addresses import KNOWN_SERVICES, sibling
+from ...addresses import KNOWN_SERVICES
 from ...dissect import changes, wireshark
-from ...errors import Access, CsError, NotSupported
-from ...ipc import connect
+from ...errors import CsError
 from ...trace import recording
 from ...trace.messages import Client, Seen, SeenCall, Trouble
 from ...trace.tracer import Tracer
 from ..common import DEFAULT_TIMEOUT, Seconds, fail, options, print_error, run_without_loop
 from .report import Report, TraceLines, TraceObjects, TraceSummary
+from .server import find_server
 
 _NICENESS: Final = -10
 """The tracer's nice value.
@@ -75,7 +75,12 @@ class Filter:
 @click.option(
     "--slow", metavar="SECONDS", type=Seconds(0), help="Show only calls that take at least SECONDS."
 )
-@click.option("--service", multiple=True, type=click.Choice(KNOWN_SERVICES), help="Show only this service.")
+@click.option(
+    "--service",
+    multiple=True,
+    metavar="NAME",
+    help=f"Show only this service: {', '.join(KNOWN_SERVICES)}, or a service of any other libqb server.",
+)
 @click.option("--client", multiple=True, metavar="NAME|PID", help="Show only this program.")
 @click.option("--past", is_flag=True, help="Also show earlier messages that are still in the ring buffers.")
 @click.option(
@@ -108,7 +113,9 @@ def command(
 ) -> None:
     """Trace the messages between corosync and its clients.
 
-    Runs until interrupted, and requires root. Tracing is read-only and does not affect corosync or its
+    To trace another libqb server, name its service with --service.
+
+    Runs until interrupted, and requires root. Tracing is read-only and does not affect the server or its
     clients.
     """
     if dissector:
@@ -162,8 +169,8 @@ def _replay(path: Path, selection: Filter) -> Iterator[Batch]:
 
 
 def _trace_live(address: str | None, selection: Filter, *, as_json: bool) -> Iterator[Batch]:
-    lookup = _server_pid(address, selection.services)
-    server_pid = run_without_loop(lookup, as_json=as_json, timeout=DEFAULT_TIMEOUT)
+    lookup = find_server(address, selection.services)
+    server = run_without_loop(lookup, as_json=as_json, timeout=DEFAULT_TIMEOUT)
     with contextlib.suppress(OSError):
         os.nice(_NICENESS)
 
@@ -175,10 +182,10 @@ def _trace_live(address: str | None, selection: Filter, *, as_json: bool) -> Ite
 
     signal.signal(signal.SIGINT, on_signal)
     signal.signal(signal.SIGTERM, on_signal)
-    with Tracer(server_pid, selection.wants) as tracer:
+    with Tracer(server.pid, selection.wants, is_corosync=server.is_corosync, aliases=server.aliases) as tracer:
         records = tracer.poll()
         print_error(
-            f"attached to process {server_pid} (connections: {len(tracer)}); press Ctrl-C to stop", "trace"
+            f"attached to process {server.pid} (connections: {len(tracer)}); press Ctrl-C to stop", "trace"
         )
         if not tracer.uses_inotify:
             print_error("inotify is unavailable, so short connections may be missed", "trace")
@@ -188,20 +195,5 @@ def _trace_live(address: str | None, selection: Filter, *, as_json: bool) -> Ite
         records += tracer.poll()
         yield time.time(), records
         if tracer.server_exited:
-            print_error("corosync has exited", "trace")
-
-
-async def _server_pid(address: str | None, services: tuple[str, ...]) -> int:
-    """Return the daemon's process id. Raises `CsError` if its clients cannot be traced."""
-    service = services[0] if services else "quorum"
-    async with connect(service, address=sibling(address, service)) as connection:
-        if connection.transport == "socket":
-            raise NotSupported(
-                "cannot trace the socket transport (qb_ipc_type in corosync.conf); trace a single program "
-                "with: strace -xx -s 1048576 -p PID 2>&1 | votequorum-ipc decode"
-            )
-        if os.geteuid() not in (0, connection.server_uid):
-            raise Access("tracing other programs requires root")
-        if not connection.server_pid:
-            raise NotSupported("corosync is not visible in this pid namespace; run trace on the host")
-        return connection.server_pid
+            name = "corosync" if server.is_corosync else "the server"
+            print_error(f"{name} has exited", "trace")

@@ -10,7 +10,7 @@ from typing import Any, Final
 import click
 
 from ..._util.printing import split_timestamp
-from ...dissect import changes, describe
+from ...dissect import changes, describe, describe_opaque
 from ...errors import MessageError
 from ...trace.messages import Client, Program, Seen, SeenCall, SeenEvent, Trouble, message_name
 from ...wire import Layout
@@ -68,6 +68,9 @@ class TraceLines(Report):
             prefix = f"{client.service}: " if client.service else ""
             self._print(seen.at, client, _MARK_ERROR, prefix + seen.text)
             return
+        if client.is_opaque:
+            self._show_opaque(seen)
+            return
         key = (client, seen.name)
         if key in self._repeats and _is_routine(seen):
             self._repeats[key] += 1
@@ -78,6 +81,12 @@ class TraceLines(Report):
         else:
             mark = _MARK_ERROR if seen.error else _MARK_CALL
             self._print(seen.at, client, mark, f"{client.service}.{_describe_call(seen)}")
+
+    def _show_opaque(self, seen: SeenCall | SeenEvent) -> None:
+        """Print a message without collapsing repetitions, because we can't tell which are routine."""
+        mark = _MARK_EVENT if isinstance(seen, SeenEvent) else _MARK_CALL
+        text = f"{seen.client.service}.{seen.name}: {describe_opaque(_opaque_data(seen))}"
+        self._print(seen.at, seen.client, mark, text)
 
     def tick(self, now: float) -> None:
         self._now = now
@@ -117,6 +126,12 @@ def _print_line(at: float, program: Program, mark: str, text: str) -> None:
         seconds, microseconds = split_timestamp(at)
         timestamp = f"{time.strftime('%H:%M:%S', time.localtime(seconds))}.{microseconds // 1000:03}"
     click.secho(printable(f"{timestamp:12} {program!s:26} {mark} {text}"), fg=_COLORS.get(mark))
+
+
+def _opaque_data(seen: SeenCall | SeenEvent) -> bytes:
+    if isinstance(seen, SeenEvent):
+        return seen.data
+    return seen.request or seen.answer
 
 
 def _is_routine(seen: SeenCall | SeenEvent) -> bool:
@@ -167,6 +182,9 @@ class TraceObjects(Report):
         }
         if isinstance(seen, Trouble):
             values["trouble"] = seen.text
+        elif seen.client.is_opaque:
+            values["message"] = seen.name
+            values["data"] = _opaque_data(seen)
         elif isinstance(seen, SeenEvent):
             values["event"] = seen.name
             values["fields"] = _fields(seen.layout, seen.data)
