@@ -8,8 +8,8 @@ also need an idle point to resynchronize if messages were overwritten before we 
 calls that came before the idle point, we work backwards: we pair the last response with the last request, and
 so on. If a request's response has been overwritten, we report the call as lost.
 
-All of this only holds for corosync. Other servers may respond with an event, or not at all, so we report their
-requests and responses separately.
+All of this only holds for corosync. Other servers may respond with an event, or not at all, so we report
+their requests and responses separately.
 """
 
 from __future__ import annotations

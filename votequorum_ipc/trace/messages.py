@@ -14,7 +14,7 @@ _ITERATOR_CALLS: Final = {"iter_next", "iteration_next"}
 """Calls for which NO_SECTIONS means the end of the iteration rather than a failure."""
 
 
-def _index_layouts() -> dict[tuple[str, Kind, int], Layout]:
+def _index_layouts() -> dict[tuple[str, Kind, int | None], Layout]:
     index = {}
     for service, layouts in SERVICES.items():
         for layout in layouts:

@@ -182,7 +182,9 @@ def _trace_live(address: str | None, selection: Filter, *, as_json: bool) -> Ite
 
     signal.signal(signal.SIGINT, on_signal)
     signal.signal(signal.SIGTERM, on_signal)
-    with Tracer(server.pid, selection.wants, is_corosync=server.is_corosync, aliases=server.aliases) as tracer:
+    with Tracer(
+        server.pid, selection.wants, is_corosync=server.is_corosync, aliases=server.aliases
+    ) as tracer:
         records = tracer.poll()
         print_error(
             f"attached to process {server.pid} (connections: {len(tracer)}); press Ctrl-C to stop", "trace"
