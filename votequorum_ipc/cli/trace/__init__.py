@@ -69,6 +69,13 @@ class Filter:
         return self.min_seconds is None or call.seconds >= self.min_seconds
 
 
+class _ServiceName(click.Choice):  # type: ignore[type-arg]  # not generic before click 8.2
+    """Offers its choices for shell completion, but accepts any name."""
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        return str(value)
+
+
 @click.command("trace")
 @click.option("--changes", "only_changes", is_flag=True, help="Show only calls that modify state.")
 @click.option("--errors", "only_errors", is_flag=True, help="Show only failed calls and other problems.")
@@ -79,6 +86,7 @@ class Filter:
     "--service",
     multiple=True,
     metavar="NAME",
+    type=_ServiceName(KNOWN_SERVICES),
     help=f"Show only this service: {', '.join(KNOWN_SERVICES)}, or a service of any other libqb server.",
 )
 @click.option("--client", multiple=True, metavar="NAME|PID", help="Show only this program.")
