@@ -361,6 +361,40 @@ async def test_a_story_has_the_same_outcome_as_in_corosync(
         assert pair[0] == pair[1], f"step {number}"
 
 
+async def statistic_changes():
+    """Return the changes that a votequorum client causes by connecting, making one call and disconnecting."""
+    changes = {}
+    with trio.fail_after(DEADLINE):
+        async with Cmap.initialize(map="stats") as stats:
+            await stats.set("stats.clear.ipc", 1, ValueType.UINT8)
+            await stats.track_add("stats.ipcs.service5.", ALL | TrackType.PREFIX)
+            await stats.track_add("stats.ipcs.global.closed", TrackType.MODIFY)
+            async with Votequorum.initialize() as votequorum:
+                await votequorum.getinfo()
+            async for event in stats:
+                field = event.key.rpartition(".")[2]
+                if field in ("requests", "closed"):
+                    changes[field, event.change] = (event.old, event.new)
+                if len(changes) == 3:
+                    break
+    return changes
+
+
+async def test_statistic_changes(start_daemon, host):
+    """corosync only knows a statistic's latest value, and sends it in both halves of a notification."""
+    config = Config(nodes=(Node(1),))
+    async with timekeeping(config):
+        ours = await statistic_changes()
+    with start_daemon(config).namespace():
+        theirs = await statistic_changes()
+    assert ours == theirs
+    assert theirs["requests", TrackType.ADD] == (None, 0)
+    assert theirs["closed", TrackType.MODIFY][0] is None
+    last_count, new = theirs["requests", TrackType.DELETE]
+    assert last_count > 0
+    assert new is None
+
+
 @contextlib.asynccontextmanager
 async def timekeeping(config: Config) -> AsyncIterator[None]:
     """Run the embedded daemon in real time."""

@@ -154,7 +154,8 @@ async def test_statistics_can_be_set_and_cleared(cluster: SimulatedCluster) -> N
         cluster.set_statistic(1, "stats.knet.node2.link1.tx_data_errors", 3)
         cluster.schedule_miss(1, 1.5)
         assert await stats.get("stats.srp.mcast_retx") == 7
-        assert (await stats.next_event()).new == 7
+        change = await stats.next_event()
+        assert (change.old, change.new) == (None, 7)
         assert await stats.get("stats.knet.node2.link1.tx_data_errors") == 3
         assert await stats.get("stats.schedmiss.0.delay") == 1500
         await stats.track_delete(number)

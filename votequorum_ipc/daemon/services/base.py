@@ -51,6 +51,8 @@ class NodeService(Service):
 
     def disconnected(self, client: ServerConnection) -> None:
         self._exempt_clients.pop(client, None)
+        # Let trackers read the client's statistics, because a DELETE event carries their last values.
+        self.local.statistics.on_client()
         self.local.statistics.remove_client(client)
 
     def is_paused_for(self, client: ServerConnection) -> bool:

@@ -36,9 +36,6 @@ _UNKNOWN_TRACK_BITS: Final = ~int(ALL_TRACK_TYPES)
 
 _ADD_AND_DELETE: Final = TrackType.ADD | TrackType.DELETE
 
-_NO_VALUE: Final = Key.of(ValueType.UINT64, 0)
-"""The value that we report when a statistic no longer exists."""
-
 _Map = Icmap | NodeStatistics
 
 _log = logging.getLogger(__name__)
@@ -117,23 +114,16 @@ class CmapService(NodeService):
             new = self._tracked_statistics(tracker)
             tracker.reported = new
             for name in sorted(old.keys() | new.keys()):
-                change = _statistic_change(tracker, old.get(name), new.get(name))
-                if change is not None:
-                    # corosync sends the new value as the old value too.
-                    value = self._stats.get(name) or _NO_VALUE
+                for change in _statistic_changes(tracker, name, old.get(name), new.get(name)):
+                    # corosync sends the latest value as both the old and the new value.
+                    value = new.get(name) or old[name]
                     client.notify(_encode_notification(tracker, name, change, value, value))
 
     def _tracked_statistics(self, tracker: _Tracker) -> CmapKeys:
-        """Return the statistics that a tracker covers.
-
-        For a prefix tracker, only the names are meaningful, not the values.
-        """
-        if tracker.is_prefix:
-            return dict.fromkeys(self._stats.names(tracker.key), _NO_VALUE)
-        key = self._stats.get(tracker.key)
-        if key is None:
-            return {}
-        return {tracker.key: key}
+        """Return the statistics that a tracker covers."""
+        names = self._stats.names(tracker.key) if tracker.is_prefix else [tracker.key]
+        keys = {name: self._stats.get(name) for name in names}
+        return {name: key for name, key in keys.items() if key is not None}
 
     def _trackers(self, tracked_map: _Map) -> list[tuple[ServerConnection, _Tracker]]:
         """Return a map's trackers in the order that we notify them.
@@ -308,20 +298,21 @@ class CmapService(NodeService):
     )
 
 
-def _statistic_change(tracker: _Tracker, old: Key | None, new: Key | None) -> TrackType | None:
-    """Return the event to report for a statistic, if any.
-
-    MODIFY is reported even if the tracker didn't ask for it.
-    """
-    if new is None:
-        if TrackType.DELETE in tracker.track_type:
-            return TrackType.DELETE
-        return None
-    if new != (old or _NO_VALUE):
-        return TrackType.MODIFY
-    if old is None and TrackType.ADD in tracker.track_type:
-        return TrackType.ADD
-    return None
+def _statistic_changes(tracker: _Tracker, name: str, old: Key | None, new: Key | None) -> list[TrackType]:
+    """Return the events to report for a statistic (exec/stats.c)."""
+    changes = []
+    # corosync never reports that a scheduling miss was added or deleted.
+    if not name.startswith("stats.schedmiss."):
+        if old is None and TrackType.ADD in tracker.track_type:
+            changes.append(TrackType.ADD)
+        if new is None and TrackType.DELETE in tracker.track_type:
+            changes.append(TrackType.DELETE)
+    # A single statistic is polled even if the tracker didn't ask for MODIFY. A missing one counts as zero.
+    if new is not None and not tracker.is_prefix:
+        previous = bytes(len(new.raw)) if old is None else old.raw
+        if new.raw != previous:
+            changes.append(TrackType.MODIFY)
+    return changes
 
 
 def _encode_notification(
