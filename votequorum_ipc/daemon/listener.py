@@ -189,7 +189,7 @@ class Listener:
             transport,
             client,
             process=self.service.process,
-            is_paused=lambda: self.service.is_paused_for(connection),
+            is_paused=lambda: self._is_paused_for(connection),
             on_close=self._remove,
             max_outbox_bytes=self.service.max_outbox_bytes,
             gate=self._gate,
@@ -207,6 +207,12 @@ class Listener:
             connection.close()
             raise
         return connection
+
+    def _is_paused_for(self, connection: ServerConnection) -> bool:
+        # A subclass that is older than this method may use the name for its own data.
+        if not callable(self.service.is_paused_for):
+            return self.service.paused
+        return self.service.is_paused_for(connection)
 
     def _remove(self, connection: ServerConnection) -> None:
         was_connected = self._clients.pop(connection)

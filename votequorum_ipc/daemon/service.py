@@ -48,8 +48,17 @@ class Route(NamedTuple):
 
 
 def routes(*pairs: tuple[Layout, Handler]) -> dict[int, Route]:
-    """Build the routing table of a `Service` from (layout, handler) pairs."""
-    return {layout.id: Route(layout, handler) for layout, handler in pairs}
+    """Build the routing table of a `Service` from (layout, handler) pairs.
+
+    Raises:
+        ValueError: A layout has no fixed id.
+    """
+    table = {}
+    for layout, handler in pairs:
+        if layout.id is None:
+            raise ValueError(f"cannot route {layout.name!r}, because it has no fixed id; override process()")
+        table[layout.id] = Route(layout, handler)
+    return table
 
 
 class Service:
@@ -71,7 +80,10 @@ class Service:
     """
 
     busy = False
-    """If True, every request that expects a response fails with CS_ERR_TRY_AGAIN."""
+    """If True, every request that expects a response fails with CS_ERR_TRY_AGAIN.
+
+    No other value has this effect, so a subclass may use the name for a counter or a collection.
+    """
 
     def is_paused_for(self, client: ServerConnection) -> bool:
         """Return whether to leave this client's requests unread for now. The default is `self.paused`."""
@@ -98,7 +110,7 @@ class Service:
             if route.layout.is_answered:
                 client.respond(REFUSED)
             return
-        if self.busy and route.layout.is_answered:
+        if self.busy is True and route.layout.is_answered:
             client.respond(OVERLOADED)
             return
         route.handler(self, client, request)

@@ -1,0 +1,54 @@
+"""Tests for subclasses of `Service`."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from votequorum_ipc import CsErrorCode
+from votequorum_ipc.daemon import Service, open_server, routes
+from votequorum_ipc.ipc import connect
+from votequorum_ipc.wire import reply_error
+from votequorum_ipc.wire.layout import request, response
+
+PING = request("ping", 0, "req_ping")
+PING_RESPONSE = response("ping", 0, "res_ping")
+
+
+class Ping(Service):
+    name = "ping"
+
+    def ping(self, client, _request):
+        client.respond(PING_RESPONSE.encode())
+
+    routes = routes((PING, ping))
+
+
+async def ping(service):
+    address = f"@service-test-{os.getpid()}"
+    async with open_server() as server:
+        server.listen(service, address)
+        async with connect("ping", address=address) as connection:
+            return reply_error(await connection.request(PING.encode()))
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("busy", {"worker"}), ("busy", 1), ("busy", print), ("is_paused_for", 1.5)]
+)
+async def test_own_attribute(name, value):
+    """The base class took these names after it had been released."""
+    service = Ping()
+    setattr(service, name, value)
+    assert await ping(service) == CsErrorCode.OK
+
+
+async def test_busy_refuses_requests():
+    service = Ping()
+    service.busy = True
+    assert await ping(service) == CsErrorCode.TRY_AGAIN
+
+
+def test_route_needs_fixed_id():
+    with pytest.raises(ValueError, match="no fixed id"):
+        routes((request("any", None, "req_any"), Ping.ping))
