@@ -10,8 +10,9 @@ file. To decrement, we check that the value is positive, and then add -1. That n
 because each counter has a single reader, and only the reader decrements it. A futex operation is a full
 memory barrier on every architecture.
 
-The futex method also works for counters that are not a `sem_t`, and across C libraries. In contrast, musl's
-`sem_post` increments a glibc semaphore but does not wake its waiter.
+The futex method also works for counters that are not a `sem_t`. It can't post to a peer that waits with musl
+1.2.3 or earlier, which stores -1 while it waits: adding 1 then loses the post. Handling that would need a
+compare-and-swap, which futex(2) doesn't offer.
 
 See futex(2), glibc's nptl/sem_post.c and `protocol_specs/libqb-ipc.md`.
 """
