@@ -58,7 +58,7 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc.ipc import Connection, exchange
-from votequorum_ipc.node import follow, watch
+from votequorum_ipc.node import follow, liveness, watch
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
@@ -260,14 +260,16 @@ async def test_a_node_that_was_cut_off_while_corosync_was_stopped_does_not_wake_
 
 
 async def test_after_a_suspension_nothing_counts_that_corosync_decided_before_it(
+    autojump_clock: trio.testing.MockClock,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with (
         simulated_cluster(3) as cluster,
-        watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
+        watch_quorum(cluster.address(1), patience=3) as watcher,
     ):
         assert (await watcher.current()).state is QUORATE
         cluster.reform(1)  # the watcher has not heard of this ring
+        cluster.set_statistic(1, "stats.srp.orf_token_rx", 1)  # no token arrives
         monkeypatch.setattr(watch, "suspended", lambda: 1e9)
         assert isinstance((await watcher.current()).error, BeingDecided)
         assert isinstance((await watcher.current()).error, BeingDecided)
@@ -447,7 +449,7 @@ async def test_nothing_runs_between_two_questions(shm_daemon: Daemon) -> None:
         assert running() == before
 
 
-async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_and_five_more(
+async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_and_six_more(
     shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = holdings()
@@ -470,16 +472,16 @@ async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_a
         await other.setvotes(1, 5)
         await until(watcher, lambda view: view.expected_votes == 5)
         assert requests
-        assert requests % (1 + 5) == 0
+        assert requests % (1 + 6) == 0
         requests = 0
         await watcher.current()
-        assert requests == 1 + 5
+        assert requests == 1 + 6
 
 
 # --- with the embedded daemon ---
 
 
-async def test_a_view_of_16_members_costs_21_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_view_of_16_members_costs_22_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -496,10 +498,10 @@ async def test_a_view_of_16_members_costs_21_requests(monkeypatch: pytest.Monkey
         cluster.reform(1)
         view = await anext(watcher)
     assert [type(change) for change in view.changes] == [MembershipChanged]
-    assert (len(view.members), requests) == (16, 16 + 5)
+    assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_new_expected_votes_of_16_members_cost_21_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_expected_votes_of_16_members_cost_22_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -517,7 +519,7 @@ async def test_new_expected_votes_of_16_members_cost_21_requests(monkeypatch: py
         await operator.setexpected(17)
         views = await until(watcher, lambda view: view.expected_votes == 17)
     assert [ExpectedVotesChanged(17) in view.changes for view in views] == [True]
-    assert requests == 16 + 5
+    assert requests == 16 + 6
 
 
 async def test_a_view_taken_late_has_the_current_state_and_every_change() -> None:
@@ -608,15 +610,15 @@ async def test_current_returns_a_view_even_if_nothing_has_changed() -> None:
 async def test_a_healthy_daemon_is_queried_again_and_again_and_does_not_become_unknown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    read, reads = Follower.read, 0
+    read, reads = Follower.poll, 0
 
     async def counted(follower: Follower, *args: Any) -> Any:
         nonlocal reads
         reads += 1
         return await read(follower, *args)
 
-    monkeypatch.setattr(Follower, "read", counted)
-    monkeypatch.setattr(watch, "_POLL_INTERVAL", 0.05)
+    monkeypatch.setattr(Follower, "poll", counted)
+    monkeypatch.setattr(liveness, "POLL_INTERVAL", 0.05)
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,

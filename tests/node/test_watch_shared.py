@@ -49,8 +49,9 @@ def no_polling(monkeypatch):
     """Make sure that only a notification or another caller can wake the iterating task."""
     wait = Follower.wait
 
-    async def wait_forever(self, seconds=None, interrupt=None):
-        await wait(self, 10 * DEADLINE, interrupt)
+    async def wait_forever(self, seconds, interrupt=None):
+        is_retry = seconds <= 0.1
+        await wait(self, seconds if is_retry else 10 * DEADLINE, interrupt)
 
     monkeypatch.setattr(Follower, "wait", wait_forever)
 
@@ -62,7 +63,7 @@ class HeldQueries:
         self.count = 0
         self.reached = backend.current().event()
         self.release = backend.current().event()
-        read = Follower.read
+        read = Follower.poll
 
         async def held(follower, *args):
             self.count += 1
@@ -71,7 +72,7 @@ class HeldQueries:
             await self.release.wait()
             return status
 
-        monkeypatch.setattr(Follower, "read", held)
+        monkeypatch.setattr(Follower, "poll", held)
 
 
 async def set_expected(cluster, votes):

@@ -33,7 +33,7 @@ def attempts(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     times: list[float] = []
     connect = Follower.connect
 
-    async def noted(*args: Any) -> Follower:
+    async def noted(*args: Any) -> None:
         times.append(trio.current_time())
         return await connect(*args)
 
@@ -125,6 +125,7 @@ async def test_what_a_daemon_says_after_a_hang_counts_only_when_the_others_would
         monkeypatch.setattr(Votequorum, "getinfo_all", hang)
         assert isinstance((await anext(watcher)).error, Timeout)
         await trio.sleep(5)
+        cluster.set_statistic(1, "stats.srp.orf_token_rx", 1)  # no token arrives
         answers.set()
         woken, since = await watcher.current(), trio.current_time()
         assert isinstance(woken.error, BeingDecided)
@@ -166,13 +167,13 @@ async def test_without_a_limit_of_patience_a_query_waits_for_an_answer(
 async def test_a_daemon_is_queried_whenever_a_second_passes_without_an_announcement(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    read, times = Follower.read, []
+    read, times = Follower.poll, []
 
     async def noted(follower: Follower, *args: Any) -> Any:
         times.append(trio.current_time())
         return await read(follower, *args)
 
-    monkeypatch.setattr(Follower, "read", noted)
+    monkeypatch.setattr(Follower, "poll", noted)
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1), patience=15) as watcher:
         await anext(watcher)
         with trio.move_on_after(3.5):

@@ -89,7 +89,7 @@ def _lost_by_cancelling() -> contextlib.AbstractContextManager[Any]:
     """A cancelled query loses the changes."""
     ask = QuorumWatcher._query
 
-    async def asked(self: QuorumWatcher) -> ClusterStatus | CsError:
+    async def asked(self: QuorumWatcher) -> ClusterStatus | CsError | None:
         try:
             return await ask(self)
         except BaseException:
@@ -119,10 +119,10 @@ def _never_again() -> contextlib.AbstractContextManager[Any]:
     """The watcher never reconnects after it loses the connection."""
     answer = QuorumWatcher._read_status
 
-    async def answered(self: QuorumWatcher, decision: float, follower: Follower) -> ClusterStatus:
+    async def answered(self: QuorumWatcher, follower: Follower) -> ClusterStatus | None:
         if self._connected is False:
             raise Library
-        return await answer(self, decision, follower)
+        return await answer(self, follower)
 
     return mock.patch.object(QuorumWatcher, "_read_status", answered)
 

@@ -6,12 +6,15 @@ Like a blocking client, the blocking watcher wraps an async one and runs its cor
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Collection, Iterator
 from typing import Self
 
 from .._runtime.blocking_backend import RunLock, close_blocking, run_blocking
+from ..errors import Timeout
 from ..ipc import Address
 from ..node.follow import cluster_status as async_cluster_status
+from ..node.liveness import GRACE_PERIOD
 from ..node.watch import DEFAULT_TIMEOUT
 from ..node.watch import PATIENCE as PATIENCE
 from ..node.watch import QuorumWatcher as AsyncQuorumWatcher
@@ -29,7 +32,15 @@ def cluster_status(
     Raises:
         Timeout: If the call takes longer than `timeout` seconds.
     """
-    return run_blocking(async_cluster_status(address, server_uids=server_uids), timeout)
+    try:
+        return run_blocking(async_cluster_status(address, server_uids=server_uids), timeout)
+    except Timeout:
+        if timeout is None:
+            raise
+        raise Timeout(
+            f"corosync did not respond within {timeout:g} s; it is hung or stopped, or a quorum decision is "
+            "pending"
+        ) from None
 
 
 class QuorumWatcher(Iterator[QuorumView]):
@@ -61,12 +72,24 @@ class QuorumWatcher(Iterator[QuorumView]):
     def next_view(self, *, timeout: float | None = None) -> QuorumView:
         """Return the next view. The first call returns immediately, and later calls wait for a change.
 
+        Any timeout works, including 0: repeated calls detect the same changes and failures as one long call.
+        If a query is due when the timeout expires, it gets 50 ms to complete.
+
         Raises:
             Timeout: If nothing changes within `timeout` seconds.
             Busy: If another thread is already waiting for the next view.
             BadHandle: If the watcher is closed.
         """
-        return run_blocking(self._watcher._next_view(), timeout, self._lock)
+        try:
+            return run_blocking(self._watcher._next_view(threading.get_ident()), timeout, self._lock)
+        except Timeout:
+            view = run_blocking(self._take_left_over(), 0, self._lock)
+            if view is None:
+                raise
+            return view
+
+    async def _take_left_over(self) -> QuorumView | None:
+        return self._watcher._take_left_over()
 
     def current(self, *, timeout: float | None = None) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
@@ -76,12 +99,17 @@ class QuorumWatcher(Iterator[QuorumView]):
         query is still running, it has to finish first, so this method can take up to twice as long.
 
         Raises:
-            Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads.
+            Timeout: If the call takes longer than `timeout` seconds, including any wait for other threads. A
+                shorter timeout than 50 ms is extended to 50 ms, so that a query can complete.
             BadHandle: If the watcher is closed.
         """
         # Read the counter before taking the lock, so that threads waiting for the lock can share one query.
         queries_before_call = self._watcher._queries.started
-        return run_blocking(self._watcher._current(queries_before_call), timeout, self._lock)
+        if timeout is not None:
+            timeout = max(timeout, GRACE_PERIOD)
+        return run_blocking(
+            self._watcher._current(queries_before_call, threading.get_ident()), timeout, self._lock
+        )
 
     def close(self) -> None:
         """Close all connections. Pending calls raise `BadHandle`. Safe to call from a signal handler."""

@@ -140,6 +140,10 @@ class Cluster:
         """Return whether a node is paused."""
         return nodeid in self._paused
 
+    def _has_token(self, nodeid: int) -> bool:
+        """Return whether the token circulates in a node's ring."""
+        return not self._membership[nodeid].stalled
+
     def partitions(self) -> list[tuple[int, ...]]:
         """Return a sorted tuple of node ids for each ring. Nodes that are shutting down are included.
 

@@ -149,7 +149,10 @@ class Simulation:
         self._engine.apply(self.model.pause, *nodeids)
 
     def resume(self, *nodeids: int) -> None:
-        """Let paused daemons continue, as SIGCONT does. They handle pending calls and rejoin the cluster."""
+        """Let paused daemons continue, as SIGCONT does. They handle pending calls and rejoin the cluster.
+
+        Like corosync, a node records a pause of more than 80% of the token timeout in `stats.schedmiss`.
+        """
         self._engine.apply(self.model.resume, *nodeids)
 
     def set_busy(self, node: int, busy: bool = True) -> None:

@@ -8,7 +8,7 @@ inconsistent, we retry the whole query.
 
 After the totem token is lost, votequorum keeps reporting its old decision until it has made a new one for the
 next ring. We therefore only trust a decision if it belongs to the current ring, and if cmap's statistics show
-that the token is still circulating.
+that the token is still circulating and that corosync hasn't just been paused (see `pauses`).
 
 While the nodes are synchronizing, votequorum is the only service that responds on existing connections. If a
 decision is still pending, we therefore build the status without querying the other services.
@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import time
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
@@ -46,7 +47,9 @@ from ..types import (
 from ..votequorum import Votequorum
 from .announced import STATUS_KEYS, Announced
 from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
+from .links import SCHEDULING_MISS_KEYS, scheduling_misses
 from .nodelist import PREFIX
+from .pauses import PauseDetector
 from .services import ATTEMPT_TIMEOUTS, Services
 
 HandleT = TypeVar("HandleT", Quorum, Votequorum)
@@ -62,6 +65,9 @@ this value."""
 _RING_COUNT_KEY: Final = "stats.srp.operational_entered"
 """The statistic that counts how many rings have formed. Unlike the token age, it doesn't lag: corosync
 updates it as soon as a ring forms."""
+_TOKEN_COUNT_KEY: Final = "stats.srp.orf_token_rx"
+"""The statistic that counts the tokens received. It doesn't lag either."""
+_NEWEST_MISS_KEY: Final = "stats.schedmiss.0.timestamp"
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
 """The polling interval while the token is lost, in seconds."""
@@ -78,14 +84,26 @@ and reading that many takes 0.2 s."""
 _MAX_ATTEMPTS: Final = 50
 _RETRY_DELAY: Final = 0.02
 
+_BUSY_RETRY_DELAY: Final = 0.1
+"""Seconds before a query is retried if the daemon is busy."""
+
+_INCONSISTENT: Final = "the daemon's responses are inconsistent because the cluster is changing; try again"
+
 
 class Follower:
-    """Holds the connections to one daemon, and tracks the daemon's state. Use `connect` to create one."""
+    """Holds the connections to one daemon, and tracks the daemon's state. Call `connect` first.
+
+    Args:
+        services: The node's shared connections. We read statistics through them, and use the same address and
+            `server_uids` for our own connections.
+        record: Called with each change that happens after the first status was read.
+    """
 
     def __init__(self, services: Services, record: Callable[[Change], None]) -> None:
         self.services = services
         self.inconsistent = False
         """Whether the responses to the last query contradicted each other."""
+        self.pauses = PauseDetector()
         self._record = record
         self._announced: Announced
         self._count_before_read = 0
@@ -109,14 +127,11 @@ class Follower:
         self._resent: dict[type, Any] = {}
         """The notifications that votequorum sent in response to the latest `trackstart`, by type."""
 
-    @classmethod
-    async def connect(cls, services: Services, record: Callable[[Change], None]) -> Follower:
+    async def connect(self) -> None:
         """Connect to the daemon and subscribe to its notifications.
 
-        Args:
-            services: The node's shared connections. We read statistics through them, and use the same address
-                and `server_uids` for our own connections.
-            record: Called with each change that happens after the first `read`.
+        If this is cancelled, the connections that are ready stay open, and the next call opens the others.
+        Call `aclose` even if this fails.
 
         Raises:
             Library: If no daemon is listening at the address.
@@ -125,25 +140,23 @@ class Follower:
             CsError: If `votequorum_ipc.ipc.connect` fails for any other reason.
         """
         for timeout in ATTEMPT_TIMEOUTS:
-            follower = cls(services, record)
             with move_on_after(timeout):
-                async with contextlib.AsyncExitStack() as connections:
-                    await follower._connect(connections)
-                    follower._connections = connections.pop_all()
-                return follower
-        raise AssertionError("unreachable: the last attempt has no timeout")
+                return await self._connect()
 
-    async def _connect(self, connections: contextlib.AsyncExitStack) -> None:
-        async def track(handle: HandleT) -> HandleT:
-            connections.push_async_exit(handle)
+    async def _track(self, handle: HandleT) -> HandleT:
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_exit(handle)
             await handle.trackstart()
-            return handle
+            self._connections.push_async_exit(stack.pop_all())
+        return handle
 
+    async def _connect(self) -> None:
         address = self.services.address
         try:
             quorum_address = sibling(address, "quorum")
             address = sibling(address, "votequorum")
-            self._quorum = await track(await self._initialize_quorum(quorum_address))
+            if not self.connection_count:
+                self._quorum = await self._track(await self._initialize_quorum(quorum_address))
         except InvalidParam:
             pass  # The address is for votequorum only, so we cannot locate the quorum service.
         except Library as error:
@@ -153,12 +166,13 @@ class Follower:
         quorum_type = QuorumType.FREE
         if self._quorum is None or self._quorum.quorum_type is QuorumType.SET:
             quorum_type = QuorumType.SET
+        if quorum_type is QuorumType.SET and self._votequorum is None:
             votequorum = await Votequorum.initialize(address=address, server_uids=self.services.server_uids)
-            self._votequorum = await track(votequorum)
+            self._votequorum = await self._track(votequorum)
 
         keys: dict[str, Value] = {}
         with contextlib.suppress(CsError):  # The quorum state does not depend on cmap.
-            keys = await self._connect_cmap(connections)
+            keys = await self._connect_cmap()
         self._announced = Announced(self._record, keys, quorum_type, by_quorum=self._quorum is not None)
 
     async def _initialize_quorum(self, address: Address) -> Quorum:
@@ -170,7 +184,7 @@ class Follower:
             # joined and left.
             return await Quorum.initialize(model=0, address=address, server_uids=server_uids)
 
-    async def _connect_cmap(self, connections: contextlib.AsyncExitStack) -> dict[str, Value]:
+    async def _connect_cmap(self) -> dict[str, Value]:
         """Connect to cmap, and start tracking the node list and the timeouts.
 
         Return the current values of the `nodelist.` keys, and of the keys in `STATUS_KEYS` and
@@ -186,13 +200,32 @@ class Follower:
             keys = await cmap.items(PREFIX)
             keys |= await cmap.get_all([*STATUS_KEYS, *TIMEOUT_KEYS])
             self._cmap = cmap
-            connections.push_async_exit(stack.pop_all())
+            self._connections.push_async_exit(stack.pop_all())
         return keys
 
     @property
     def failover(self) -> FailoverTimes:
         """corosync's timeouts, as last reported."""
         return FailoverTimes.of(self._announced.keys)
+
+    @property
+    def connection_count(self) -> int:
+        """How many connections are ready."""
+        return len(self._handles())
+
+    @property
+    def decision_limit(self) -> float:
+        """The longest useful wait for the pending quorum decision, in seconds."""
+        if self._announced.rings_since > 1:
+            return _UNSTABLE_DECISION_TIMEOUT
+        return math.inf
+
+    @property
+    def retry_delay(self) -> float:
+        """How long to wait after `poll` has raised `TryAgain`, in seconds."""
+        if self.inconsistent:
+            return _RETRY_DELAY
+        return _BUSY_RETRY_DELAY
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -213,6 +246,19 @@ class Follower:
     async def wait(self, seconds: float = math.inf, interrupt: Event | None = None) -> None:
         """Wait until a notification arrives, a connection closes, `interrupt` is set, or `seconds` elapse."""
         await wait_for_any([handle.connection for handle in self._handles()], seconds, interrupt)
+
+    def has_news(self) -> bool:
+        """Return whether a notification has arrived or a connection has closed."""
+        return any(handle.connection.has_news() for handle in self._handles())
+
+    def is_silent(self) -> bool:
+        """Return whether the daemon has sent nothing, although it owes a response to a cancelled query."""
+        if self.has_news():
+            return False
+        handles = self._handles()
+        if self._votequorum is not None and self._announced.undecided:
+            handles = [self._votequorum]  # The other services defer their responses.
+        return any(handle.connection._exchange.unanswered for handle in handles)
 
     def drain(self) -> bool:
         """Process all queued notifications. Return whether any came from the votequorum or quorum service.
@@ -266,8 +312,8 @@ class Follower:
         started_at = current_time()
         self._count_before_read = self._announced.count
         await self._catch_up()
-        if self._announced.rings_since > 1 and decided_within < math.inf:
-            decided_within = min(decided_within, _UNSTABLE_DECISION_TIMEOUT)
+        if decided_within < math.inf:
+            decided_within = min(decided_within, self.decision_limit)
         with move_on_after(decided_within):
             return await self._read_decided()
         if self.inconsistent:
@@ -277,6 +323,29 @@ class Follower:
         # report that a decision is pending.
         return await self._read_undecided()
 
+    async def poll(self, deferred_after: float) -> ClusterStatus:
+        """Like `read`, but make only one attempt, and don't wait for a pending quorum decision.
+
+        Args:
+            deferred_after: If a request takes this many seconds, assume that corosync has deferred it because
+                the nodes have just begun to synchronize.
+
+        Raises:
+            TryAgain: If the daemon is busy, or its responses are inconsistent. See `retry_delay`.
+        """
+        started_at = current_time()
+        self._count_before_read = self._announced.count
+        self.inconsistent = False
+        await self._catch_up()
+        with move_on_after(deferred_after):
+            status = await self._attempt()
+            if status is not None:
+                return status
+        if self.inconsistent or self._votequorum is None:
+            raise TryAgain(_INCONSISTENT)
+        self._undecided_since = min(self._undecided_since, started_at)
+        return await self._read_undecided()
+
     async def _read_decided(self) -> ClusterStatus:
         self.inconsistent = False
         for _ in range(_MAX_ATTEMPTS):
@@ -284,17 +353,32 @@ class Follower:
             while self._announced.undecided:
                 await self.wait()
                 await self._catch_up()
-            if not await self._has_token():
-                await self.wait(_TOKEN_POLL_INTERVAL)
-                continue
-            status = await self._query()
-            self.inconsistent = status is None
+            status = await self._attempt()
             if status is not None:
-                self._announced.started = True
-                self._undecided_since = math.inf
                 return status
-            await sleep(_RETRY_DELAY)
-        raise TryAgain("the daemon's responses are inconsistent because the cluster is changing; try again")
+            if self.inconsistent:
+                await sleep(_RETRY_DELAY)
+            else:
+                await self.wait(_TOKEN_POLL_INTERVAL)
+        raise TryAgain(_INCONSISTENT)
+
+    async def _attempt(self) -> ClusterStatus | None:
+        """Return the status, or None if the responses are `inconsistent` or the decision can't be trusted."""
+        if self._announced.undecided:
+            return None
+        status = await self._query()
+        # The statistics come last, so that they show a pause that has interrupted the query.
+        queried_at = current_time()
+        if not await self._is_ring_intact():
+            self.inconsistent = False
+            return None
+        # If the pause has interrupted this last request, corosync may have responded before recording it.
+        self.inconsistent = status is None or current_time() - queried_at > self.failover.token
+        if self.inconsistent:
+            return None
+        self._announced.started = True
+        self._undecided_since = math.inf
+        return status
 
     async def _catch_up(self) -> None:
         """Read all notifications generated before this call, so that `Announced.undecided` is up to date.
@@ -310,15 +394,28 @@ class Follower:
                 raise QueueFull("too many notifications since the last query; reconnect")
             await self._votequorum.getinfo()
 
-    async def _has_token(self) -> bool:
-        """Return True, unless corosync's statistics show that the token has been lost."""
-        age = await self._read_statistic(_TOKEN_AGE_KEY)
-        if age is None or age % _TOKEN_AGE_MODULUS <= self.failover.token * 1000:
+    async def _is_ring_intact(self) -> bool:
+        """Return True, unless corosync's statistics show a lost token or a recent pause."""
+        values = await self._read_statistics([_TOKEN_AGE_KEY, _NEWEST_MISS_KEY])
+        misses = []
+        if values.get(_NEWEST_MISS_KEY) not in (None, self.pauses.newest_miss):
+            misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
+        self.pauses.on_misses(misses, current_time(), time.time(), self.failover)
+        is_suspect = self.pauses.is_suspect(current_time())
+        if is_suspect:
+            token_count = await self._read_counter(_TOKEN_COUNT_KEY)
+            self.pauses.on_ring(self._announced.ring_id, token_count, current_time())
+            is_suspect = self.pauses.is_suspect(current_time())
+        return await self._has_token(values.get(_TOKEN_AGE_KEY)) and not is_suspect
+
+    async def _has_token(self, age: Value | None) -> bool:
+        """Return True, unless the token age shows that the token has been lost."""
+        if not isinstance(age, int) or age % _TOKEN_AGE_MODULUS <= self.failover.token * 1000:
             self._ring_count = None
             return True
         # corosync may not have updated the token age yet. If a new ring has formed since our last poll, we
         # know that the token is circulating again.
-        ring_count = await self._read_statistic(_RING_COUNT_KEY)
+        ring_count = await self._read_counter(_RING_COUNT_KEY)
         now = current_time()
         if self._ring_count is not None and self._ring_count != ring_count:
             self._token_seen_after = self._ring_count_polled_at
@@ -326,21 +423,25 @@ class Follower:
         self._ring_count_polled_at = now
         return now - self._token_seen_after <= max(self.failover.token, _TOKEN_AGE_LAG)
 
-    async def _read_statistic(self, key: str) -> int | None:
-        """Return a value from the stats map, or None if it is unavailable."""
+    async def _read_counter(self, key: str) -> int | None:
+        """Return an integer from the stats map, or None if it is unavailable."""
+        values = await self._read_statistics([key])
+        value = values.get(key)
+        return value if isinstance(value, int) else None
+
+    async def _read_statistics(self, keys: Sequence[str]) -> dict[str, Value]:
+        """Return values from the stats map, omitting those that are unavailable."""
         if not self._has_statistics:
-            return None
+            return {}
         try:
-            values = await self.services.statistics.call(lambda stats: stats.get_all([key]))
+            return await self.services.statistics.call(lambda stats: stats.get_all(keys))
         except BadHandle:
             raise
         except NotSupported:
             self._has_statistics = False
-            return None
+            return {}
         except CsError:
-            return None
-        value = values.get(key)
-        return value if isinstance(value, int) else None
+            return {}
 
     async def _read_undecided(self) -> ClusterStatus:
         """Return a status that contains the current members and the result of the last quorum decision.
@@ -452,8 +553,9 @@ async def open_follower(
     """Open a follower with its own `Services`, for one-shot queries."""
     async with (
         contextlib.aclosing(Services(address, server_uids)) as services,
-        contextlib.aclosing(await Follower.connect(services, record)) as follower,
+        contextlib.aclosing(Follower(services, record)) as follower,
     ):
+        await follower.connect()
         yield follower
 
 
@@ -462,8 +564,8 @@ async def cluster_status(
 ) -> ClusterStatus:
     """Connect, read this node's view of the cluster, and disconnect.
 
-    This blocks while the nodes are synchronizing, so you should wrap it in a timeout. Names come from the
-    node list; there are no DNS lookups.
+    This blocks while the nodes are synchronizing, and while corosync's ring is in doubt after a pause, so you
+    should wrap it in a timeout. Names come from the node list; there are no DNS lookups.
 
     Args:
         address: None for the local corosync. If the address contains "{service}" or ends with a service name,

@@ -29,6 +29,8 @@ from .services import Services
 
 _MAX_SCHEDULING_MISSES: Final = 10
 """corosync only remembers this many recent scheduling misses."""
+_MISS_PREFIXES: Final = [f"stats.schedmiss.{number}." for number in range(_MAX_SCHEDULING_MISSES)]
+SCHEDULING_MISS_KEYS: Final = [prefix + name for prefix in _MISS_PREFIXES for name in SchedulingMiss._fields]
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,25 +137,24 @@ def slowest(links: Iterable[Link]) -> float | None:
 async def read_statistics(stats: Cmap, links: Sequence[Link]) -> tuple[Statistics, tuple[Link, ...]]:
     """Return the daemon's statistics, and copies of `links` with their statistics filled in."""
     link_prefixes = [f"stats.knet.node{link.node_id}.link{link.number}." for link in links]
-    miss_prefixes = [f"stats.schedmiss.{number}." for number in range(_MAX_SCHEDULING_MISSES)]
     keys = []
     for prefix in link_prefixes:
         keys += _record_keys(prefix, LinkStatistics)
     keys += _record_keys("stats.srp.", TotemStatistics)
-    for prefix in miss_prefixes:
-        keys += _record_keys(prefix, SchedulingMiss)
+    keys += SCHEDULING_MISS_KEYS
     values = await stats.get_all(keys)
 
-    misses = []
-    for prefix in miss_prefixes:
-        miss = _parse_record(values, prefix, SchedulingMiss)
-        if miss is not None:
-            misses.append(miss)
     updated_links = []
     for link, prefix in zip(links, link_prefixes, strict=True):
         updated_links.append(replace(link, statistics=_parse_record(values, prefix, LinkStatistics)))
     totem = _parse_record(values, "stats.srp.", TotemStatistics)
-    return Statistics(totem, tuple(misses)), tuple(updated_links)
+    return Statistics(totem, tuple(scheduling_misses(values))), tuple(updated_links)
+
+
+def scheduling_misses(values: dict[str, Value]) -> list[SchedulingMiss]:
+    """Return the scheduling misses in the values of `SCHEDULING_MISS_KEYS`, newest first."""
+    misses = [_parse_record(values, prefix, SchedulingMiss) for prefix in _MISS_PREFIXES]
+    return [miss for miss in misses if miss is not None]
 
 
 FieldsT = TypeVar("FieldsT", LinkStatistics, TotemStatistics, SchedulingMiss)

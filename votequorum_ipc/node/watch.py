@@ -3,7 +3,8 @@
 The watcher has no background task. Each call processes the notifications that have arrived and queries the
 current state (see `follow`). When the connection is lost, the state becomes UNKNOWN immediately and the next
 call reconnects. While a task is iterating over the watcher, we also poll every second, because a hung daemon
-sends no notifications.
+sends no notifications. `liveness` decides when to query and when to give up, and keeps its deadlines when a
+call is cancelled.
 
 Concurrent calls share queries (see `sharing`). Each query produces one view, with the changes since the
 previous query. The changes are also accumulated in an `_Iteration`, so that the iterating task sees every
@@ -17,16 +18,14 @@ import contextlib
 import math
 import os
 import threading
-from collections.abc import AsyncIterator, Collection, Coroutine, Hashable, Iterator
+from collections.abc import AsyncIterator, Collection, Hashable, Iterator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
-from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from .._runtime import backend
-from .._runtime.backend import current_time, move_on_after, sleep
+from .._runtime.backend import current_time, move_on_after, shielded, sleep
 from .._runtime.backend_protocol import Event
-from .._runtime.preload import survive_upgrades
 from .._util.kernel import boottime, suspended
 from ..addresses import locate
 from ..errors import BadHandle, BeingDecided, Busy, CsError, InvalidParam, NotExist, Timeout, TryAgain
@@ -39,11 +38,13 @@ from ..types import (
     QuorumState,
     QuorumType,
     QuorumView,
-    RingId,
 )
-from .explain import why_undecided
+from .callers import calling_task, records_caller
+from .explain import why_not_quorate, why_undecided
 from .failover import FailoverTimes
 from .follow import Follower
+from .liveness import DECISION_SHARE, GRACE_PERIOD, Liveness
+from .liveness import DEFAULT_TIMEOUT as DEFAULT_TIMEOUT
 from .services import Reconnecting, Services
 from .sharing import SharedQuery
 
@@ -51,19 +52,11 @@ CHANGE_LIMIT: Final = 10_000
 """Maximum number of changes in one view. If there are more, we discard the oldest ones and report how many in
 `QuorumView.dropped`."""
 
-DEFAULT_TIMEOUT: Final = 1.5
-"""The default timeout for one query, in seconds."""
-
 PATIENCE: Final = DEFAULT_TIMEOUT  # former name
 
-_DECISION_SHARE: Final = 2 / 3
-"""The fraction of its timeout that a query may spend waiting for a pending quorum decision."""
-
-_POLL_INTERVAL: Final = 1.0
-"""The maximum interval between queries while a task is iterating over the watcher, in seconds."""
-
-_BUSY_RETRY_DELAY: Final = 0.1
-"""Seconds before a query is retried after `TryAgain`."""
+# The delays between checks for the response to a cancelled request, in seconds. Nothing signals its arrival.
+_MIN_SILENCE_DELAY: Final = 0.001
+_MAX_SILENCE_DELAY: Final = 0.1
 
 _NO_PROVIDER: Final = (
     "corosync is running without a quorum provider, so it always reports quorum; set "
@@ -79,10 +72,13 @@ class _Iteration:
         """The task that most recently requested the next view."""
         self.state = state
         """The last state that the task has seen; None before its first view."""
+        self.is_left_over = False
+        """Whether the latest view comes from a query that completed after the task's call was cancelled."""
         self._changes: collections.deque[Change] = collections.deque()
         self._dropped = 0
 
     def add(self, view: QuorumView) -> None:
+        self.is_left_over = False
         self._dropped += view.dropped
         self._changes.extend(view.changes)
         while len(self._changes) > CHANGE_LIMIT:
@@ -113,7 +109,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     tasks never cause the iterator to skip a change.
 
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
-    doesn't lose any changes or affect other callers.
+    doesn't lose any changes or affect other callers, and doesn't restart any timeout. A loop that waits for
+    the next view with a short timeout therefore detects the same failures as `async for`. If a query is due
+    when such a call is cancelled, the query gets 50 ms to complete, and the next call returns its view.
     """
 
     def __init__(
@@ -124,31 +122,19 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         require_provider: bool,
         decision: float,
     ) -> None:
-        survive_upgrades()
         self.services = Services(address, server_uids)
         """The watcher's connections to cfg and cmap. For internal use by `Observer`."""
-        self._timeout = patience
-        self._decision_timeout = decision
+        self._liveness = Liveness(patience, decision, suspended())
         self._require_provider = require_provider
         self._closed = False
 
         self._follower = Reconnecting(
-            self.services.backoff,
-            lambda: Follower.connect(self.services, self._record),
-            Follower.aclose,
-            limits=(),
-            lost=self._record_loss,
+            self.services.backoff, self._connect, Follower.aclose, limits=(), lost=self._record_loss
         )
+        self._connecting: Follower | None = None
+        """A follower that has yet to open some of its connections."""
         self._connected = False
         self._connection_error: CsError | None = None
-        self._timed_out = False
-        """Whether a query has timed out since the last response."""
-        self._responded_at = math.inf
-        self._suspended_before = suspended()
-        """The total time that the machine had spent suspended, as of the last response."""
-        self._stale_ring: tuple[RingId, float] | None = None
-        """The id of a ring that may be stale, and the time at which we can trust that ring again. This is
-        None unless corosync has recently hung or the machine was suspended."""
 
         self._changes: collections.deque[Change] = collections.deque()
         """The changes to report in the next view."""
@@ -158,7 +144,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._queried_at = 0.0
         self._last: QuorumView | None = None
 
-        self._queries: SharedQuery[QuorumView] = SharedQuery()
+        self._queries: SharedQuery[QuorumView | None] = SharedQuery()
         self._active_calls = 0
         self._active_loop: Hashable = None
         self._last_poller: Hashable = None
@@ -172,20 +158,17 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
 
-    def __anext__(self) -> Coroutine[Any, Any, QuorumView]:
+    @records_caller
+    async def __anext__(self) -> QuorumView:
         """Return the next view. The first call returns immediately, and later calls wait for a change.
 
         Raises:
             Busy: If another task is already waiting for the next view.
             BadHandle: If the watcher is closed.
         """
-        # Identify the task now, because `asyncio.wait_for` may run the coroutine in a temporary task.
-        try:
-            task = backend.current().current_task()
-        except RuntimeError:
-            task = None
-        return self._next_view(task)
+        return await self._next_view(calling_task())
 
+    @records_caller
     async def current(self) -> QuorumView:
         """Query the daemon, connecting first if necessary, and return the current view.
 
@@ -196,13 +179,17 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         Raises:
             BadHandle: If the watcher is closed.
         """
-        return await self._current(self._queries.started)
+        return await self._current(self._queries.started, calling_task())
 
-    async def _current(self, queries_before_call: int) -> QuorumView:
+    async def _current(self, queries_before_call: int, task: Hashable) -> QuorumView:
         with self._calling():
             view = await self._queries.run(self._refresh, after=queries_before_call)
-        task = backend.current().current_task()
-        self._last_poller = task
+            while view is None:
+                queries_before_call = self._queries.completed
+                if self._liveness.is_retrying:
+                    await self._wait_until_due()
+                view = await self._queries.run(self._refresh, after=queries_before_call)
+        self._last_poller = backend.current().current_task()
         if self._iteration is not None and self._iteration.task == task and not self._iterating:
             return self._iteration.take(view)
         return view
@@ -211,7 +198,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         """Close all connections. Pending calls raise `BadHandle`."""
         self._closed = True
         self._wake_iterator()
-        async with contextlib.aclosing(self.services):
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(self.services.aclose)
+            stack.push_async_callback(self._stop_connecting)
             await self._follower.aclose()
 
     @property
@@ -244,28 +233,68 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     # --- Iteration ---
 
-    async def _next_view(self, task: Hashable = None) -> QuorumView:
+    async def _next_view(self, task: Hashable) -> QuorumView:
         with self._calling():
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             iteration = self._continue_iteration(task)
-            queries_before_call = self._queries.started
+            view = self._take_left_over()
+            if view is not None:
+                return view
             try:
-                self._iterating = True
-                while True:
-                    await self._wait_until_due(iteration)
-                    # Join a query that is in flight, but do not reuse one that has already completed.
-                    after = max(queries_before_call, self._queries.completed)
-                    view = await self._queries.run(self._refresh, after=after)
-                    if iteration.has_update(view):
-                        return iteration.take(view)
-            finally:
-                self._iterating = False
-                self._wakeup = None
+                return await self._wait_for_update(iteration)
+            except (Exception, GeneratorExit, KeyboardInterrupt, SystemExit):
+                raise
+            except BaseException:  # Each backend has its own exception for a cancellation.
+                await self._complete_query(iteration)
+                raise
+
+    async def _wait_for_update(self, iteration: _Iteration) -> QuorumView:
+        queries_before_call = self._queries.started
+        try:
+            self._iterating = True
+            while True:
+                if not self._has_unseen_view(iteration):
+                    self._wakeup = backend.current().event()
+                    await self._wait_until_due(self._wakeup)
+                # Join a query that is in flight, but do not reuse one that has already completed.
+                after = max(queries_before_call, self._queries.completed)
+                view = await self._queries.run(self._refresh, after=after)
+                if view is not None and iteration.has_update(view):
+                    return iteration.take(view)
+        finally:
+            self._iterating = False
+            self._wakeup = None
+
+    async def _complete_query(self, iteration: _Iteration) -> None:
+        """If a query is due when a call is cancelled, run it for the grace period and keep its view."""
+
+        async def query() -> None:
+            with contextlib.suppress(BadHandle):
+                view = await self._queries.run(self._refresh, after=self._queries.started)
+                iteration.is_left_over = view is not None
+
+        if self._closed or not (self._has_unseen_view(iteration) or self._is_due()):
+            return
+        grace_period = self._liveness.on_cancel(current_time(), is_silent=self._is_silent())
+        if grace_period > 0:
+            await shielded(grace_period, query)
+
+    def _take_left_over(self) -> QuorumView | None:
+        """Return the view that a cancelled call has left, if it is an update and is still safe to report."""
+        iteration = self._iteration
+        view = self._last
+        if iteration is None or view is None or not iteration.is_left_over or not iteration.has_update(view):
+            return None
+        if view.state is QuorumState.QUORATE:
+            follower = self._follower.current
+            if follower is None or follower.has_news() or self._changes or self._liveness.is_retrying:
+                return None
+            if not self._liveness.is_recent(current_time(), suspended()):
+                return None
+        return iteration.take(view)
 
     def _continue_iteration(self, task: Hashable) -> _Iteration:
-        if task is None:
-            task = backend.current().current_task()
         if self._iteration is None:
             # Return the first view immediately, unless this task has already seen the state via `current`.
             state = None
@@ -275,20 +304,9 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._iteration.task = task
         return self._iteration
 
-    async def _wait_until_due(self, iteration: _Iteration) -> None:
-        """Wait for a notification, for a change found by another caller, or for the next regular poll."""
-        if self._last is None or self._changes or iteration.has_update(self._last):
-            return
-        self._wakeup = backend.current().event()
-        follower = self._follower.current
-        if follower is None:
-            with move_on_after(self.services.backoff.remaining()):
-                await self._wakeup.wait()
-        elif not self._timed_out:
-            # With short totem timeouts, poll often enough to detect a hang before the other nodes do.
-            interval = min(_POLL_INTERVAL, follower.failover.lost / 4)
-            with contextlib.suppress(CsError):
-                await follower.wait(interval, self._wakeup)
+    def _has_unseen_view(self, iteration: _Iteration) -> bool:
+        """Return whether another call has found a change, so that the iterator need not wait for one."""
+        return self._last is not None and iteration.has_update(self._last) and not self._liveness.is_retrying
 
     def _wake_iterator(self) -> None:
         if self._wakeup is not None:
@@ -296,10 +314,37 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
 
     # --- Queries ---
 
-    async def _refresh(self) -> QuorumView:
-        """Query corosync once, and build a view from the result and any recorded changes."""
+    def _is_due(self) -> bool:
+        follower = self._follower.current
+        return current_time() >= self._liveness.next_query or (follower is not None and follower.has_news())
+
+    def _is_silent(self) -> bool:
+        """Return whether corosync has yet to respond to a cancelled query."""
+        follower = self._follower.current
+        if follower is None:
+            return self._liveness.is_querying
+        return follower.is_silent()
+
+    async def _wait_until_due(self, wakeup: Event | None = None) -> None:
+        """Wait for a notification, for `wakeup`, or for the time of the next query."""
+        delay = self._liveness.next_query - current_time()
+        if delay <= 0:
+            return
+        follower = self._follower.current
+        if follower is not None:
+            with contextlib.suppress(CsError):
+                await follower.wait(delay, wakeup)
+        elif wakeup is not None:
+            with move_on_after(delay):
+                await wakeup.wait()
+
+    async def _refresh(self) -> QuorumView | None:
+        """Query corosync once, and build a view. Return None if the query must be retried."""
         self._check_open()
-        view = self._view(await self._query())
+        result = await self._query()
+        if result is None:
+            return None
+        view = self._view(result)
         if self._iteration is not None:
             self._iteration.add(view)
             if self._iteration.has_update(view):
@@ -310,91 +355,119 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         self._interrupted = False
         return view
 
-    def _timeouts(self) -> tuple[float, float]:
-        """Return the timeout for a whole query, and how much of it to spend waiting for a quorum decision.
-
-        The default timeout is capped at half the time that it takes the other nodes to declare this node
-        dead. A timeout other than `DEFAULT_TIMEOUT` is never reduced.
-        """
-        if self._timeout != DEFAULT_TIMEOUT or self._follower.current is None:
-            return self._timeout, self._decision_timeout
-        timeout = min(DEFAULT_TIMEOUT, self.failover.lost / 2)
-        return timeout, timeout * _DECISION_SHARE
-
-    async def _query(self) -> ClusterStatus | CsError:
-        """Return the current status, or the error if the query failed."""
+    async def _query(self) -> ClusterStatus | CsError | None:
+        """Return the current status, the error if the query failed, or None if it must be retried."""
         self._queried_at = boottime()
-        timeout, decision_timeout = self._timeouts()
-        with move_on_after(timeout):
-            try:
-                status = await self._follower.call(partial(self._read_status, decision_timeout))
-            except CsError as error:
-                self._check_open()
-                if isinstance(error, BadHandle):
-                    raise  # Not a daemon failure: we were called from the wrong thread or after a fork.
-                self._record_loss(error)
-                await self._follower.drop(self._follower.current)
-                return error
-            self._record_response()
-            return self._distrust_stale_ring(status)
-
-        self._check_open()
-        error = Timeout(f"corosync did not respond within {round(timeout, 2):g} s; it is hung or stopped")
-        follower = self._follower.current
-        if follower is None or follower.inconsistent:
-            # If the responses are still inconsistent, the follower's own state may be wrong, so reconnect.
-            self._record_loss(error)
-            await self._follower.drop(follower)
+        if self._follower.current is None:
+            # A cancelled handshake can't tell us whether corosync responded, so we have to try again.
+            timeout = self._liveness.on_query(current_time()) - current_time()
+            timeout = max(timeout, min(GRACE_PERIOD, self._liveness.timeout))
+        elif await self._wait_for_late_responses():
+            self._liveness.on_progress(current_time())
+            timeout = self._liveness.on_query(current_time()) - current_time()
         else:
-            self._timed_out = True
-        return error
+            return await self._time_out()
 
-    async def _read_status(self, decision_timeout: float, follower: Follower) -> ClusterStatus:
-        while True:
-            try:
-                await self._detect_stale_ring(follower)
-                status = await follower.read(decision_timeout)
-                break
-            except TryAgain:
-                await sleep(_BUSY_RETRY_DELAY)
+        try:
+            with move_on_after(timeout) as scope:
+                status = await self._follower.call(self._read_status)
+        except CsError as error:
+            self._check_open()
+            if isinstance(error, BadHandle):
+                raise  # Not a daemon failure: we were called from the wrong thread or after a fork.
+            await self._disconnect(error)
+            return error
+        if scope.cancelled_caught:
+            return await self._time_out()
+        return await self._judge(status)
+
+    async def _wait_for_late_responses(self) -> bool:
+        """Wait until corosync has responded to any cancelled query. Return False if it times out first."""
+        delay = _MIN_SILENCE_DELAY
+        while self._follower.current is not None and self._is_silent():
+            remaining = self._liveness.on_query(current_time()) - current_time()
+            if remaining <= 0:
+                return False
+            await sleep(min(delay, remaining))
+            delay = min(2 * delay, _MAX_SILENCE_DELAY)
+        self._check_open()
+        return True
+
+    async def _connect(self) -> Follower:
+        """Connect a follower, continuing where a cancelled call has stopped."""
+        follower = self._connecting or Follower(self.services, self._record)
+        self._connecting = follower
+        count_before = follower.connection_count
+        try:
+            await follower.connect()
+        except BaseException as error:
+            if self._closed or isinstance(error, Exception):
+                self._connecting = None
+                await follower.aclose()
+            elif follower.connection_count > count_before:
+                self._liveness.on_progress(current_time())
+            raise
+        self._connecting = None
+        return follower
+
+    async def _stop_connecting(self) -> None:
+        if self._connecting is not None:
+            await self._connecting.aclose()
+
+    async def _read_status(self, follower: Follower) -> ClusterStatus | None:
+        """Return the status, or None if the daemon is busy or its responses are inconsistent."""
+        self._liveness.failover = follower.failover
+        try:
+            status = await follower.poll(self._liveness.decision_timeout)
+            if self._liveness.on_response(current_time(), suspended()):
+                # corosync doesn't record a suspend as a pause, and old versions record no pauses at all.
+                follower.pauses.on_resume(current_time(), follower.failover)
+                status = await follower.poll(self._liveness.decision_timeout)
+        except TryAgain:
+            return None
+        self._liveness.failover = follower.failover
         if not self._connected:
             self._connected = True
             self._connection_error = None
             self._record(Connected())
         return status
 
-    async def _detect_stale_ring(self, follower: Follower) -> None:
-        """Mark the ring as stale if this node was unresponsive for longer than the token timeout.
+    async def _judge(self, status: ClusterStatus | None) -> ClusterStatus | CsError | None:
+        """Decide whether to report the result of `_read_status`, to retry, or to give up."""
+        self._check_open()
+        follower = self._follower.current
+        assert follower is not None
+        now = current_time()
+        if status is None:
+            if self._liveness.on_busy(now, follower.retry_delay):
+                return await self._time_out()
+            return None
+        if not status.being_decided:
+            self._liveness.on_result(now)
+        elif not self._liveness.on_pending(now, follower.decision_limit):
+            return None
+        return status
 
-        This happens if corosync hangs or the machine is suspended. The other nodes may have formed a new ring
-        in the meantime, but when corosync resumes, it still reports its old quorum decision.
-        """
-        absence = suspended() - self._suspended_before
-        if self._timed_out:
-            absence += current_time() - self._responded_at
-        if absence > follower.failover.token:
-            status = await follower.read(0)
-            self._stale_ring = (status.ring_id, current_time() + follower.failover.lost)
-            self._record_response()
+    async def _time_out(self) -> Timeout:
+        self._check_open()
+        timeout = round(self._liveness.timeout, 2)
+        error = Timeout(f"corosync did not respond within {timeout:g} s; it is hung or stopped")
+        follower = self._follower.current
+        if follower is None or follower.inconsistent:
+            # If the responses are still inconsistent, the follower's own state may be wrong, so reconnect.
+            await self._disconnect(error)
+        else:
+            self._liveness.on_timeout(current_time())
+        return error
 
-    def _distrust_stale_ring(self, status: ClusterStatus) -> ClusterStatus:
-        """If `_detect_stale_ring` has marked this status's ring as stale, report the decision as pending."""
-        if self._stale_ring is None:
-            return status
-        ring_id, until = self._stale_ring
-        if status.ring_id != ring_id or current_time() >= until:
-            self._stale_ring = None
-            return status
-        return replace(status, quorate=False, margin=None, being_decided=True)
-
-    def _record_response(self) -> None:
-        self._timed_out = False
-        self._responded_at = current_time()
-        self._suspended_before = suspended()
+    async def _disconnect(self, error: CsError) -> None:
+        self._record_loss(error)
+        self._liveness.on_disconnect(current_time() + self.services.backoff.remaining())
+        await self._follower.drop(self._follower.current)
 
     def _record_loss(self, error: CsError) -> None:
+        self._liveness.failover = None
         self._connected = False
-        self._timed_out = False
         if type(error) is not type(self._connection_error):
             self._record(Lost(error))
         self._connection_error = error
@@ -425,19 +498,24 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             else:
                 status = reported
 
+        reason = None
         if status is None:
             state = QuorumState.UNKNOWN
+            reason = str(error)
         elif status.quorate:
             state = QuorumState.QUORATE
         else:
             state = QuorumState.NOT_QUORATE
+            reason = why_not_quorate(status) or "corosync reports that this node is not quorate"
 
         if self._last is not None and self._last.state is state and not self._interrupted:
             since = self._last.since
         else:
             since = current_time()
         changes = tuple(self._changes)
-        return QuorumView(state, since, status, changes, self._dropped, error, reported, self._queried_at)
+        return QuorumView(
+            state, since, status, changes, self._dropped, error, reported, self._queried_at, reason
+        )
 
 
 def watch_quorum(
@@ -465,7 +543,7 @@ def watch_quorum(
             `votequorum_ipc.ipc.connect`.
         patience: The timeout for each query in seconds, or None for no timeout. The state is UNKNOWN if the
             daemon does not respond in time. It is also UNKNOWN, with the error `BeingDecided`, if a quorum
-            decision stays pending for two thirds of this time. With the default, an `async for` loop sees
+            decision stays pending for two thirds of this time. With the default, a loop over the watcher sees
             UNKNOWN within 3 seconds either way (sooner if totem's timeouts are short).
         require_provider: Report UNKNOWN if the daemon has no quorum provider. Such a daemon always claims to
             be quorate.
@@ -478,4 +556,4 @@ def watch_quorum(
     timeout = math.inf if patience is None else patience
     if not timeout > 0:
         raise InvalidParam(f"patience must be a positive number of seconds or None, got {patience!r}")
-    return QuorumWatcher(address, server_uids, timeout, require_provider, timeout * _DECISION_SHARE)
+    return QuorumWatcher(address, server_uids, timeout, require_provider, timeout * DECISION_SHARE)

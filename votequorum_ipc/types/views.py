@@ -127,8 +127,8 @@ class QuorumState(enum.Enum):
 class QuorumView:
     """An immutable snapshot of quorum on one node, with the changes that led to it.
 
-    Check `view.state`, not the view itself. Every view is truthy, even without quorum, so using a view as a
-    bool emits a `RuntimeWarning`.
+    Check `view.quorate` or `view.state`, not the view itself. Every view is truthy, even without quorum, so
+    using a view as a bool emits a `RuntimeWarning`.
     """
 
     state: QuorumState
@@ -159,6 +159,8 @@ class QuorumView:
     That clock keeps running while the machine is suspended. Anything that happened after the query started
     may be missing from the view.
     """
+    reason: str | None = field(default=None, compare=False, repr=False)
+    """Why this node is not quorate, or why the state is unknown. None if the state is QUORATE."""
 
     def __bool__(self) -> bool:
         # Views have to be truthy, because existing programs write `if view and not view.state`.
@@ -180,6 +182,13 @@ class QuorumView:
         noun = "node" if len(self.members) == 1 else "nodes"
         node_ids = ", ".join(str(member.node_id) for member in self.members)
         return f"{self.state.value}: {votes}{noun} {node_ids}"
+
+    @property
+    def quorate(self) -> bool | None:
+        """Whether this node's partition has quorum, or None if the state is UNKNOWN."""
+        if self.state is QuorumState.UNKNOWN:
+            return None
+        return self.state is QuorumState.QUORATE
 
     @property
     def ring_id(self) -> RingId | None:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from ... import cluster
-from ...cluster.options import KEYS_AT_START
+from ...cluster.options import KEYS_AT_START, file_keys
+from ...cluster.totem import totem_settings
 from ...types import RingId
 from ..engine import Engine
 from ..network import SimulatedNetwork
@@ -13,6 +15,9 @@ from .icmap import Icmap
 from .keys import CmapKeys, Key, KeyChanges, Members, config_keys
 from .knet import Links
 from .stats import NodeStatistics
+
+_MISS_THRESHOLD: Final = 0.8
+"""corosync records a pause that is longer than this fraction of the token timeout (exec/main.c)."""
 
 
 class LocalNode:
@@ -44,6 +49,7 @@ class LocalNode:
         self._transport = transport
         self._members = Members()
         self._ring_id: RingId | None = None
+        self._paused_at: float | None = None
 
     @property
     def config(self) -> cluster.ClusterConfig:
@@ -63,7 +69,22 @@ class LocalNode:
             members = frozenset(node.members)
             self._members.update(self.config, members)
             self.statistics.record_ring(members)
+        self.statistics.has_token = model._has_token(self.nodeid)
+        self._track_pause()
         self.icmap.invalidate()
+
+    def _track_pause(self) -> None:
+        """Record a scheduling miss when the node resumes after a long pause."""
+        model = self.engine.model
+        if model.is_paused(self.nodeid):
+            if self._paused_at is None:
+                self._paused_at = model.now
+        elif self._paused_at is not None:
+            milliseconds = (model.now - self._paused_at) * 1000
+            self._paused_at = None
+            token = totem_settings(file_keys(self.config), len(self.config.nodes))["token"]
+            if milliseconds > _MISS_THRESHOLD * token:
+                self.statistics.record_schedule_miss(milliseconds)
 
     def _derive_keys(self, totem_changes: KeyChanges) -> CmapKeys:
         keys = config_keys(self.config, self.nodeid, self._transport, totem_changes)

@@ -51,10 +51,12 @@ class NodeStatistics:
 
     Attributes:
         on_client: Called when a client connects or disconnects.
+        has_token: Whether the token circulates in the node's ring.
     """
 
     def __init__(self, now: Callable[[], float], links: Links) -> None:
         self.on_client: Callable[[], None] = lambda: None
+        self.has_token = True
         self._now = now
         self._links = links
         # Every connected client, keyed by the name of the group that holds the client's statistics.
@@ -66,6 +68,7 @@ class NodeStatistics:
         self._members: frozenset[int] = frozenset()
         self._ring_count = 0
         self._token_losses = 0
+        self._token_count = 0
 
     def record_ring(self, members: frozenset[int]) -> None:
         """Record that the node has joined a new ring."""
@@ -144,6 +147,7 @@ class NodeStatistics:
     def _clear_totem(self) -> None:
         self._ring_count = 0
         self._token_losses = 0
+        self._token_count = 0
         self._clear_overrides("stats.srp.")
 
     def _clear_overrides(self, prefix: str) -> None:
@@ -192,7 +196,11 @@ class NodeStatistics:
         return groups
 
     def _totem_values(self) -> dict[str, int]:
+        if self.has_token:
+            # We don't simulate the token, and virtual time may stand still, so each read finds one more.
+            self._token_count += 1
         return {
+            "orf_token_rx": self._token_count,
             "gather_entered": self._ring_count,
             "commit_entered": self._ring_count,
             "recovery_entered": self._ring_count,

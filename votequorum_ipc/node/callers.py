@@ -1,0 +1,52 @@
+"""Identifies the task that called an async method, even if another task runs the coroutine.
+
+On Python 3.11, `asyncio.wait_for(method())` runs the coroutine in a temporary task. The body of an async
+function only starts in that task, so the caller has to be recorded by a regular function.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Coroutine, Hashable
+from typing import Any, Final, TypeVar, cast
+
+from .._runtime.backend import current, running_loops
+
+MethodT = TypeVar("MethodT", bound=Callable[[Any], Coroutine[Any, Any, Any]])
+
+_caller: Final = contextvars.ContextVar[Hashable]("caller", default=None)
+
+
+def calling_task() -> Hashable:
+    """Return the task that called the running `records_caller` method. Call this before the first `await`."""
+    task = _caller.get()
+    if task is None:
+        return current().current_task()
+    _caller.set(None)
+    return task
+
+
+def records_caller(method: MethodT) -> MethodT:
+    """Decorate an async method that uses `calling_task`. It still counts as async, so mocks are awaitable."""
+
+    @functools.wraps(method)
+    async def run(self: Any, task: Hashable) -> Any:
+        _caller.set(task)
+        return await method(self)
+
+    @functools.wraps(method)
+    def call(self: Any) -> Coroutine[Any, Any, Any]:
+        # trio has no temporary tasks, and `start_soon(method)` makes this call on behalf of the new task.
+        if running_loops() != ("asyncio",):
+            return method(self)
+        return run(self, current().current_task())
+
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(call)
+    else:
+        # This flag is all that `inspect` checks. The interpreter ignores it when it calls the function.
+        call.__code__ = call.__code__.replace(co_flags=call.__code__.co_flags | inspect.CO_COROUTINE)
+    return cast("MethodT", call)

@@ -1,0 +1,219 @@
+"""Decides when a watcher queries corosync, and when it stops waiting and reports UNKNOWN.
+
+`Liveness` is a state machine with no I/O and no clock. It belongs to the watcher and not to a call, so a
+cancelled call loses nothing, and a series of short calls meets the same deadlines as one long call.
+
+| state | entered by | next query | UNKNOWN is reported |
+|---|---|---|---|
+| idle | `on_result`, `on_timeout` | after the polling interval | |
+| querying | `on_query` | immediately, if the call was cancelled | `timeout` after the query began |
+| retrying | `on_pending`, `on_busy` | after a short delay | `decision_timeout` or `timeout` after the first try |
+
+A query takes several round trips, and its responses must describe one instant, so it can't be spread over
+calls that may be minutes apart. If a call is cancelled while a query is due, the query therefore gets a short
+grace period in which to complete. Otherwise, a caller with a timeout of 0 would never complete one.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from .failover import FailoverTimes
+
+DEFAULT_TIMEOUT: Final = 1.5
+"""The default timeout for one query, in seconds."""
+
+DECISION_SHARE: Final = 2 / 3
+"""The fraction of its timeout that a query may spend waiting for a pending quorum decision."""
+
+POLL_INTERVAL: Final = 1.0
+"""The maximum interval between queries while a task is iterating over the watcher, in seconds."""
+
+GRACE_PERIOD: Final = 0.05
+"""How long a query may delay the cancellation of its call, in seconds. A query normally takes about 1 ms."""
+
+_PENDING_POLL_INTERVAL: Final = 0.1
+"""The polling interval while we wait for a quorum decision. No notification announces the token's return."""
+
+_MAX_AGE_IN_POLLS: Final = 2.5
+"""For how many polling intervals a result is recent. By default, it takes this long to detect a hang."""
+
+
+class Liveness:
+    """The deadlines of one watcher. All times are in seconds, on the clock of the watcher's backend.
+
+    Args:
+        timeout: How long corosync may take to respond.
+        decision_timeout: How long a quorum decision may be pending before we report that.
+        suspended: The total time that the machine has spent suspended so far.
+    """
+
+    def __init__(self, timeout: float, decision_timeout: float, suspended: float) -> None:
+        self.failover: FailoverTimes | None = None
+        """corosync's timeouts, or None while the watcher is not connected."""
+        self.next_query = -math.inf
+        """When the next query is due, unless a notification arrives first."""
+        self.is_retrying = False
+        """Whether the last query produced nothing to report."""
+        self._timeout = timeout
+        self._decision_timeout = decision_timeout
+        self._queried_at: float | None = None
+        """When the unanswered query began, or None if there is none."""
+        self._pending_since = math.inf
+        """When the first query began that found the current quorum decision pending."""
+        self._busy_since = math.inf
+        """When the first of a series of rejected or inconsistent queries began."""
+        self._grace_period = GRACE_PERIOD
+        self._grace_until = -math.inf
+        self._timed_out = False
+        """Whether a query has timed out since the last response."""
+        self._responded_at = math.inf
+        self._suspended = suspended
+        """The total time that the machine had spent suspended, as of the last response."""
+
+    @property
+    def timeout(self) -> float:
+        """How long corosync may take to respond.
+
+        The default is capped at half the time that it takes the other nodes to declare this node dead. A
+        timeout other than `DEFAULT_TIMEOUT` is never reduced.
+        """
+        if self._timeout != DEFAULT_TIMEOUT or self.failover is None:
+            return self._timeout
+        return min(DEFAULT_TIMEOUT, self.failover.lost / 2)
+
+    @property
+    def decision_timeout(self) -> float:
+        """How long a quorum decision may be pending before we report that."""
+        if self._timeout != DEFAULT_TIMEOUT or self.failover is None:
+            return self._decision_timeout
+        return self.timeout * DECISION_SHARE
+
+    @property
+    def poll_interval(self) -> float:
+        """The time between queries. It is short enough to detect a hang before the other nodes do."""
+        if self.failover is None:
+            return POLL_INTERVAL
+        return min(POLL_INTERVAL, self.failover.lost / 4)
+
+    @property
+    def is_querying(self) -> bool:
+        """Whether a query has begun, and has neither completed nor timed out."""
+        return self._queried_at is not None
+
+    def is_recent(self, now: float, suspended: float) -> bool:
+        """Return whether the last response is recent enough to be reported without another query."""
+        age = now - self._responded_at + suspended - self._suspended
+        return age <= _MAX_AGE_IN_POLLS * self.poll_interval
+
+    # --- Querying ---
+
+    def on_query(self, now: float) -> float:
+        """Begin a query, or continue the one that was cancelled. Return the time at which it times out."""
+        self.next_query = -math.inf
+        if self._queried_at is None:
+            self._queried_at = now
+            self._grace_until = now + self._grace_period
+            first_try = min(self._pending_since, self._busy_since, now)
+            if self.is_retrying and now < first_try + self.decision_timeout:
+                self._queried_at = first_try  # Retries share one timeout.
+        return self._queried_at + self.timeout
+
+    def on_progress(self, now: float) -> None:
+        """Record that corosync has responded to everything that a cancelled query had sent.
+
+        corosync is not hung, so the time in which no call was running must not count against it. If it was
+        too slow for the grace period, the next attempt gets a longer one.
+        """
+        if self._queried_at is not None and now >= self._grace_until:
+            self._queried_at = None
+            self._grace_period = min(2 * self._grace_period, self.timeout)
+
+    def on_cancel(self, now: float, *, is_silent: bool) -> float:
+        """Return how long the query that is due may delay the cancellation of a call.
+
+        Args:
+            now: The current time.
+            is_silent: Whether corosync has yet to respond to a request of a cancelled query.
+        """
+        if not is_silent:
+            self.on_progress(now)
+        deadline = self.on_query(now)
+        if now >= deadline:
+            return 2 * self._grace_period  # The query only has to report the timeout.
+        if self.failover is None and now >= self._grace_until + self.poll_interval:
+            # A cancelled handshake is closed, so only a new one can show that corosync responds again.
+            self._grace_until = now + self._grace_period
+        if self._timed_out and is_silent:
+            return 0
+        return max(self._grace_until - now, 0)
+
+    def on_response(self, now: float, suspended: float) -> bool:
+        """Record a response, and return whether this node was absent for longer than the token timeout.
+
+        A node is absent while corosync hangs or the machine is suspended.
+        """
+        absence = suspended - self._suspended
+        if self._timed_out:
+            absence += now - self._responded_at
+        self._timed_out = False
+        self._responded_at = now
+        self._suspended = suspended
+        return self.failover is not None and absence > self.failover.token
+
+    # --- The outcome of a query ---
+
+    def on_result(self, now: float) -> None:
+        """Record that the query has produced a status to report."""
+        self._become_idle(now + self.poll_interval)
+
+    def on_pending(self, now: float, limit: float = math.inf) -> bool:
+        """Record that a quorum decision is pending, and return whether it is time to report that.
+
+        Args:
+            now: The current time.
+            limit: Wait no longer than this for the decision, even if `decision_timeout` is longer.
+        """
+        self._pending_since = min(self._pending_since, self._end_query(now))
+        self._busy_since = math.inf
+        deadline = self._pending_since + min(self.decision_timeout, limit)
+        self.is_retrying = now < deadline
+        if self.is_retrying:
+            self.next_query = min(now + _PENDING_POLL_INTERVAL, deadline)
+        else:
+            self.next_query = now + self.poll_interval / 2
+        return not self.is_retrying
+
+    def on_busy(self, now: float, delay: float) -> bool:
+        """Record that the query must be retried after `delay`. Return whether it has timed out instead."""
+        self._busy_since = min(self._busy_since, self._end_query(now))
+        deadline = self._busy_since + self.timeout
+        self.is_retrying = True
+        self.next_query = min(now + delay, deadline)
+        return now >= deadline
+
+    def on_timeout(self, now: float) -> None:
+        """Record that the query has timed out. The next one is due immediately."""
+        self._timed_out = True
+        self._become_idle(now)
+
+    def on_disconnect(self, retry_at: float) -> None:
+        """Record that the query has failed, and that the watcher is not connected."""
+        self.failover = None
+        self._timed_out = False
+        self._become_idle(retry_at)
+
+    def _end_query(self, now: float) -> float:
+        """End the query, and return the time at which it began."""
+        queried_at = now if self._queried_at is None else self._queried_at
+        self._queried_at = None
+        return queried_at
+
+    def _become_idle(self, next_query: float) -> None:
+        self.next_query = next_query
+        self._queried_at = None
+        self.is_retrying = False
+        self._pending_since = math.inf
+        self._busy_since = math.inf
+        self._grace_period = GRACE_PERIOD

@@ -1,0 +1,94 @@
+"""Decides whether corosync's ring can be trusted after a pause, as a state machine with no I/O and no clock.
+
+If corosync doesn't run for longer than the token timeout, the other nodes may form a ring without it. When it
+resumes, it still reports its old ring and quorum decision. The token age doesn't reveal that, because a token
+that was waiting in the socket resets it. However, corosync 3.0.4 and later record the pause in
+`stats.schedmiss`, so we can detect it even if no client was connected at the time.
+
+After a pause, we trust the ring again as soon as one of these holds:
+
+- The token has arrived again, so the other members are still passing it on.
+- Another ring has formed.
+- The token and consensus timeouts have expired, so corosync would have noticed a broken ring itself.
+
+Sources: `timer_function_scheduler_timeout` in corosync's exec/main.c, and cmap_keys(7).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Final
+
+from ..types import RingId, SchedulingMiss
+from .failover import FailoverTimes
+
+_SETTLING_TIME: Final = 0.09
+"""How long corosync gets to process the packets that were queued during a pause, and to announce a ring after
+it has received the ring's first token, in seconds. This is just under a watcher's polling interval."""
+
+
+class PauseDetector:
+    """Tracks the pauses of one corosync process. All times are in seconds, on the backend's clock."""
+
+    def __init__(self) -> None:
+        self.newest_miss: int | None = None
+        """The timestamp of the newest scheduling miss that we have seen."""
+        self._checked_at = -math.inf
+        """When we last knew all scheduling misses."""
+        self._resumed_at = -math.inf
+        self._trusted_at = -math.inf
+        """When we can trust the ring again."""
+        self._ring_id: RingId | None = None
+        """The first ring that corosync reported after the pause."""
+        self._token_count: int | None = None
+        """The number of tokens received, including those that were queued during the pause."""
+
+    def is_suspect(self, now: float) -> bool:
+        """Return whether the ring may be one that the other nodes have left."""
+        return now < self._trusted_at
+
+    def on_misses(
+        self, misses: Iterable[SchedulingMiss], now: float, wall_time: float, failover: FailoverTimes
+    ) -> None:
+        """Process corosync's scheduling misses, newest first. Those that we have seen may be omitted.
+
+        Args:
+            misses: The entries of `stats.schedmiss`.
+            now: The current time.
+            wall_time: The current time in seconds since the Epoch, the clock of the timestamps.
+            failover: corosync's timeouts.
+        """
+        unseen = []
+        for miss in misses:
+            if miss.timestamp == self.newest_miss:
+                break
+            unseen.append(miss)
+        for miss in reversed(unseen):
+            self.newest_miss = miss.timestamp
+            if miss.delay / 1000 > failover.token:
+                # The system clock may have been set. A new entry dates from after our last check.
+                age = max(wall_time - miss.timestamp / 1000, 0)
+                self.on_resume(max(now - age, self._checked_at), failover)
+        self._checked_at = now
+
+    def on_resume(self, resumed_at: float, failover: FailoverTimes) -> None:
+        """Record the end of a pause that was longer than the token timeout."""
+        self._resumed_at = max(self._resumed_at, resumed_at)
+        self._trusted_at = self._resumed_at + failover.lost
+        self._ring_id = None
+        self._token_count = None
+
+    def on_ring(self, ring_id: RingId, token_count: int | None, now: float) -> None:
+        """Process the current ring, and the number of tokens received if corosync reports it."""
+        if self._ring_id is None:
+            self._ring_id = ring_id
+        elif ring_id != self._ring_id:
+            self._trusted_at = -math.inf
+
+        if token_count is None or now < self._resumed_at + _SETTLING_TIME:
+            return
+        if self._token_count is not None and token_count > self._token_count:
+            # The token may belong to a new ring that corosync has yet to announce.
+            self._trusted_at = min(self._trusted_at, now + _SETTLING_TIME)
+        self._token_count = token_count
