@@ -7,6 +7,7 @@ within a few hundred histories, it wouldn't find similar bugs either.
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 from unittest import mock
@@ -15,6 +16,7 @@ import trio
 
 from votequorum_ipc.errors import CsError, Library
 from votequorum_ipc.node.follow import Follower
+from votequorum_ipc.node.liveness import Liveness
 from votequorum_ipc.node.watch import QuorumWatcher
 from votequorum_ipc.qdevice import device, run, withdrawal
 from votequorum_ipc.types import ClusterStatus, DispatchFlags, QuorumChanged, QuorumState, QuorumView
@@ -101,7 +103,7 @@ def _lost_by_cancelling() -> contextlib.AbstractContextManager[Any]:
 
 def _impatient() -> contextlib.AbstractContextManager[Any]:
     """The watcher waits forever for a daemon that doesn't respond."""
-    return mock.patch("votequorum_ipc.node.watch.move_on_after", return_value=contextlib.nullcontext())
+    return mock.patch.object(Liveness, "timeout", math.inf)
 
 
 def _believes_without_provider() -> contextlib.AbstractContextManager[Any]:

@@ -141,7 +141,8 @@ class Follower:
         """
         for timeout in ATTEMPT_TIMEOUTS:
             with move_on_after(timeout):
-                return await self._connect()
+                await self._connect()
+                return
 
     async def _track(self, handle: HandleT) -> HandleT:
         async with contextlib.AsyncExitStack() as stack:

@@ -7,7 +7,7 @@ cancelled call loses nothing, and a series of short calls meets the same deadlin
 |---|---|---|---|
 | idle | `on_result`, `on_timeout` | after the polling interval | |
 | querying | `on_query` | immediately, if the call was cancelled | `timeout` after the query began |
-| retrying | `on_pending`, `on_busy` | after a short delay | `decision_timeout` or `timeout` after the first try |
+| retrying | `on_pending`, `on_busy` | after a short delay | `decision_timeout` or `timeout` later |
 
 A query takes several round trips, and its responses must describe one instant, so it can't be spread over
 calls that may be minutes apart. If a call is cancelled while a query is due, the query therefore gets a short
