@@ -4,7 +4,7 @@ from unittest import mock
 
 import pytest
 
-from votequorum_ipc import CpgConfchg, CpgTotemConfchg, RingId
+from votequorum_ipc import CpgConfchg, CpgTotemConfchg, FailedOperation, RingId
 from votequorum_ipc.running.group import LockGroup
 
 RING = RingId(1, 8)
@@ -28,3 +28,12 @@ def test_the_ring_is_reported_once_whether_it_arrives_before_or_after_the_join(e
 
 def test_the_ring_is_not_reported_before_the_join():
     assert rings_after(INITIAL_RING) == []
+
+
+async def test_close_ignores_dropped_message():
+    """Closing a `Cpg` reports a dropped message, but the lock protocol repeats its messages anyway."""
+    group = LockGroup("lock", None)
+    close = mock.AsyncMock(side_effect=FailedOperation("dropped"))
+    group._connections.push_async_callback(close)
+    await group.aclose()
+    close.assert_awaited_once()

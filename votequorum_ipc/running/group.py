@@ -16,7 +16,7 @@ from .._util.kernel import boottime
 from ..addresses import Address, locate, sibling
 from ..cmap import Cmap
 from ..cpg import Cpg
-from ..errors import InvalidParam, Library, NotSupported, Timeout
+from ..errors import FailedOperation, InvalidParam, Library, NotSupported, Timeout
 from ..ipc import wait_for_any
 from ..node.nodelist import PREFIX, listed_nodes
 from ..quorum import Quorum
@@ -118,9 +118,9 @@ class LockGroup:
 
     async def aclose(self) -> None:
         """Close the connections, even if corosync is not responding."""
-        # Closing a `Cpg` raises if some messages are still undelivered, but the lock protocol can cope with
-        # losing them.
-        with contextlib.suppress(Library, Timeout):
+        # Closing a `Cpg` raises if messages were dropped or are undelivered, but the lock protocol can cope
+        # with losing them.
+        with contextlib.suppress(FailedOperation, Library, Timeout):
             await shielded(_CLOSE_TIMEOUT, self._connections.aclose)
 
     async def send(self, message: Message) -> None:
