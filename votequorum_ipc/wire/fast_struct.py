@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import functools
 import io
-import itertools
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import IO, Any, Final
@@ -79,18 +78,23 @@ class PlainRun(Copyable, c.Construct):  # type: ignore[misc]
 
     When parsing, the values are stored in the context instead of being returned. When building, they are
     taken from the context.
+
+    Args:
+        fields: The fields.
+        codes: The `struct` format codes of all the fields.
     """
 
-    def __init__(self, fields: Sequence[c.Construct]) -> None:
+    def __init__(self, fields: Sequence[c.Construct], codes: str) -> None:
         super().__init__()
         self.flagbuildnone = True
         self.fields = fields
         self.names: list[str] = []
-        self._struct = struct.Struct("=" + "".join(_plain_format(field) or "" for field in fields))
+        self._struct = struct.Struct(f"={codes}")
+        self.size = self._struct.size
         self._decoders: list[tuple[int, Callable[[bytes, str], Any]]] = []
         self._encoders: list[tuple[int, Callable[[Any, str], bytes]]] = []
         self._counts: list[tuple[str, CountOf]] = []
-        for index, field in enumerate(field for field in fields if field.name):
+        for index, field in enumerate([field for field in fields if field.name]):
             self.names.append(field.name)
             field_type = unnamed(field)
             if isinstance(field_type, FixedField):
@@ -121,7 +125,7 @@ class PlainRun(Copyable, c.Construct):  # type: ignore[misc]
         return self._struct.pack(*values)
 
     def _parse(self, stream: IO[bytes], context: Context, path: str) -> None:
-        data = stream.read(self._struct.size)
+        data = stream.read(self.size)
         try:
             values = self.unpack(data)
         except RUN_ERRORS:
@@ -205,11 +209,21 @@ def root_context(*, parsing: bool) -> Context:
 def group_plain_fields(fields: Iterable[c.Construct]) -> list[c.Construct]:
     """Merge consecutive fields into a `PlainRun` wherever a single `struct` call can convert them."""
     steps: list[c.Construct] = []
-    for is_plain, group in itertools.groupby(fields, lambda field: _plain_format(field) is not None):
-        if is_plain:
-            steps.append(PlainRun(list(group)))
-        else:
-            steps.extend(group)
+    run: list[c.Construct] = []
+    codes = ""
+    for field in fields:
+        code = _plain_format(field)
+        if code is not None:
+            run.append(field)
+            codes += code
+            continue
+        if run:
+            steps.append(PlainRun(run, codes))
+            run = []
+            codes = ""
+        steps.append(field)
+    if run:
+        steps.append(PlainRun(run, codes))
     return steps
 
 

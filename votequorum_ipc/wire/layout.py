@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-import functools
 import pickle
 import weakref
 from collections.abc import Collection, Mapping, Sequence
@@ -127,10 +126,11 @@ class Layout:
         self._fixed_header = ID_AND_SIZE.pack(self.id or 0, self.least_size)
         self._field_names = frozenset(self.fields)
         self._byte_arrays: dict[str, int] = {}
-        for field in subcons:
+        for name, field in self.construct._subcons.items():
             length = fixed_size(field) if type(unnamed(field)) is c.Bytes else None
-            if field.name and length is not None:
-                self._byte_arrays[field.name] = length
+            if length is not None:
+                self._byte_arrays[name] = length
+        self._record: Any = None
 
     def __str__(self) -> str:
         return self.title
@@ -150,10 +150,13 @@ class Layout:
         arguments = [getattr(self, field.name) for field in dataclasses.fields(self) if field.init]
         return type(self), tuple(arguments)
 
-    @functools.cached_property
+    @property
     def record(self) -> Any:
         """The named tuple class that `decode` returns."""
-        return record_type(self.title, tuple(self.fields))
+        # Before Python 3.12, `cached_property` takes a lock, which a forked child could inherit while held.
+        if self._record is None:
+            self._record = record_type(self.title, tuple(self.fields))
+        return self._record
 
     @property
     def line(self) -> str:
@@ -220,7 +223,7 @@ class Layout:
             and ID_AND_SIZE.unpack_from(data) == self._id_and_size
         ):
             try:
-                return tuple.__new__(self.record, run.unpack(data, ID_AND_SIZE.size))
+                return tuple.__new__(self._record or self.record, run.unpack(data, ID_AND_SIZE.size))
             except RUN_ERRORS:
                 pass  # The general path reports which field is wrong.
         return self._decode_any(data)
@@ -232,7 +235,7 @@ class Layout:
             if not self._is_from_field(error):
                 raise
             raise MessageError(reason_of(error), field=self._failed_field(error)) from error
-        return tuple.__new__(self.record, values)
+        return tuple.__new__(self._record or self.record, values)
 
     def offset(self, field: str) -> int:
         """Return the offset of a field in bytes. Nested fields have names like "ring_id.seq".
@@ -392,6 +395,7 @@ class ServiceMessages:
         self.fuzz_hints: FuzzHints = FuzzHints()
         """Optional hints for fuzzing the service."""
         self._layouts: list[Layout] = []
+        self._titles: set[str] = set()
 
     def __repr__(self) -> str:
         return f"<ServiceMessages {self.name!r}>"
@@ -475,9 +479,10 @@ class ServiceMessages:
         Raises:
             ValueError: If the service already has a message with this name and kind.
         """
-        if any(other.title == layout.title for other in self._layouts):
+        if layout.title in self._titles:
             raise ValueError(f"{self.name} already has a message named {layout.title!r}")
         self._layouts.append(layout)
+        self._titles.add(layout.title)
         _declared[self.name, layout.title] = layout
         return layout
 

@@ -56,6 +56,8 @@ def read_body(stream: IO[bytes], size: int, max_size: int | None, path: str) -> 
 
 def _body_of(subcons: Sequence[c.Construct]) -> Sequence[c.Construct]:
     """Return the fields after the request header."""
+    if subcons[: len(REQUEST_HEADER)] == REQUEST_HEADER:
+        return subcons[len(REQUEST_HEADER) :]
     offsets = {}
     offset = 0
     for index, field in enumerate(subcons):
@@ -105,13 +107,13 @@ class MessageStruct(FastStruct):
 
         self.min_size = _HEADER_SIZE
         variable_fields = []
-        for field in body:
-            size = fixed_size(field)
-            if size is None:
-                variable_fields.append(unnamed(field))
-            else:
+        for step in self._body_steps:
+            size = step.size if isinstance(step, PlainRun) else fixed_size(step)
+            if size is not None:
                 self.min_size += size
-            if size is None and may_be_last(field):
+                continue
+            variable_fields.append(unnamed(step))
+            if step in user_fields and may_be_last(step):
                 break
         # A Pointer has a size of 0, but may still extend the message.
         self._usual_size = None if variable_fields else self.min_size
@@ -124,7 +126,7 @@ class MessageStruct(FastStruct):
             self.max_size = self.min_size + sum(field.most * field.width for field in self._lists)
 
         self.only_run: PlainRun | None = None
-        match self._body_steps or [PlainRun([])]:
+        match self._body_steps or [PlainRun([], "")]:
             case [PlainRun() as run] if run.names == self.value_names:
                 self.only_run = run
 
@@ -176,13 +178,14 @@ class MessageStruct(FastStruct):
         length = len(data)
         if length < self.min_size:
             raise TruncatedError(f"expected at least {self.min_size} bytes, got {length}", f"{path} -> size")
+        id_: int
         id_, size = ID_AND_SIZE.unpack_from(data)
         if size != length:
             raise ParseError(f"header says {size} bytes, got {length}", f"{path} -> size")
         self._check_id(id_, path)
         if self.is_fixed_size and size != self.min_size:
             raise ParseError(f"expected {self.min_size}, got {size}", f"{path} -> size")
-        return int(id_)
+        return id_
 
     # --- shared by both ---
 
