@@ -210,8 +210,15 @@ def test_a_fast_struct_builds_and_parses_like_a_struct(sample, data):
     assert outcome(fast.parse, damaged) == outcome(reference.parse, damaged)
 
 
-@given(samples(), st.data())
-@settings(max_examples=200, deadline=None)
+@st.composite
+def trailing_lists(draw):
+    """A single field and a counted one, which `RunAndList` decodes if the first is plain."""
+    first, last = single(draw, "first"), counted(draw, "last")
+    return Sample(first.fields + last.fields, first.reference + last.reference, first.values | last.values)
+
+
+@given(samples() | trailing_lists(), st.data())
+@settings(max_examples=300, deadline=None)
 def test_a_layout_encodes_and_decodes_like_a_struct(sample, data):
     layout = request("random", 9, "req_random", *sample.fields)
     reference = c.Struct(*sample.reference, c.Terminated)

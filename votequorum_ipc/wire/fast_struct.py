@@ -26,6 +26,7 @@ from .exceptions import BuildError
 from .fields import (
     BytesOf,
     CharArray,
+    CountedField,
     CountOf,
     FixedField,
     ListOf,
@@ -144,6 +145,29 @@ class PlainRun(Copyable, c.Construct):  # type: ignore[misc]
             build_fields(self.fields, stream, context, path)
         else:
             stream.write(data)
+
+
+class RunAndList:
+    """A `PlainRun` followed by the field that it counts. Most events have this form."""
+
+    def __init__(self, run: PlainRun, items: CountedField) -> None:
+        assert items.count_field is not None
+        self._run = run
+        self._items = items
+        self._count_index = run.names.index(items.count_field)
+
+    def unpack(self, data: bytes, offset: int) -> list[Any] | None:
+        """Return all values except the count, or None unless they are valid and end where `data` ends."""
+        try:
+            values = list(self._run.unpack(data, offset))
+        except RUN_ERRORS:
+            return None
+        count = values.pop(self._count_index)
+        start = offset + self._run.size
+        if count > self._items.most or count * self._items.width != len(data) - start:
+            return None
+        values.append(self._items.unpack(data[start:], as_tuples=True))
+        return values
 
 
 def parse_fields(fields: Iterable[c.Construct], stream: IO[bytes], context: Context, path: str) -> None:

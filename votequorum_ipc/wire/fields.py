@@ -277,7 +277,7 @@ class CountedField(c.Construct):  # type: ignore[misc]
         data = stream.read(size)
         if len(data) < size:
             raise TruncatedError(f"expected {size} bytes, got {len(data)}", path)
-        return self._unpack(data, context)
+        return self.unpack(data, as_tuples=AS_TUPLES in context)
 
     def _build(self, obj: Any, stream: IO[bytes], context: Any, path: str) -> Any:
         self.count_items(obj, path)
@@ -289,6 +289,8 @@ class CountedField(c.Construct):  # type: ignore[misc]
         return obj
 
     def _length(self, value: Any) -> int:
+        if type(value) is bytes:
+            return len(value)
         try:
             return memoryview(value).nbytes
         except TypeError:
@@ -303,7 +305,8 @@ class CountedField(c.Construct):  # type: ignore[misc]
         except TypeError:
             return bytes(value)
 
-    def _unpack(self, data: bytes, context: Mapping[str, Any]) -> Any:
+    def unpack(self, data: bytes, *, as_tuples: bool) -> Any:
+        """Convert the bytes of all items to a value. With `as_tuples`, a list becomes a plain tuple."""
         return data
 
 
@@ -358,15 +361,15 @@ class ListOf(CountedField):
             return b"".join([self.subcon.to_bytes(item, path) for item in value])
         return struct.pack(self._numbers_format(len(value)), *value)
 
-    def _unpack(self, data: bytes, context: Mapping[str, Any]) -> Any:
+    def unpack(self, data: bytes, *, as_tuples: bool) -> Any:
         if isinstance(self.subcon, Tupled):
             rows = self.subcon.struct.iter_unpack(data)
-            if AS_TUPLES in context:
+            if as_tuples:
                 # Plain tuples compare equal to named tuples, and are several times faster to create.
                 return tuple(rows)
             return c.ListContainer(map(self.subcon.record._make, rows))
         numbers = struct.unpack(self._numbers_format(len(data) // self.width), data)
-        if AS_TUPLES in context:
+        if as_tuples:
             return numbers
         return c.ListContainer(numbers)
 

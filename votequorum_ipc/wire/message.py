@@ -19,6 +19,7 @@ from .fast_struct import (
     Context,
     FastStruct,
     PlainRun,
+    RunAndList,
     build_fields,
     group_plain_fields,
     nested_context,
@@ -126,9 +127,15 @@ class MessageStruct(FastStruct):
             self.max_size = self.min_size + sum(field.most * field.width for field in self._lists)
 
         self.only_run: PlainRun | None = None
+        self._run_and_list: RunAndList | None = None
         match self._body_steps or [PlainRun([], "")]:
             case [PlainRun() as run] if run.names == self.value_names:
                 self.only_run = run
+            case [PlainRun() as run, last] if not user_fields:
+                items = unnamed(last)
+                others = [name for name in run.names if name != items.count_field]
+                if len(others) == len(run.names) - 1 and [*others, last.name] == self.value_names:
+                    self._run_and_list = RunAndList(run, items)
 
     # --- construct's interface ---
 
@@ -162,6 +169,11 @@ class MessageStruct(FastStruct):
     def parse_values(self, data: bytes, path: str) -> Sequence[Any]:
         """Parse exactly one message, and return the values of the fields listed in `value_names`."""
         id_ = self.check_header(data, path)
+        if self._run_and_list is not None:
+            values = self._run_and_list.unpack(data, _HEADER_SIZE)
+            if values is not None:
+                return values
+            # The general path reports which field is wrong.
         message = io.BytesIO(data)
         context = self._context(None, message, parsing=True)
         context[AS_TUPLES] = True
