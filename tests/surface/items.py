@@ -128,7 +128,8 @@ def members(path: str, value: type) -> Iterator[str]:
             yield described(f"{path}.{name}", inspect.getattr_static(value, name, None))
     for name, annotation in fields(value).items():
         # Record only the container type. Callers use all tuples alike, but a mapping differently.
-        yield f"{path}.{name} is a {annotation.partition('[')[0]}"
+        # Type checkers accept `int | Any` wherever they accept `int`.
+        yield f"{path}.{name} is a {annotation.partition('[')[0].removesuffix(' | Any')}"
 
 
 def fields(cls: type) -> dict[str, str]:

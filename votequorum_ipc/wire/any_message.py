@@ -20,7 +20,7 @@ _RESPONSE_HEADER_SIZE: Final = c.Struct(*RESPONSE_HEADER).sizeof()
 class _Layout(Protocol):
     """The attributes of `Layout` that this module uses."""
 
-    id: int | None
+    id: int | Any
     construct: MessageStruct
 
 

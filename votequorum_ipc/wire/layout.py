@@ -76,7 +76,8 @@ class Layout:
     """The name of the call or event, such as "getinfo"."""
     kind: Kind
     """Whether the message is a request, a response or an event."""
-    id: int | None
+    # With `int | None`, type checkers would reject existing programs. typeshed uses `| Any` in such cases.
+    id: int | Any
     """The `id` in the header, or None if the service doesn't use it as the message's type.
 
     If this is None, any id is valid. `id` is then the first of `fields`, and defaults to 0.

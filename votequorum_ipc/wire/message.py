@@ -190,14 +190,13 @@ class MessageStruct(FastStruct):
         length = len(data)
         if length < self.min_size:
             raise TruncatedError(f"expected at least {self.min_size} bytes, got {length}", f"{path} -> size")
-        id_: int
         id_, size = ID_AND_SIZE.unpack_from(data)
         if size != length:
             raise ParseError(f"header says {size} bytes, got {length}", f"{path} -> size")
         self._check_id(id_, path)
         if self.is_fixed_size and size != self.min_size:
             raise ParseError(f"expected {self.min_size}, got {size}", f"{path} -> size")
-        return id_
+        return int(id_)
 
     # --- shared by both ---
 
