@@ -6,9 +6,12 @@ import sys
 from dataclasses import dataclass
 
 import pytest
+import trio
 
 from harness.config import Config
-from votequorum_ipc import Cfg, Cmap, MessageError, NotSupported, Quorum, Votequorum
+from tests.support import code_of, nothing_left
+from votequorum_ipc import Cfg, Cmap, MessageError, NotSupported, Quorum, Votequorum, blocking
+from votequorum_ipc.ipc import handshake
 
 VERSION_2_KEY = "runtime.totem.pg.mrp.srp.mtt_rx_token"
 """Set by `corosync_totem_stats_init` in corosync 2.4."""
@@ -100,3 +103,63 @@ def test_the_version_check_needs_no_more_shared_memory_than_the_status_itself(ho
     script = 'mount -t tmpfs -o size=300k tmpfs /dev/shm && exec "$@"'
     done = host.run(["sh", "-c", script, "sh", sys.executable, "-c", SMALL_SHARED_MEMORY])
     assert done.stdout == "True\n", done.stderr
+
+
+@pytest.fixture
+def handshakes(monkeypatch):
+    """The services that the library connects to."""
+    services = []
+    open_socket = handshake._open
+
+    def record(service, address):
+        services.append(service)
+        return open_socket(service, address)
+
+    monkeypatch.setattr(handshake, "_open", record)
+    return services
+
+
+async def test_cfg_calls_open_no_connection(shm_daemon, handshakes):
+    with nothing_left():
+        cfg = await Cfg.initialize()
+        async with trio.open_nursery() as nursery:
+            for _ in range(20):
+                nursery.start_soon(cfg.node_status_get, 1)
+        await cfg.ring_status_get()
+        await cfg.reload_config()
+        await cfg.connection.aclose()
+    assert handshakes == ["cfg", "cmap"]
+
+
+async def test_version_is_checked_once(shm_daemon, handshakes):
+    async with Votequorum.initialize() as vq:
+        assert handshakes == ["votequorum"]
+        async with trio.open_nursery() as nursery:
+            for _ in range(20):
+                nursery.start_soon(code_of, vq.qdevice_get_extra_info(1))
+    assert handshakes == ["votequorum", "cmap"]
+
+
+def test_leaked_cfg_warns_once(shm_daemon):
+    with pytest.warns(ResourceWarning) as warnings, nothing_left():
+        blocking.Cfg.initialize()
+    assert ["'cfg'" in str(warning.message) for warning in warnings] == [True]
+
+
+DROPS_PRIVILEGES = """
+import os
+from votequorum_ipc.blocking import Cfg
+
+with Cfg.initialize() as cfg:
+    os.setgroups([])
+    os.setgid(54321)
+    os.setuid(54321)
+    print(cfg.node_status_get(1).node_id)
+    cfg.reload_config()
+"""
+
+
+@pytest.mark.real_root
+def test_cfg_after_dropping_privileges(shm_daemon):
+    done = shm_daemon.run([sys.executable, "-c", DROPS_PRIVILEGES])
+    assert (done.stdout, done.stderr) == ("1\n", "")

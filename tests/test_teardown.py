@@ -72,7 +72,7 @@ async def test_events_that_the_daemon_delivered_before_it_died_are_not_lost(mort
         mortal.kill()
         events = [type(await handle.next_event()) for _ in range(2)]
         assert events == [NodelistNotification, QuorumNotification]
-        with pytest.raises(Library, match="corosync has stopped or crashed"):
+        with pytest.raises(Library, match="may have stopped or crashed"):
             await handle.next_event()
 
 

@@ -29,7 +29,6 @@ INHERITED_METHODS = ["finalize"]
 
 REPLACEMENTS = [
     ("regular or async function", "function"),
-    ("Awaitable[None] | None", "None"),
 ]
 """Text that differs in the blocking clients."""
 
@@ -119,6 +118,9 @@ def _method(node: ast.AsyncFunctionDef, class_name: str) -> str:
     returns = ast.unparse(node.returns)
     signature = adapt(f"def {node.name}({ast.unparse(node.args)}) -> {returns}:")
 
+    if any(ast.unparse(decorator) == "overload" for decorator in node.decorator_list):
+        return f"@overload\n@classmethod\n{signature} ...\n"
+
     docstring = adapt(ast.get_docstring(node) or "").replace("\\", "\\\\")
     if "\n" in docstring:
         docstring += "\n"
@@ -129,9 +131,9 @@ def _method(node: ast.AsyncFunctionDef, class_name: str) -> str:
             f"coroutine = Async{class_name}.{call}\nreturn cls(run_blocking(coroutine, timeout, RunLock()))"
         )
     elif returns == "None":
-        body = f"run_blocking(self._handle.{call}, timeout, self._lock)"
+        body = f"self._run(self._handle.{call}, timeout)"
     else:
-        body = f"return run_blocking(self._handle.{call}, timeout, self._lock)"
+        body = f"return self._run(self._handle.{call}, timeout)"
     return f"{signature}\n" + textwrap.indent(f'"""{docstring}"""\n{body}\n', "    ")
 
 

@@ -8,61 +8,105 @@ That key doesn't exist in corosync 3.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from typing import Final
 
+from ._runtime.backend import current
 from .addresses import Address, sibling
 from .cmap import COROSYNC_2_KEY, Cmap
 from .errors import InvalidParam, Library, NotSupported
-from .ipc import Connection, connect
+from .ipc import Connection
 from .ipc.handshake import nothing_listens
+from .ipc.opening import connect_for
 from .types import Value
+
+_TRANSPORT_KEY: Final = "totem.transport"
 
 
 class DaemonProbe:
     """Queries the cmap service of the daemon that `connection` is connected to.
 
-    `address` must be the address that was used to open `connection`.
+    The probe has at most one connection to cmap, which it opens on first use. Closing `connection` closes
+    that connection too, and ends any query.
 
-    Each query opens a new connection. While corosync is synchronizing, it holds back requests on existing
-    connections, but still serves new ones.
+    Args:
+        connection: The connection of the handle that owns this probe.
+        address: The address that was used to open `connection`.
+        server_uids: The users that the server may run as.
+        keep_open: Whether to stay connected after the version is known, so that `read` keeps working if the
+            process drops its privileges.
     """
 
-    def __init__(self, connection: Connection, address: Address, server_uids: Collection[int] | None) -> None:
-        self._server_pid = connection.server_pid
+    def __init__(
+        self,
+        connection: Connection,
+        address: Address,
+        server_uids: Collection[int] | None,
+        *,
+        keep_open: bool = False,
+    ) -> None:
+        self._owner = connection
         self._address = address
         self._server_uids = server_uids
-        self._is_version_2: bool | None = None
+        self._keep_open = keep_open
+        self._lock = current().lock()
+        self._cmap: Cmap | None = None
+        self._facts: dict[str, Value] | None = None
+        """The keys that can't change while the daemon runs. Empty if its cmap service can't be found."""
 
-    async def read(self, keys: Sequence[str]) -> dict[str, Value] | None:
-        """Return the values of `keys`, omitting any keys that don't exist.
+    async def read(self, keys: Sequence[str]) -> dict[str, Value]:
+        """Return the values of `keys`, omitting any keys that don't exist. Requires `keep_open`.
 
-        If we can't find this daemon's cmap service, the result is None.
+        If we can't find this daemon's cmap service, the result is empty.
 
         Raises:
             CsError: The cmap service exists but could not be queried.
         """
+        await self.learn()
+        if self._cmap is None:
+            return {}
+        return await self._cmap.get_all(keys)
+
+    async def learn(self) -> dict[str, Value]:
+        """Read the version and the transport, unless that has been done. Raises the same errors as `read`."""
+        if self._facts is None:
+            await self._owner._check_connected()
+            async with self._lock:
+                if self._facts is None:
+                    self._facts = await self._read_facts()
+        return self._facts
+
+    async def _read_facts(self) -> dict[str, Value]:
         try:
             address = sibling(self._address, "cmap")
         except InvalidParam:
-            return None
+            return {}
         try:
             # Avoid `Cmap.initialize`, because it allocates much larger rings that might not fit in /dev/shm.
-            connection = await connect("cmap", address=address, server_uids=self._server_uids)
+            connection = await connect_for(self._owner, "cmap", address, self._server_uids)
         except Library as error:
             if nothing_listens(error):
-                return None
+                return {}
             raise
-        async with Cmap(connection, None) as cmap:
-            if cmap.connection.server_pid != self._server_pid:
+        try:
+            if connection.server_pid != self._owner.server_pid:
                 # corosync has restarted, or the caller has moved to another network namespace.
-                return None
-            return await cmap.get_all(keys)
+                return {}
+            cmap = Cmap(connection, None)
+            facts = await cmap.get_all([COROSYNC_2_KEY, _TRANSPORT_KEY])
+            if self._keep_open:
+                self._cmap = cmap
+            return {_TRANSPORT_KEY: "", **facts}
+        finally:
+            if self._cmap is None:
+                await connection.aclose()
+
+    async def transport(self) -> Value | None:
+        """Return the `totem.transport` setting: "" if it is not set, and None if it is unknown."""
+        return (await self.learn()).get(_TRANSPORT_KEY)
 
     async def is_version_2(self) -> bool:
-        """Return whether the daemon is known to be corosync 2.x. The result is cached."""
-        if self._is_version_2 is None:
-            values = await self.read([COROSYNC_2_KEY])
-            self._is_version_2 = values is not None and COROSYNC_2_KEY in values
-        return self._is_version_2
+        """Return whether the daemon is known to be corosync 2.x."""
+        return COROSYNC_2_KEY in await self.learn()
 
     async def reject_version_2(self, requirement: str) -> None:
         """Raise `NotSupported` on corosync 2.x.

@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import socket
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from ._probe import DaemonProbe
@@ -82,15 +82,15 @@ class Cfg(Handle[ShutdownNotification]):
     """A connection to the local daemon's cfg service.
 
     Concurrency, cancellation and the common errors are the same as for `Votequorum`. Calls that were added in
-    corosync 3 raise `NotSupported` on corosync 2.x. The first time you make one of these calls, the handle
-    briefly connects to cmap to check the corosync version.
+    corosync 3 raise `NotSupported` on corosync 2.x. To check the version and to read reload errors, the
+    handle also keeps a connection to cmap, which is opened and closed together with it.
     """
 
     def __init__(
         self,
         connection: Connection,
         probe: DaemonProbe,
-        shutdown_callback: Callable[[ShutdownNotification], Awaitable[None] | None] | None,
+        shutdown_callback: Callable[[ShutdownNotification], object] | None,
     ) -> None:
         """Use `initialize` instead of calling this directly."""
         super().__init__(connection, EVENT_DECODERS, {ShutdownNotification: shutdown_callback}, _HINTS)
@@ -101,7 +101,7 @@ class Cfg(Handle[ShutdownNotification]):
     async def initialize(
         cls,
         *,
-        shutdown_callback: Callable[[ShutdownNotification], Awaitable[None] | None] | None = None,
+        shutdown_callback: Callable[[ShutdownNotification], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
     ) -> Cfg:
@@ -118,7 +118,15 @@ class Cfg(Handle[ShutdownNotification]):
         connection = await connect(
             SERVICE, max_msg_size=_MAX_MSG_SIZE, address=address, server_uids=server_uids
         )
-        return cls(connection, DaemonProbe(connection, address, server_uids), shutdown_callback)
+        try:
+            probe = DaemonProbe(connection, address, server_uids, keep_open=True)
+            # Most calls don't need cmap. Those that do will try again, and report the error.
+            with contextlib.suppress(CsError):
+                await probe.learn()
+            return cls(connection, probe, shutdown_callback)
+        except BaseException:
+            await connection.aclose()
+            raise
 
     # --- nodes and links ---
 
@@ -217,10 +225,10 @@ class Cfg(Handle[ShutdownNotification]):
             return False
         if len(addresses) <= 1:
             return False
-        values = await self._probe.read(["totem.transport"])
-        if values is None:
+        transport = await self._probe.transport()
+        if transport is None:
             return len(set(addresses)) < len(addresses)
-        return values.get("totem.transport") in ("udp", "udpu") and not await self._probe.is_version_2()
+        return transport in ("udp", "udpu") and not await self._probe.is_version_2()
 
     async def ring_reenable(self) -> None:
         """Re-enable failed rings. Always raises `NotSupported` on corosync 3."""
@@ -274,7 +282,7 @@ class Cfg(Handle[ShutdownNotification]):
             # We look up the reason only for this error. With any other error, the reload never started, so
             # the message in cmap would be left over from an earlier reload.
             reason = None
-            with move_on_after(_REASON_TIMEOUT), contextlib.suppress(CsError):
+            with move_on_after(_REASON_TIMEOUT):
                 reason = await self._reload_error_message()
             if reason is None:
                 raise
@@ -286,7 +294,10 @@ class Cfg(Handle[ShutdownNotification]):
             raise FailedOperation(f"the configuration was only partly applied: {reason}; see corosync's log")
 
     async def _reload_error_message(self) -> str | None:
-        values = await self._probe.read([RELOAD_ERROR_MESSAGE])
+        try:
+            values = await self._probe.read([RELOAD_ERROR_MESSAGE])
+        except CsError:
+            return None  # this must not hide the outcome of the reload
         if not values:
             return None
         return str(values[RELOAD_ERROR_MESSAGE])

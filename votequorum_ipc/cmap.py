@@ -13,7 +13,7 @@ import dataclasses
 import itertools
 import numbers
 from collections import UserString
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final, cast
 
 from ._runtime.backend import current
@@ -102,7 +102,7 @@ class Cmap(Handle[KeyChange]):
     def __init__(
         self,
         connection: Connection,
-        notify: Callable[[KeyChange], Awaitable[None] | None] | None,
+        notify: Callable[[KeyChange], object] | None,
         map: MapName = "cmap",
     ) -> None:
         """Use `initialize` instead of calling this directly."""
@@ -121,7 +121,7 @@ class Cmap(Handle[KeyChange]):
         cls,
         *,
         map: MapName = "cmap",
-        notify: Callable[[KeyChange], Awaitable[None] | None] | None = None,
+        notify: Callable[[KeyChange], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
     ) -> Cmap:

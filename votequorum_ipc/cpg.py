@@ -128,7 +128,6 @@ class Cpg(Handle[CpgEvent]):
         self._join_in_progress = False
         self._leave_requested = False
         self._has_left = False
-        self._closing = False
         self._sending_fragments = False
         self._close_timeout = INFINITY
         self._echoes = Echoes()
@@ -142,9 +141,9 @@ class Cpg(Handle[CpgEvent]):
     async def initialize(
         cls,
         *,
-        deliver: Callable[[CpgMessage], Awaitable[None] | None] | None = None,
-        confchg: Callable[[CpgConfchg], Awaitable[None] | None] | None = None,
-        totem_confchg: Callable[[CpgTotemConfchg], Awaitable[None] | None] | None = None,
+        deliver: Callable[[CpgMessage], object] | None = None,
+        confchg: Callable[[CpgConfchg], object] | None = None,
+        totem_confchg: Callable[[CpgTotemConfchg], object] | None = None,
         deliver_initial_totem_conf: bool = False,
         address: Address = None,
         server_uids: Collection[int] | None = None,
@@ -189,10 +188,11 @@ class Cpg(Handle[CpgEvent]):
             Library: The connection was lost while messages were pending, and no earlier call has reported
                 the loss.
         """
-        if self._finalized or self._connection.has_failed:
-            await super().finalize()
+        await super().finalize()
+
+    async def _flush(self) -> None:
+        if self._connection.has_failed:
             return
-        self._closing = True
         try:
             await self._wait_for_delivery()
             with move_on_after(self._close_timeout):
@@ -202,9 +202,6 @@ class Cpg(Handle[CpgEvent]):
         except CsError as error:
             if self._echoes.pending:
                 raise Library(f"{self._describe_pending()}: {error}") from error
-        finally:
-            self._closing = False
-            await super().finalize()
         if self._echoes.take_loss():
             raise FailedOperation(_DROPPED)
 
@@ -324,7 +321,7 @@ class Cpg(Handle[CpgEvent]):
         """Return whether another handle in this process has joined the group on the same daemon."""
         for other in _joined_handles:
             same_daemon = other._connection.server_pid == self._connection.server_pid
-            if same_daemon and other._group == group and not other._finalized:
+            if same_daemon and other._group == group and not other._connection.has_failed:
                 return True
         return False
 
@@ -443,7 +440,7 @@ class Cpg(Handle[CpgEvent]):
         # a finalize request.
         if self.member is None or self._leave_requested:
             raise NotExist("this handle is not in a group; call join first")
-        if self._closing:
+        if self._finalized:
             raise BadHandle("this handle has been finalized")
 
     async def _send_message(self, request: bytes, message: bytes) -> None:
@@ -494,13 +491,6 @@ class Cpg(Handle[CpgEvent]):
 
     # --- events ---
 
-    def _fetch_event(self) -> bool:
-        if self._closing:
-            # `finalize` discards events. If other tasks got the remaining ones, they would see gaps.
-            self._discard_queued_events()
-            return False
-        return super()._fetch_event()
-
     def _deliver(self, event: wire.DeliverCallback) -> CpgMessage:
         sender = _sender(event)
         if sender == self.member:
@@ -510,7 +500,7 @@ class Cpg(Handle[CpgEvent]):
     def _add_fragment(self, event: wire.PartialDeliverCallback) -> CpgMessage | None:
         """Store a fragment. If it completes a message, return that message; otherwise return None."""
         sender = _sender(event)
-        if self._closing and sender == self.member and not event.message:  # See `_send_marker`.
+        if self._finalized and sender == self.member and not event.message:  # See `_send_marker`.
             self._echoes.end()
         if event.type == wire.PARTIAL_FIRST:
             self._partial_messages[sender] = bytearray()

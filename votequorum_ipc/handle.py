@@ -9,12 +9,12 @@ C API. Both read from the same queue, and an event is only decoded when it is co
 
 from __future__ import annotations
 
-import collections
 import functools
 import inspect
+import threading
 import warnings
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeVar, cast
 
 from ._runtime.backend import checkpoint
 from ._runtime.backend_protocol import INFINITY
@@ -30,6 +30,7 @@ from .errors import (
     error_from_code,
 )
 from .ipc import Connection
+from .ipc.connecting import PLAIN_WITH
 from .types import DispatchFlags
 from .wire.call import Call
 from .wire.header import CS_OK, message_id, reply_error
@@ -46,12 +47,26 @@ _ITERATION_BATCH_SIZE: Final = 32
 """The number of items to request at a time from an iterator in the daemon."""
 
 
-Callback = Callable[[Any], Awaitable[None] | None]
-"""A function or async function that takes one event."""
+Callback = Callable[[Any], object]
+"""A function or async function that takes one event. Its result is ignored."""
 
 Hints = Mapping[str, str]
 """Explanations of errors, keyed by request name and error code, such as "getinfo NOT_EXIST". Each is a format
 string that may refer to the request's fields."""
+
+_DISPATCH_MODES: Final = {
+    DispatchFlags.ONE: (True, True),
+    DispatchFlags.ALL: (False, False),
+    DispatchFlags.BLOCKING: (True, False),
+    DispatchFlags.ONE_NONBLOCKING: (False, True),
+}
+"""For each flag: whether `dispatch` waits for events, and whether it stops after the first one."""
+
+
+class _PutBack(bytes):
+    """Takes the place of a message in the event queue, for an event that has already been decoded."""
+
+    event: Any
 
 
 class Handle(Generic[EventT]):
@@ -91,25 +106,25 @@ class Handle(Generic[EventT]):
         self._decoders = decoders
         self._callbacks = callbacks
         self._hints = hints
-        self._finalized = False
+        self._finalized_by: int | None = None
+        """The thread that has called `finalize`."""
         self._events_started = self.STARTS_EVENTS is None
         self._is_iterated = False
         self._warned_about_sharing = False
-        self._ready: collections.deque[tuple[EventT, Callback | None]] = collections.deque()
-        """Holds the next decoded event and its callback. Callers take the event out as their very last step,
-        so that it isn't lost if `KeyboardInterrupt` is raised at any earlier point."""
-        self._decode_started: bytes | None = None
-        self._decode_finished: bytes | None = None
-        """The last message that we finished decoding. Together with `_decode_started`, this lets us recover
-        if a signal handler interrupts the decoding."""
+        self._decoding: bytes | None = None
+        """The message that we last started to decode, until it is removed from the queue."""
 
     @property
     def connection(self) -> Connection:
         """The underlying libqb connection."""
         return self._connection
 
+    @property
+    def _finalized(self) -> bool:
+        return self._finalized_by is not None
+
     async def finalize(self) -> None:
-        """Close the connection and release all resources. Tasks waiting on this handle get `BadHandle`.
+        """Close the connection and release all resources, even if cancelled. Pending calls raise `BadHandle`.
 
         Raises:
             BadHandle: The handle has already been finalized; the C libraries report the same error. It is
@@ -118,8 +133,23 @@ class Handle(Generic[EventT]):
         if self._finalized:
             raise BadHandle("this handle has already been finalized")
         self._connection.check_thread()
-        self._finalized = True
-        await self._connection.aclose()
+        try:
+            self._finalized_by = threading.get_ident()
+            await self._flush()
+            await self._connection.aclose()
+        except BaseException:
+            await self._connection._lifetime.aclose()
+            raise
+
+    async def _flush(self) -> None:
+        """Make the last calls before the connection is closed."""
+
+    async def aclose(self) -> None:
+        """Like `finalize`, but do nothing if the handle has already been finalized."""
+        if self._finalized:
+            await checkpoint()
+        else:
+            await self.finalize()
 
     async def __aenter__(self) -> Self:
         return self
@@ -127,6 +157,14 @@ class Handle(Generic[EventT]):
     async def __aexit__(self, *exc_info: object) -> None:
         if not self._finalized:
             await self.finalize()
+
+    if not TYPE_CHECKING:  # type checkers already reject a plain `with`
+
+        def __enter__(self) -> None:
+            raise TypeError(PLAIN_WITH)
+
+        def __exit__(self, *exc_info: object) -> None:
+            pass  # without this method, Python raises a generic error instead of calling __enter__()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} on {self._connection!r}>"
@@ -163,18 +201,64 @@ class Handle(Generic[EventT]):
         for events.
         """
         # Checkpoint before taking the event from the queue, so that the event isn't lost if we're cancelled.
-        if self._ready:
-            await checkpoint()
-        else:
+        await self._connection.wait_for_news()
+        return await self._next_event()
+
+    async def _next_event(self) -> EventT:
+        """Like `next_event`, but not a checkpoint if an event has already arrived."""
+        while (event := self._take_event()) is None:
             await self._connection.wait_for_news()
-        await self._wait_for_event()
-        return self._ready.popleft()[0]
+        return event
 
     def next_event_nowait(self) -> EventT | None:
         """Return the next event, or None if none has arrived. Raises the same errors as `events`."""
-        if not self._fetch_event():
-            return None
-        return self._ready.popleft()[0]
+        return self._take_event()
+
+    def _take_event(self) -> EventT | None:
+        """Decode the next event and remove it from the queue. Return None if none has arrived.
+
+        A signal handler may raise an exception at any function call. We therefore remove a message last, so
+        that the next attempt finds it again.
+        """
+        if self._finalized_by is not None:
+            raise BadHandle("this handle was finalized")  # even if `_flush` is still running
+        queue = self._connection._events
+        while (message := self._connection.peek_event()) is not None:
+            try:
+                event = self._decode_event(message)
+            except (MessageError, Interrupt):
+                queue.remove_oldest()
+                raise
+            queue.remove_oldest()
+            self._decoding = None
+            if event is not None:
+                return event
+        return None
+
+    def _decode_event(self, message: bytes) -> EventT | None:
+        """Decode a message. Return None if it is a fragment, and the event is not complete yet."""
+        if type(message) is _PutBack:
+            return cast("EventT", message.event)
+        event_id = message_id(message)
+        decode = self._decoders.get(event_id)
+        if decode is None:
+            raise MessageError(f"{event_id} is not an event of this service", field="event.id")
+        was_interrupted = message is self._decoding
+        self._decoding = message
+        event = decode(message)
+        if event is None and was_interrupted:
+            # Decoding a fragment isn't safe to repeat. If this was the last fragment, the interrupted attempt
+            # may already have reassembled the message and removed it from the buffer.
+            raise Interrupt(
+                "a signal handler interrupted the reassembly of a message; the message may be lost"
+            )
+        return event
+
+    def _put_back(self, event: EventT) -> None:
+        """Return an event to the queue, because a signal handler kept it from reaching the program."""
+        message = _PutBack()
+        message.event = event
+        self._connection._events.put_back(message)
 
     async def dispatch(self, flags: DispatchFlags = DispatchFlags.BLOCKING) -> None:
         """Pass incoming events to their callbacks, like `votequorum_dispatch` and `quorum_dispatch`.
@@ -191,96 +275,48 @@ class Handle(Generic[EventT]):
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
         """
-        wait, only_one = parse_dispatch_flags(flags)
-        while True:
-            was_finalized = self._finalized
-            await checkpoint()
-            if wait and self._finalized and not was_finalized:
-                return
-            if not await self._fetch_event_to_dispatch(wait=wait):
-                break
-            event, callback = self._ready.popleft()
-            if callback is not None:
-                try:
-                    result = callback(event)
-                except TypeError as error:
-                    explain_callback_error(error)
-                    raise
-                if result is not None and inspect.isawaitable(result):
-                    await result
-            if self._finalized:
+        self._connection._lifetime.check_open()
+        await checkpoint()
+        await self._dispatch(flags)
+
+    async def _dispatch(self, flags: DispatchFlags) -> None:
+        """Implement `dispatch` for both the async and the blocking clients."""
+        wait, only_one = _dispatch_mode(flags)
+        while (event := await self._event_to_dispatch(wait)) is not None:
+            is_delivered = False
+            try:
+                callback = self._callbacks.get(type(event))
+                with self._connection._backend.unlocked():
+                    is_delivered = True
+                    result = _run_callback(callback, event)
+                    if result is not None and inspect.isawaitable(result):
+                        await result
+            finally:
+                if not is_delivered:
+                    self._put_back(event)
+            if self._finalized_by == threading.get_ident():
                 raise BadHandle("this handle was finalized by a callback")
             if only_one:
                 return
-        if only_one and not wait:
+            if self._connection.has_news():
+                await checkpoint()
+        if only_one and not self._finalized:
             raise TryAgain("no event is pending")
 
-    async def _fetch_event_to_dispatch(self, *, wait: bool) -> bool:
-        """Put an event into `_ready`.
+    async def _event_to_dispatch(self, wait: bool) -> EventT | None:
+        """Return the next event, or None if the handle is finalized or there is no event to wait for.
 
-        Return False if there is no event, or if the handle is finalized while we wait for one.
+        This uses the public methods, so that a subclass that overrides them sees every event.
         """
-        if self._fetch_event():
-            return True
-        if not wait:
-            return False
         try:
-            await self._wait_for_event()
+            event = self.next_event_nowait()
+            if event is None and wait:
+                event = await self.next_event()
         except BadHandle:
-            if not self._finalized:
-                raise
-            return False
-        return True
-
-    async def _wait_for_event(self) -> None:
-        """Wait until `_ready` holds an event. This is not a checkpoint if an event has already arrived."""
-        while not self._fetch_event():
-            await self._connection.wait_for_news()
-
-    def _fetch_event(self) -> bool:
-        """Move the next event to `_ready` if it has arrived, and return whether `_ready` holds an event.
-
-        A signal handler may raise an exception after any function call in this method. We therefore leave a
-        message in the connection's queue until it has been decoded, so that the next attempt can resume where
-        this one stopped.
-        """
-        if self._ready and not self._finalized:
-            self._connection.check_thread()
-            return True
-        while (message := self._connection.peek_event()) is not None:
-            if message is not self._decode_finished:
-                try:
-                    self._decode_event(message)
-                except (MessageError, Interrupt):
-                    self._connection.next_event_nowait()  # skip it
-                    raise
-            self._connection.next_event_nowait()
-            self._decode_started = self._decode_finished = None
-            if self._ready:
-                return True
-        return False
-
-    def _decode_event(self, message: bytes) -> None:
-        """Decode a message. If that produces a complete event, append the event to `_ready`."""
-        event_id = message_id(message)
-        decode = self._decoders.get(event_id)
-        if decode is None:
-            raise MessageError(f"{event_id} is not an event of this service", field="event.id")
-        was_interrupted = message is self._decode_started
-        self._decode_started = message
-        event = decode(message)
-        if event is None:
-            if was_interrupted:
-                # Decoding a fragment isn't safe to repeat. If this was the last fragment, the interrupted
-                # attempt may already have reassembled the message and removed it from the buffer.
-                raise Interrupt(
-                    "a signal handler interrupted the reassembly of a message; the message may be lost"
-                )
-            self._decode_finished = message
-            return
-        callback = self._callbacks.get(type(event))
-        self._decode_finished = message
-        self._ready.append((event, callback))
+            if self._finalized:
+                return None
+            raise
+        return event
 
     def _start_iteration_step(self) -> None:
         """Warn if the program hasn't subscribed to events, or if another task is already iterating.
@@ -329,8 +365,7 @@ class Handle(Generic[EventT]):
             deferred: True if the daemon might respond to later requests before it responds to this one.
             undo: Given the response, returns a call that deletes whatever the daemon created. It is used if
                 the original request is cancelled.
-            rollback: Like `undo`, but only used while the handle is being finalized. See
-                `Connection.request`.
+            rollback: Like `undo`, but only used if the process exits first. See `Connection.request`.
 
         Raises:
             CsError: The daemon responded with an error.
@@ -347,9 +382,9 @@ class Handle(Generic[EventT]):
     async def _call_all(self, calls: Sequence[Call[ResponseT]]) -> list[ResponseT | CsError]:
         """Send several requests as a batch. For each request, return its decoded response or a `CsError`."""
         max_size = self._connection.max_msg_size
+        sizes = [call.response.fixed_size or max_size for call in calls]
         responses = await self._connection.request_all(
-            [call.data for call in calls],
-            response_size=max((call.response.fixed_size or max_size for call in calls), default=0),
+            [call.data for call in calls], response_size=max(sizes, default=0)
         )
         results: list[ResponseT | CsError] = []
         for call, raw in zip(calls, responses, strict=True):
@@ -458,21 +493,22 @@ class _EventIterator(AsyncIterator[EventT]):
             self._handle._is_iterated = False
 
 
-def parse_dispatch_flags(flags: DispatchFlags) -> tuple[bool, bool]:
-    """Return whether `dispatch` should wait for events, and whether it should stop after the first one."""
+def _dispatch_mode(flags: DispatchFlags) -> tuple[bool, bool]:
     try:
-        flags = DispatchFlags(flags)
-    except ValueError:
+        return _DISPATCH_MODES[flags]
+    except (KeyError, TypeError):
         raise InvalidParam(f"flags must be a DispatchFlags member, got {flags!r}") from None
-    wait = flags in (DispatchFlags.ONE, DispatchFlags.BLOCKING)
-    only_one = flags in (DispatchFlags.ONE, DispatchFlags.ONE_NONBLOCKING)
-    return wait, only_one
 
 
-def explain_callback_error(error: TypeError) -> None:
-    """Add a hint to the error if it was raised because the callback takes the wrong arguments."""
-    if error.__traceback__ is not None and error.__traceback__.tb_next is None:
-        error.add_note("a callback takes one argument: the event object")
+def _run_callback(callback: Callback | None, event: object) -> object:
+    if callback is None:
+        return None
+    try:
+        return callback(event)
+    except TypeError as error:
+        if error.__traceback__ is not None and error.__traceback__.tb_next is None:
+            error.add_note("a callback takes one argument: the event object")
+        raise
 
 
 def warn(text: str) -> None:

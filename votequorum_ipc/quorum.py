@@ -8,8 +8,8 @@ corosync's quorum.h and the quorum_*(3) man pages.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
-from typing import Any, Final, Literal
+from collections.abc import Callable, Collection
+from typing import Any, Final, Literal, overload
 
 from ._probe import DaemonProbe
 from .errors import InvalidParam, MessageError
@@ -50,14 +50,40 @@ class Quorum(Handle[QuorumEvent]):
     quorum_type: QuorumType
     """Whether the daemon has a quorum provider (`SET`) or always claims to be quorate (`FREE`)."""
 
+    @overload
+    @classmethod
+    @connecting
+    async def initialize(
+        cls,
+        *,
+        model: Literal[1] = 1,
+        quorum_notify: Callable[[QuorumV1Notification], object] | None = None,
+        nodelist_notify: Callable[[QuorumNodelistNotification], object] | None = None,
+        address: Address = None,
+        server_uids: Collection[int] | None = None,
+    ) -> Quorum: ...
+
+    @overload
+    @classmethod
+    @connecting
+    async def initialize(
+        cls,
+        *,
+        model: Literal[0],
+        quorum_notify: Callable[[QuorumV0Notification], object] | None = None,
+        nodelist_notify: Callable[[QuorumNodelistNotification], object] | None = None,
+        address: Address = None,
+        server_uids: Collection[int] | None = None,
+    ) -> Quorum: ...
+
     @classmethod
     @connecting
     async def initialize(
         cls,
         *,
         model: Literal[0, 1] = 1,
-        quorum_notify: Callable[[Any], Awaitable[None] | None] | None = None,
-        nodelist_notify: Callable[[QuorumNodelistNotification], Awaitable[None] | None] | None = None,
+        quorum_notify: Callable[[Any], object] | None = None,
+        nodelist_notify: Callable[[QuorumNodelistNotification], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
     ) -> Quorum:

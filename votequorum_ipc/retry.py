@@ -10,12 +10,13 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar, TypeVarTuple
 
 from ._runtime.backend import current_time, sleep
 from .errors import TryAgain
 
 T = TypeVar("T")
+Args = TypeVarTuple("Args")
 
 INITIAL_DELAY: Final = 0.01
 MAX_DELAY: Final = 1.0
@@ -48,7 +49,7 @@ class Backoff:
 
 
 async def retry(
-    call: Callable[..., Awaitable[T]], *args: Any, timeout: float = math.inf, deadline: float = math.inf
+    call: Callable[[*Args], Awaitable[T]], *args: *Args, timeout: float = math.inf, deadline: float = math.inf
 ) -> T:
     """Call an async function, and retry with exponential backoff for as long as it raises `TryAgain`.
 

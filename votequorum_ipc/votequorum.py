@@ -7,7 +7,7 @@ include/corosync/votequorum.h and the votequorum_*(3) man pages.
 from __future__ import annotations
 
 import functools
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 from ._probe import DaemonProbe
@@ -30,7 +30,7 @@ from .types import (
     TrackFlags,
     VotequorumEvent,
 )
-from .types.buffers import Buffer, buffer_size
+from .types.buffers import Payload, as_buffer, buffer_size
 from .wire import votequorum as wire
 from .wire.call import Call
 from .wire.text import encode_text
@@ -110,10 +110,10 @@ class Votequorum(Handle[VotequorumEvent]):
     async def initialize(
         cls,
         *,
-        quorum_notify: Callable[[QuorumNotification], Awaitable[None] | None] | None = None,
-        nodelist_notify: Callable[[NodelistNotification], Awaitable[None] | None] | None = None,
-        expectedvotes_notify: Callable[[ExpectedVotesNotification], Awaitable[None] | None] | None = None,
-        extra_info_notify: Callable[[QdeviceExtraInfoNotification], Awaitable[None] | None] | None = None,
+        quorum_notify: Callable[[QuorumNotification], object] | None = None,
+        nodelist_notify: Callable[[NodelistNotification], object] | None = None,
+        expectedvotes_notify: Callable[[ExpectedVotesNotification], object] | None = None,
+        extra_info_notify: Callable[[QdeviceExtraInfoNotification], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
     ) -> Votequorum:
@@ -329,20 +329,22 @@ class Votequorum(Handle[VotequorumEvent]):
             Call(wire.QDEVICE_MASTER_WINS, wire.STATUS_RESPONSE, name=_device_name(name), allow=int(allow))
         )
 
-    async def qdevice_set_extra_info(self, data: Buffer) -> None:
+    async def qdevice_set_extra_info(self, data: Payload) -> None:
         """Publish up to 4096 bytes about this node's device.
 
-        This requires a version of corosync newer than 3.1.10.
+        This requires a version of corosync newer than 3.1.10. The first call that involves extra info
+        briefly connects to cmap to check the version, so the process must still be allowed to connect.
 
         Raises:
             InvalidParam: The data is too long, or the daemon is corosync 3.0.0 through 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
-        size = buffer_size(data, "extra info")
+        buffer = as_buffer(data, "extra info")
+        size = buffer_size(buffer, "extra info")
         if size > QDEVICE_EXTRA_INFO_MAXSIZE:
             raise InvalidParam(f"extra info must be at most {QDEVICE_EXTRA_INFO_MAXSIZE} bytes, got {size}")
         await self._probe.reject_version_2(_EXTRA_INFO_REQUIREMENT)
-        await self._call(Call(wire.QDEVICE_SET_EXTRA_INFO, wire.STATUS_RESPONSE, extra_info=bytes(data)))
+        await self._call(Call(wire.QDEVICE_SET_EXTRA_INFO, wire.STATUS_RESPONSE, extra_info=bytes(buffer)))
 
     async def qdevice_get_extra_info(self, nodeid: int) -> bytes:
         """Return the data that a node's device has published.

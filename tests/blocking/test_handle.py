@@ -260,7 +260,7 @@ def test_cmap_changes_are_followed(daemon: Daemon) -> None:
 CLASSES = [(getattr(votequorum_ipc, name), getattr(package, name)) for name in ("Votequorum", "Quorum")]
 CLASSES += [(votequorum_ipc.Cmap, Cmap), (votequorum_ipc.Cfg, Cfg), (votequorum_ipc.Cpg, Cpg)]
 
-ASYNCHRONOUS_ONLY = {"connection", "STARTS_EVENTS"}
+ASYNCHRONOUS_ONLY = {"connection", "STARTS_EVENTS", "aclose"}
 """`connection` is the asynchronous libqb connection, which a blocking program cannot use."""
 
 
@@ -273,9 +273,11 @@ def test_a_blocking_class_has_the_names_and_parameters_of_the_asynchronous_one(
     theirs: type, ours: type
 ) -> None:
     annotated = {name for name in getattr(theirs, "__annotations__", {}) if not name.startswith("_")}
-    assert public(ours) == (public(theirs) | annotated) - ASYNCHRONOUS_ONLY
+    assert public(ours) == (public(theirs) | annotated | {"close"}) - ASYNCHRONOUS_ONLY
     for name in public(ours):
         blocking, asynchronous = inspect.getattr_static(ours, name), getattr(theirs, name, None)
+        if name == "close":
+            asynchronous = theirs.aclose
         if isinstance(blocking, property):
             continue
         parameters = [*inspect.signature(getattr(ours, name)).parameters.values()]

@@ -1,5 +1,6 @@
 """Check that every file mentioned in the contributor guides exists."""
 
+import configparser
 import re
 
 import pytest
@@ -13,3 +14,12 @@ def test_every_file_that_a_guide_names_exists(name):
     assert named
     missing = {path for path in named if not (ROOT / path).exists()}
     assert {path for path in missing if not (ROOT / "votequorum_ipc" / path).exists()} == set()
+
+
+def test_diagram_matches_import_layers():
+    config = configparser.ConfigParser()
+    config.read(ROOT / ".importlinter")
+    layers = config["importlinter:contract:layers"]["layers"].strip().splitlines()
+    diagram = (ROOT / "docs/architecture.md").read_text().split("```")[1].strip().splitlines()
+    column = diagram[0].index("cli")
+    assert [line[column:].split() for line in diagram] == [re.findall(r"\w+", layer) for layer in layers]

@@ -251,7 +251,7 @@ async def test_waiting_for_any_can_be_cancelled_and_leaves_nothing_behind(
                 group.start(wait_for_any, [first, second])
                 await settled()
                 group.cancel()
-        assert not first._exchange.event_waiters
+        assert not first._exchange._event_waiters
         assert first._waiting.io_task is None
         server_thread.do(server_thread.service.announce)
         assert await wait_for_any([second], DEADLINE)

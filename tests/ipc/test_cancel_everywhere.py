@@ -24,7 +24,9 @@ from tests.ipc.cancelled import (
 )
 from tests.support import events_here, holdings, nothing_left
 from votequorum_ipc import (
+    Cfg,
     Cmap,
+    Cpg,
     CsError,
     DispatchFlags,
     ExpectedVotesNotification,
@@ -223,3 +225,23 @@ async def test_cancelled_tasks_do_not_disturb_the_others(shm_daemon: Daemon) -> 
         for number in range(20):
             nursery.start_soon(ask, handle, number % 2 == 0)
     assert answers == 1000
+
+
+@pytest.mark.parametrize("client", [Votequorum, Cfg, Cpg])
+async def test_cancelled_close_releases_all(daemon, client):
+    for pause in range(MOST_PAUSES):
+        with nothing_left():
+            handle = await client.initialize()
+            await cancelled_at(pause, handle.aclose)
+            assert "closed" in repr(handle)
+
+
+async def test_cancelled_cfg_connect(daemon):
+    """`Cfg.initialize` opens two connections."""
+
+    async def connect():
+        await (await Cfg.initialize()).aclose()
+
+    for pause in range(2 * MOST_PAUSES):
+        with nothing_left():
+            await cancelled_at(pause, connect)

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import threading
 
 import pytest
-import trio
-import trio.testing
 
 from harness.backends import all_backends
+from harness.config import Config
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.served import AT_ONCE, LATER, request, served_elsewhere
+from tests.support import nothing_left
 from votequorum_ipc import Votequorum
 from votequorum_ipc._runtime.backend import move_on_after
-from votequorum_ipc.ipc import connect, lifetime
+from votequorum_ipc.ipc import connect, lingering
 from votequorum_ipc.wire import votequorum as wire
 
 ROLLBACK = 77
@@ -32,76 +34,124 @@ async def test_no_request_is_published_while_an_earlier_one_can_wake_the_daemon(
         assert wire.GETINFO_RESPONSE.decode(response).nodeid == 1
 
 
-async def abandon_deferred_request(server):
+async def close_with_deferred_request(server):
     connection = await connect("held", address=server.address)
-    while not connection._exchange.unanswered:  # the timeout may expire before the request is sent
+    while not connection._exchange.expects_response():  # the timeout may expire before the request is sent
         with move_on_after(0.01):
             await connection.request(request(LATER, 1), rollback=lambda _: request(AT_ONCE, ROLLBACK))
     eventually(lambda: server.service.held)
-    # Closing only waits briefly if the server has not read the notification byte yet.
     eventually(connection._transport.server_has_read_requests)
-    return connection
+    await connection.aclose()
+    assert "closed" in repr(connection)
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_closing_waits_for_a_deferred_response_and_rolls_it_back(transport):
-    def answer_once_closing_waits():
-        eventually(lambda: connection._exchange.unanswered[0].undo)
+async def test_socket_outlives_close(transport):
+    """The server keeps its client until it has responded, although closing didn't wait."""
+    with served_elsewhere(transport) as server, nothing_left():
+        await close_with_deferred_request(server)
+        async with connect("held", address=server.address) as other:
+            await other.request(request(AT_ONCE, 2))
+            assert len(server.service.clients) == 2
+            server.do(server.service.answer)
+        eventually(lambda: not server.service.clients)
+        server.do(list)  # the server has finished closing its side
+        assert server.service.came == [(LATER, 1), (AT_ONCE, 2)]
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+@all_backends()
+async def test_exit_waits_and_rolls_back(transport):
+    def answer_once_exit_waits():
+        eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
         server.do(server.service.answer)
 
     clients = []
     with served_elsewhere(transport) as server:
-        connection = await abandon_deferred_request(server)
-        thread = threading.Thread(target=answer_once_closing_waits)
+        await close_with_deferred_request(server)
+        *_, exchange = lingering._lingering.values()
+        thread = threading.Thread(target=answer_once_exit_waits)
         thread.start()
-        with move_on_after(0):
-            await connection.aclose()
+        lingering.finish_at_exit()
         thread.join()
         assert clients == [1]
         assert server.service.came == [(LATER, 1), (AT_ONCE, ROLLBACK)]
 
 
 @all_backends()
-async def test_a_response_that_arrives_before_closing_is_not_rolled_back():
+async def test_early_response_is_not_rolled_back():
+    """Another client may rely on the registration by the time that the process exits."""
     with served_elsewhere("shm") as server:
-        connection = await abandon_deferred_request(server)
+        await close_with_deferred_request(server)
         server.do(server.service.answer)
-        await connection.aclose()
+        lingering.finish_at_exit()
         assert server.service.came == [(LATER, 1)]
 
 
 @all_backends()
-async def test_closing_gives_up_on_a_response_that_never_arrives(monkeypatch):
-    monkeypatch.setattr(lifetime, "MAX_LINGER", 0.03)
+async def test_exit_gives_up_on_a_response(monkeypatch):
+    monkeypatch.setattr(lingering, "MAX_LINGER", 0.03)
     with served_elsewhere("shm") as server:
-        connection = await abandon_deferred_request(server)
-        await connection.aclose()
+        await close_with_deferred_request(server)
+        lingering.finish_at_exit()
         eventually(lambda: not server.service.clients)
         assert server.service.came == [(LATER, 1)]
 
 
-async def test_closing_does_not_wait_for_a_daemon_that_has_not_read_the_registration(shm_daemon, monkeypatch):
-    monkeypatch.setattr(lifetime, "MAX_LINGER", float("inf"))
-    vq = await Votequorum.initialize()
-    with shm_daemon.frozen():
+async def close_with_unread_registration(vq):
+    while not vq.connection._exchange.expects_response():  # the timeout may expire before the request is sent
         with move_on_after(0.01):
             await vq.qdevice_register("unread")
-        await vq.finalize()
+    await vq.finalize()
+
+
+async def test_unread_registration_is_withdrawn(shm_daemon):
+    lingering.release_finished()
+    with nothing_left():
+        vq = await Votequorum.initialize()
+        with shm_daemon.frozen():
+            await close_with_unread_registration(vq)
     async with Votequorum.initialize() as other:
         assert (await other.getinfo()).qdevice_name != "unread"
 
 
-async def test_over_sockets_closing_waits_for_an_unread_registration(socket_daemon, monkeypatch):
-    monkeypatch.setattr(lifetime, "_MAX_LINGER_UNREAD", 0)
+async def test_unread_datagram_keeps_its_socket(socket_daemon):
+    """A datagram can't be withdrawn, and corosync may read it before it notices a disconnect."""
+
+    def is_released():
+        lingering.release_finished()
+        return not lingering._lingering
+
     vq = await Votequorum.initialize()
-    async with trio.open_nursery() as nursery:
-        with socket_daemon.frozen():
-            while not vq.connection._exchange.unanswered:  # the timeout may expire before the request is sent
-                with move_on_after(0.01):
-                    await vq.qdevice_register("unread")
-            nursery.start_soon(vq.finalize)
-            await trio.testing.wait_all_tasks_blocked()
-            assert "open" in repr(vq)
-    assert "closed" in repr(vq)
+    with socket_daemon.frozen():
+        await close_with_unread_registration(vq)
+        assert not is_released()
+    eventually(is_released)
+
+
+REGISTERS_AND_EXITS = """
+from votequorum_ipc import Timeout
+from votequorum_ipc.blocking import Votequorum
+from votequorum_ipc.ipc import lingering
+
+lingering.MAX_LINGER = float("inf")
+with Votequorum.initialize() as vq:
+    print(flush=True)
+    input()
+    try:
+        vq.qdevice_register("unread", timeout=0.05)
+    except Timeout:
+        pass
+"""
+
+
+def test_hung_daemon_does_not_delay_exit(start_daemon):
+    daemon = start_daemon(Config(transport="socket"))
+    command = daemon.host.command([sys.executable, "-c", REGISTERS_AND_EXITS])
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
+        program.stdout.readline()
+        with daemon.frozen():
+            program.communicate(b"\n", timeout=DEADLINE)
+    assert program.returncode == 0

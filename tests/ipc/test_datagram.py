@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from votequorum_ipc import Votequorum
+from votequorum_ipc import Cpg, TooBig, Votequorum
 from votequorum_ipc.testing import simulated_cluster
 
 ENDS = (b"-response", b"-event")
@@ -49,3 +49,26 @@ async def test_a_strangers_datagram_is_refused_as_soon_as_a_socket_has_a_name(
                     sock.recv(1)
             assert (await handle.getinfo()).node_id == 1
         monkeypatch.undo()
+
+
+async def test_datagram_over_kernel_limit(monkeypatch):
+    """With a small `net.core.wmem_max`, the kernel would fail the send with EMSGSIZE."""
+    setsockopt = socket.socket.setsockopt
+
+    def limited(self, level, option, value):
+        if (level, option) == (socket.SOL_SOCKET, socket.SO_SNDBUF):
+            value = min(value, 212_992)
+        setsockopt(self, level, option, value)
+
+    monkeypatch.setattr(socket.socket, "setsockopt", limited)
+    async with (
+        simulated_cluster(1, transport="socket") as cluster,
+        Cpg.initialize(address=cluster.address(1)) as cpg,
+    ):
+        await cpg.join("group")
+        await cpg.next_event()
+        for size in (500_000, 2_000_000):
+            with pytest.raises(TooBig):
+                await cpg.mcast(bytes(size))
+        await cpg.mcast(b"short")
+        assert (await cpg.next_event()).message == b"short"

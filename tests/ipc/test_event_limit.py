@@ -23,7 +23,7 @@ from votequorum_ipc import (
     Votequorum,
 )
 from votequorum_ipc.daemon.server import TRANSPORTS
-from votequorum_ipc.ipc import exchange
+from votequorum_ipc.ipc import event_queue, exchange
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import TransportName
 
@@ -60,7 +60,7 @@ async def test_events_of_a_handle_without_a_waiting_task_are_kept_by_the_daemon_
 async def test_beyond_the_limit_the_connection_ends_with_queue_full_after_the_kept_events(
     many_votes_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 50 * (40 + exchange._EVENT_OVERHEAD))
+    monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 50 * (40 + event_queue._OVERHEAD))
     with nothing_left():
         async with await Votequorum.initialize() as handle, await Votequorum.initialize() as busy:
             await handle.trackstart(7, TrackFlags.CHANGES_ONLY)

@@ -102,7 +102,7 @@ class Subject(Exchange):
     ) -> PendingCall:
         """Queue a call."""
         call = PendingCall(text, cost, deferred, undo)
-        self.unsent[call] = None
+        self.queue([call])
         return call
 
     def sends(self) -> list[bytes]:
@@ -121,10 +121,18 @@ class Subject(Exchange):
         self.wire.events += events
         self.receive()
 
+    def take_event(self):
+        event = self.events.peek()
+        self.events.remove_oldest()
+        return event
+
+    def take_all(self):
+        return [self.take_event() for _ in range(len(self.events))]
+
     def waits(self) -> Waiter:
         """Add a waiter for an event."""
         waiter = Waiter()
-        self.event_waiters[waiter] = None
+        self.add_event_waiter(waiter)
         return waiter
 
 
@@ -271,12 +279,12 @@ def test_a_call_that_is_alone_ends_as_any_other(server: dict[str, Any], events_w
         waiter = it.waits() if events_wanted else None
         call = PendingCall(b"call", 1)
         if not (short and it.send_immediately(call)):
-            it.unsent[call] = None
+            it.queue([call])
             it.send()
             it.receive()
         errors = [type(each) for each in (call.error, it.error)]
         told = waiter and waiter.ready
-        return call.ready, call.response, errors, told, [*it.events], len(it.unanswered), it.wire.sent
+        return call.ready, call.response, errors, told, it.take_all(), len(it._unanswered), it.wire.sent
 
     assert outcome(short=True) == outcome(short=False)
 
@@ -374,7 +382,7 @@ def test_after_the_end_nothing_is_undone() -> None:
     it.answers(b"1")
     it.fail(Library("gone"))
     it.abandon(call)
-    assert not it.unsent
+    assert not it._unsent
 
 
 def test_the_time_to_drop_a_cancelled_call_does_not_grow_with_their_number() -> None:
@@ -392,7 +400,7 @@ def test_the_time_to_drop_a_cancelled_call_does_not_grow_with_their_number() -> 
     it = subject()
     calls = [Counted(b"", 1) for _ in range(200)]
     for call in calls:
-        it.unsent[call] = None
+        it.queue([call])
     for call in reversed(calls):
         it.abandon(call)
     assert (it.sends(), looks) == ([], 0)
@@ -406,7 +414,7 @@ def test_an_event_wakes_every_waiter_and_is_kept_until_one_takes_it() -> None:
     waiters = [it.waits(), it.waits()]
     it.reports(b"1", b"2")
     assert [waiter.ready for waiter in waiters] == [True, True]
-    assert ({*it.woken}, it.event_waiters) == ({*waiters}, {})
+    assert ({*it.woken}, it._event_waiters) == ({*waiters}, {})
     assert [it.take_event(), it.take_event()] == [b"1", b"2"]
     assert not it.events
     assert it.wire.settled == 1
@@ -430,7 +438,7 @@ def test_events_are_kept_up_to_the_limit_and_outlive_the_end(
     assert it.error is None
     it.reports(b"")
     assert isinstance(it.error, QueueFull)
-    assert ([*it.events][:2], it.wire.hung_up) == ([b"x" * 10, b"y" * 10], 1)
+    assert (it.take_all()[:2], it.wire.hung_up) == ([b"x" * 10, b"y" * 10], 1)
 
 
 # --- the end ---
@@ -452,7 +460,7 @@ def test_a_second_failure_while_a_connection_closes_hides_neither_the_first_nor_
     assert (it.wire.failures, it.wire.hung_up) == (2, 1)
     assert [it.take_event(), it.take_event()] == [b"one", b"two"]
     assert {*it.woken} == {unanswered, unsent, waiter}
-    assert (it.unanswered, it.event_waiters, it.sends()) == (type(it.unanswered)(), {}, [])
+    assert (it._unanswered, it._event_waiters, it.sends()) == (type(it._unanswered)(), {}, [])
     it.receive()
     assert it.wire.failures == 2
 

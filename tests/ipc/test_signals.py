@@ -10,16 +10,19 @@ from __future__ import annotations
 import contextlib
 import gc
 import itertools
+import select
 import sys
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from types import FrameType
+from types import FrameType, SimpleNamespace
 
 import pytest
 
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.signals import signal_while_waiting
+from tests.ipc.test_processes import in_child
 from tests.support import nothing_left
 from votequorum_ipc import (
     BadHandle,
@@ -33,8 +36,10 @@ from votequorum_ipc import (
     Timeout,
     TrackFlags,
 )
-from votequorum_ipc.blocking import Cpg, Votequorum, watch_quorum
-from votequorum_ipc.ipc import lifetime
+from votequorum_ipc._runtime import blocking_backend
+from votequorum_ipc._runtime.blocking_backend import run_blocking
+from votequorum_ipc.blocking import Cfg, Cpg, Votequorum, watch_quorum
+from votequorum_ipc.ipc import lifetime, wait_for_any
 from votequorum_ipc.testing import simulated_cluster_in_process
 
 UNKNOWN = 99
@@ -241,5 +246,114 @@ def test_an_interrupted_thread_does_not_strand_the_others(daemon):
                 else:
                     assert (type(error), type(waiting.exception())) == (Library, Library)
             if not was_raised:
+                break
+    assert place > 30
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("method", ["next_event", "dispatch"])
+def test_interrupt_keeps_fileno_readable(shm_daemon, method):
+    """Wherever taking the last event is interrupted, a `select` loop doesn't miss it."""
+    with Votequorum.initialize() as vq:
+        take = {"next_event": vq.next_event, "dispatch": lambda: vq.dispatch(DispatchFlags.ONE)}[method]
+        for place in itertools.count(1):
+            vq.trackstart(flags=TrackFlags.CURRENT)
+            eventually(lambda: vq._handle.connection.queued_events() == 2)
+            vq.getinfo()  # the notification bytes have been consumed too
+            vq.next_event()
+            vq.fileno()
+            was_raised = raises(take, place)
+            is_readable = bool(select.select([vq], [], [], 0)[0])
+            if vq.next_event_nowait() is not None:
+                assert is_readable
+            if not was_raised:
+                break
+    assert place > 15
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore:unclosed")
+@pytest.mark.parametrize("client", [Votequorum, Cfg])
+def test_interrupted_close_can_be_repeated(daemon, client):
+    for place in itertools.count(1):
+        handle = client.initialize()
+        was_raised = raises(handle.close, place)
+        handle.close()
+        with pytest.raises(BadHandle):
+            handle.next_event_nowait()
+        assert "closed" in repr(handle)
+        eventually(lambda: not daemon.connections())
+        if not was_raised:
+            break
+    assert place > 30
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore:unclosed")
+def test_interrupted_wait_leaks_nothing(shm_daemon):
+    """This is how a watcher waits between two queries."""
+    with nothing_left():
+
+        def wait():
+            run_blocking(wait_for_any([vq._handle.connection], 0.001), None, vq._lock)
+
+        for place in itertools.count(1):
+            with Votequorum.initialize() as vq:
+                if not raises(wait, place):
+                    break
+    assert place > 30
+
+
+def test_fork_at_any_point_of_a_call(shm_daemon):
+    """While another thread is in a call, the child gets `BadHandle`, and the parent gets its result."""
+
+    def fork():
+        nonlocal forks
+        forks += 1
+        pool.submit(in_child, use_watcher).result()
+
+    def use_watcher():
+        with pytest.raises(BadHandle, match="fork"):
+            watcher.current(timeout=DEADLINE)
+        watcher.close()
+
+    forks = 0
+    with ThreadPoolExecutor(1) as pool, watch_quorum(patience=DEADLINE) as watcher:
+        watcher.current()
+        for place in itertools.count(1, 47):
+            before = forks
+            with signal_at(place, fork):
+                assert watcher.current().state is QuorumState.QUORATE
+            if forks == before:
+                break
+    assert forks > 3
+
+
+@pytest.mark.parametrize("method", ["getinfo", "dispatch", "close"])
+def test_timeout_at_any_point(shm_daemon, monkeypatch, method):
+    """The clock jumps past the deadline at each point in turn."""
+
+    def jump():
+        clock.offset += 2 * DEADLINE
+
+    clock = SimpleNamespace(offset=0, monotonic=lambda: time.monotonic() + clock.offset, sleep=time.sleep)
+    monkeypatch.setattr(blocking_backend, "time", clock)
+    arguments = [DispatchFlags.ALL] if method == "dispatch" else []
+    with nothing_left():
+        for place in itertools.count(1):
+            events = []
+            with Votequorum.initialize(nodelist_notify=events.append, quorum_notify=events.append) as vq:
+                vq.trackstart()
+                eventually(lambda: vq._handle.connection.queued_events() == 2)
+                before = clock.offset
+                with contextlib.suppress(Timeout), signal_at(place, jump):
+                    getattr(vq, method)(*arguments, timeout=DEADLINE)
+                if method == "close":
+                    assert "closed" in repr(vq)
+                else:
+                    with pytest.raises(NotExist):
+                        vq.getinfo(UNKNOWN)
+                    assert len(events) == 2 or select.select([vq], [], [], 0)[0]
+                    vq.dispatch(DispatchFlags.ALL)
+                    assert [type(event) for event in events] == [NodelistNotification, QuorumNotification]
+            if clock.offset == before:
                 break
     assert place > 30

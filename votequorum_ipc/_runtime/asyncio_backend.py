@@ -154,6 +154,7 @@ class AsyncioBackend:
 
     name: Final = "asyncio"
     edges: Final = _Edges
+    unlocked: Final = contextlib.nullcontext
     resume = staticmethod(_complete)
 
     def __init__(self) -> None:

@@ -57,7 +57,11 @@ We can't use a `threading.local`. If this module is imported before monkey patch
 
 def _forget_other_threads() -> None:
     for thread in BLOCKING_RUNS.keys() - {threading.get_ident()}:
-        del BLOCKING_RUNS[thread]
+        run: BlockingRun | None = BLOCKING_RUNS.pop(thread)
+        while run is not None:
+            if run.lock is not None:
+                run.lock.is_orphaned = True
+            run = run.outer
 
 
 os.register_at_fork(after_in_child=_forget_other_threads)

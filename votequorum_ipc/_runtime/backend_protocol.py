@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import select
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 from .._util.exception_groups import collapse_exception_group
@@ -105,6 +105,12 @@ class Backend(Protocol):
         """Run an async function, shielded from cancellation.
 
         If the caller is cancelled in the meantime, the cancellation is delivered after the function returns.
+        """
+
+    def unlocked(self) -> AbstractContextManager[object]:
+        """Return a context manager for running the program's own code, such as a callback.
+
+        Under the blocking backend, other threads may use the handle during the block, and so may the block.
         """
 
     async def wait_readable(self, sock: HasFileno) -> None: ...

@@ -20,10 +20,10 @@ from collections.abc import Callable, Coroutine, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from ..errors import BadHandle, Busy, Timeout
+from ..errors import BadHandle, Busy, Timeout, is_system_error
 from .backend import BLOCKING_RUNS, NO_LOOP, BlockingRun
 from .backend_protocol import INFINITY, Edges, Event, TaskGroup
-from .polling import PollableFlag, new_poller
+from .polling import OneShotFlag, PollableFlag, new_poller
 from .run_lock import RunLock
 
 if TYPE_CHECKING:
@@ -44,13 +44,26 @@ _REENTRANT_CALL: Final = (
     "use a separate handle in the signal handler"
 )
 
+_ORPHANED: Final = (
+    "another thread was using this object when the process forked, so it belongs to the parent process and "
+    "cannot be used after fork(); connect again in the child"
+)
+
 
 class DeadlinePassed(BaseException):
     """Raised to cancel a coroutine. It is caught only by the scope whose deadline has passed."""
 
 
+def timeout_error(timeout: float, operation: str = "the call") -> Timeout:
+    """Return the exception for a call that has exceeded its timeout."""
+    return Timeout(f"corosync did not respond to {operation} within {timeout:g} s")
+
+
 def run_blocking(
-    coroutine: Coroutine[Any, Any, T], timeout: float | None = None, lock: RunLock | None = None
+    coroutine: Coroutine[Any, Any, T],
+    timeout: float | None = None,
+    lock: RunLock | None = None,
+    explain: Callable[[float, str], Timeout] = timeout_error,
 ) -> T:
     """Run a coroutine to completion in the calling thread, and return its result.
 
@@ -61,17 +74,22 @@ def run_blocking(
         lock: Held while the coroutine runs, and released while it waits. Connections that the coroutine opens
             can be used by any thread that passes the same lock. Without a lock, only the calling thread can
             use them.
+        explain: Creates the `Timeout`, given the timeout and the name of the coroutine.
 
     Raises:
         Timeout: The timeout expired.
         Busy: This function was called from a signal handler that interrupted a call that uses the same lock.
+        BadHandle: The process forked while another thread was using the lock.
         RuntimeError: The coroutine waited for something that needs an event loop.
     """
     outer = BLOCKING_RUNS.get(threading.get_ident())
     if outer is not None and _runs_with_lock(outer, lock):
         coroutine.close()
         raise Busy(_REENTRANT_CALL)
-    return _run(coroutine, timeout, BlockingRun(BACKEND, lock, outer))
+    if lock is not None and lock.is_orphaned:
+        coroutine.close()
+        raise BadHandle(_ORPHANED)
+    return _run(coroutine, timeout, BlockingRun(BACKEND, lock, outer), explain)
 
 
 def close_blocking(
@@ -88,17 +106,14 @@ def close_blocking(
         with contextlib.suppress(BadHandle, Timeout):
             close_blocking(close, timeout, lock)
 
+    if lock is not None and lock.is_orphaned:
+        return  # the child released its copies of the connections when it was forked
     outer = BLOCKING_RUNS.get(threading.get_ident())
     for interrupted in _runs_with_lock(outer, lock):
         if not interrupted.is_waiting:
             interrupted.postponed = close_unless_closed
             return
-    _run(close(), timeout, BlockingRun(BACKEND, lock, outer))
-
-
-def timeout_error(timeout: float) -> Timeout:
-    """Return the exception for a call that has exceeded its timeout."""
-    return Timeout(f"the call did not complete within {timeout:g} s; the handle is still usable")
+    _run(close(), timeout, BlockingRun(BACKEND, lock, outer), timeout_error)
 
 
 def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[BlockingRun]:
@@ -111,7 +126,12 @@ def _runs_with_lock(run: BlockingRun | None, lock: RunLock | None) -> list[Block
     return runs
 
 
-def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: BlockingRun) -> T:
+def _run(
+    coroutine: Coroutine[Any, Any, T],
+    timeout: float | None,
+    run: BlockingRun,
+    explain: Callable[[float, str], Timeout],
+) -> T:
     lock = run.lock
     thread = threading.get_ident()
     try:
@@ -119,9 +139,9 @@ def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: Blocking
         deadline = INFINITY if timeout is None else time.monotonic() + timeout
         if lock is not None and not lock.acquire(timeout):
             coroutine.close()
-            raise timeout_error(timeout or 0)
+            raise explain(timeout or 0, _name_of(coroutine))
         if timeout is not None:
-            coroutine = _with_deadline(coroutine, deadline, timeout)
+            coroutine = _with_deadline(coroutine, deadline, timeout, explain)
         try:
             coroutine.send(None)
         except StopIteration as stop:
@@ -131,6 +151,7 @@ def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: Blocking
             # If a signal handler raised this exception, the coroutine may have been interrupted just before
             # it could wake another thread. Wake all sleeping threads to be safe.
             if lock is not None and lock.sleepers:
+                lock.ensure_acquired()
                 lock.wake_all()
             raise
         coroutine.close()
@@ -154,10 +175,21 @@ def _run(coroutine: Coroutine[Any, Any, T], timeout: float | None, run: Blocking
                 run.postponed()
 
 
-async def _with_deadline(coroutine: Coroutine[Any, Any, T], deadline: float, timeout: float) -> T:
+async def _with_deadline(
+    coroutine: Coroutine[Any, Any, T],
+    deadline: float,
+    timeout: float,
+    explain: Callable[[float, str], Timeout],
+) -> T:
     with _Scope(deadline):
         return await coroutine
-    raise timeout_error(timeout)
+    raise explain(timeout, _name_of(coroutine))
+
+
+def _name_of(coroutine: Coroutine[Any, Any, object]) -> str:
+    """Return the operation that a coroutine implements, as the caller knows it."""
+    name: str = getattr(coroutine, "__name__", "the call")
+    return name.lstrip("_")
 
 
 def _current_run() -> BlockingRun:
@@ -228,6 +260,31 @@ def _block(
         raise
     finally:
         lock.sleepers.pop(run, None)
+
+
+class _Unlocked:
+    """Releases the current `RunLock` for the duration of a `with` block. The deadline still applies."""
+
+    def __enter__(self) -> None:
+        run = self._run = _current_run()
+        lock = self._lock = run.lock
+        if lock is None:
+            return
+        try:
+            lock.release()
+            run.lock = None
+            if run.postponed is not None:
+                run.postponed()
+                run.postponed = None
+        except BaseException:
+            run.lock = lock
+            lock.ensure_acquired()
+            raise
+
+    def __exit__(self, *exc_info: object) -> None:
+        self._run.lock = self._lock
+        if self._lock is not None:
+            self._lock.acquire()
 
 
 def _poll_until(poll: Callable[[float | None], object], seconds: float, deadline: float) -> None:
@@ -401,6 +458,7 @@ class BlockingBackend:
     name: Final = "blocking"
     lock: Final = _Lock
     event: Final = _Event
+    unlocked: Final = _Unlocked
     current_time = staticmethod(time.monotonic)
 
     def current_task(self) -> Hashable:
@@ -474,12 +532,13 @@ def _wait_for_edges(connections: Sequence[Any], interrupt: _Event | None) -> Non
     # event. If that thread then receives an event from the daemon or notices a disconnect, it sets this flag
     # to wake us.
     try:
-        flag = PollableFlag()
-    except OSError:
+        flag = OneShotFlag()
+    except OSError as error:
+        if not is_system_error(error):
+            raise
         _block(_sleep, _POLL_INTERVAL)
         return
-    with contextlib.ExitStack() as cleanup:
-        cleanup.callback(flag.close)
+    with flag, contextlib.ExitStack() as cleanup:
         for connection in connections:
             cleanup.enter_context(connection._notify_on_activity(flag.set))
         if interrupt is not None:

@@ -6,8 +6,10 @@ and only offers a cooperative `select.select`.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import select
+import socket
 import sys
 from collections.abc import Iterable
 from types import BuiltinFunctionType
@@ -73,6 +75,22 @@ class _GreenPoller:
             seconds = None if milliseconds is None else milliseconds / 1000
             readable, _, _ = select.select([epoll.fileno()], [], [], seconds)
             return readable
+
+
+class OneShotFlag(socket.socket):
+    """A file descriptor that becomes readable when `set` is called, and stays readable.
+
+    This is a socket, and not an eventfd, because a socket object owns its file descriptor from the start. An
+    exception from a signal handler therefore can't leak it.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(socket.AF_UNIX, socket.SOCK_DGRAM)
+
+    def set(self) -> None:
+        """Make the file descriptor readable. Does nothing after `close`."""
+        with contextlib.suppress(OSError):
+            self.shutdown(socket.SHUT_RD)
 
 
 class PollableFlag:

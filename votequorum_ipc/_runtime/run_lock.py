@@ -29,6 +29,9 @@ class RunLock:
     """Ensures that only one thread at a time runs the code of a handle or watcher. See `run_blocking`."""
 
     def __init__(self) -> None:
+        self.is_orphaned = False
+        """True in a forked child if another thread was in the middle of a call. That call will never finish,
+        so the state that this lock protects must not be used again."""
         self._reset()
         _all_locks.add(self)
 

@@ -44,6 +44,7 @@ class TrioBackend:
 
     name: Final = "trio"
     edges: Final = _Edges
+    unlocked: Final = contextlib.nullcontext
 
     def __init__(self) -> None:
         self.lock = trio.Lock

@@ -18,7 +18,18 @@ from .cfg import Cfg
 from .cmap import Cmap
 from .cpg import Cpg
 from .quorum import Quorum
+from .retrying import retry
 from .votequorum import Votequorum
 from .watch import QuorumWatcher, cluster_status, watch_quorum
 
-__all__ = ["Cfg", "Cmap", "Cpg", "Quorum", "QuorumWatcher", "Votequorum", "cluster_status", "watch_quorum"]
+__all__ = [
+    "Cfg",
+    "Cmap",
+    "Cpg",
+    "Quorum",
+    "QuorumWatcher",
+    "Votequorum",
+    "cluster_status",
+    "retry",
+    "watch_quorum",
+]

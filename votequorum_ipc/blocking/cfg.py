@@ -26,7 +26,7 @@ class Cfg(Handle[ShutdownNotification]):
     def initialize(
         cls,
         *,
-        shutdown_callback: Callable[[ShutdownNotification], None] | None = None,
+        shutdown_callback: Callable[[ShutdownNotification], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
         timeout: float | None = None,
@@ -48,7 +48,7 @@ class Cfg(Handle[ShutdownNotification]):
 
     def local_get(self, *, timeout: float | None = None) -> int:
         """Return the local node's id (corosync_cfg_local_get)."""
-        return run_blocking(self._handle.local_get(), timeout, self._lock)
+        return self._run(self._handle.local_get(), timeout)
 
     def get_node_addrs(self, nodeid: int, *, timeout: float | None = None) -> list[IPAddress]:
         """Return a node's addresses, one per link (corosync_cfg_get_node_addrs).
@@ -61,7 +61,7 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             NotExist: The node is unknown.
         """
-        return run_blocking(self._handle.get_node_addrs(nodeid), timeout, self._lock)
+        return self._run(self._handle.get_node_addrs(nodeid), timeout)
 
     def node_status_get(self, nodeid: int, version: int = 1, *, timeout: float | None = None) -> NodeStatus:
         """Return a node's reachability and the state of its links (corosync_cfg_node_status_get).
@@ -78,7 +78,7 @@ class Cfg(Handle[ShutdownNotification]):
             NotSupported: The version is unknown, or the daemon is corosync 2.x.
             InvalidParam: The daemon is corosync 3.0.0 through 3.1.0.
         """
-        return run_blocking(self._handle.node_status_get(nodeid, version), timeout, self._lock)
+        return self._run(self._handle.node_status_get(nodeid, version), timeout)
 
     def node_status_get_all(
         self, nodeids: Sequence[int], *, timeout: float | None = None
@@ -91,7 +91,7 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             NotSupported: The daemon is corosync 2.x.
         """
-        return run_blocking(self._handle.node_status_get_all(nodeids), timeout, self._lock)
+        return self._run(self._handle.node_status_get_all(nodeids), timeout)
 
     def ring_status_get(self, *, timeout: float | None = None) -> list[RingStatus]:
         """Return the local node's links with their human-readable status (corosync_cfg_ring_status_get).
@@ -102,11 +102,11 @@ class Cfg(Handle[ShutdownNotification]):
             NotSupported: The request would crash corosync. This is the case with the udp and udpu transports
                 if the local node has neither a `nodeid` nor a `name` in corosync.conf.
         """
-        return run_blocking(self._handle.ring_status_get(), timeout, self._lock)
+        return self._run(self._handle.ring_status_get(), timeout)
 
     def ring_reenable(self, *, timeout: float | None = None) -> None:
         """Re-enable failed rings. Always raises `NotSupported` on corosync 3."""
-        run_blocking(self._handle.ring_reenable(), timeout, self._lock)
+        self._run(self._handle.ring_reenable(), timeout)
 
     def kill_node(self, nodeid: int, reason: str, *, timeout: float | None = None) -> None:
         """Terminate corosync on a cluster member, which may be this node (corosync_cfg_kill_node).
@@ -121,7 +121,7 @@ class Cfg(Handle[ShutdownNotification]):
             NotExist: The node is not a member.
             InvalidParam: The reason is too long.
         """
-        run_blocking(self._handle.kill_node(nodeid, reason), timeout, self._lock)
+        self._run(self._handle.kill_node(nodeid, reason), timeout)
 
     def reload_config(self, *, timeout: float | None = None) -> None:
         """Make every node in the partition reload its corosync.conf (corosync_cfg_reload_config).
@@ -134,11 +134,11 @@ class Cfg(Handle[ShutdownNotification]):
             FailedOperation: The file was loaded, but a setting could not be applied. Only corosync 3.1.9 and
                 later report this.
         """
-        run_blocking(self._handle.reload_config(), timeout, self._lock)
+        self._run(self._handle.reload_config(), timeout)
 
     def reopen_log_files(self, *, timeout: float | None = None) -> None:
         """Make the daemon reopen its log files after log rotation (corosync_cfg_reopen_log_files)."""
-        run_blocking(self._handle.reopen_log_files(), timeout, self._lock)
+        self._run(self._handle.reopen_log_files(), timeout)
 
     def try_shutdown(
         self, flags: ShutdownFlags = ShutdownFlags.REQUEST, *, timeout: float | None = None
@@ -154,7 +154,7 @@ class Cfg(Handle[ShutdownNotification]):
             Exist: Another shutdown is in progress.
             Library: The daemon exited before we could read its response.
         """
-        run_blocking(self._handle.try_shutdown(flags), timeout, self._lock)
+        self._run(self._handle.try_shutdown(flags), timeout)
 
     def replyto_shutdown(self, agree: bool, *, timeout: float | None = None) -> None:
         """Reply to a `ShutdownNotification` (corosync_cfg_replyto_shutdown).
@@ -162,7 +162,7 @@ class Cfg(Handle[ShutdownNotification]):
         Raises:
             Access: No shutdown is in progress.
         """
-        run_blocking(self._handle.replyto_shutdown(agree), timeout, self._lock)
+        self._run(self._handle.replyto_shutdown(agree), timeout)
 
     def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES, *, timeout: float | None = None) -> None:
         """Get notified when a client tries to shut down the local corosync (corosync_cfg_trackstart).
@@ -170,7 +170,7 @@ class Cfg(Handle[ShutdownNotification]):
         Reply to each `ShutdownNotification` with `replyto_shutdown`; a missing reply counts as a refusal.
         corosync ignores `flags`. Requires corosync 3.1.1 or later.
         """
-        run_blocking(self._handle.trackstart(flags), timeout, self._lock)
+        self._run(self._handle.trackstart(flags), timeout)
 
     def trackstop(self, *, timeout: float | None = None) -> None:
         """Unsubscribe from shutdown requests (corosync_cfg_trackstop).
@@ -178,4 +178,4 @@ class Cfg(Handle[ShutdownNotification]):
         If a shutdown request is pending, this counts as agreeing to it. corosync 3.1.1 and 3.1.2 never
         respond to this call, so with those versions, finalize the handle instead.
         """
-        run_blocking(self._handle.trackstop(), timeout, self._lock)
+        self._run(self._handle.trackstop(), timeout)

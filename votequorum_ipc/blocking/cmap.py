@@ -26,7 +26,7 @@ class Cmap(Handle[KeyChange]):
         cls,
         *,
         map: MapName = "cmap",
-        notify: Callable[[KeyChange], None] | None = None,
+        notify: Callable[[KeyChange], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
         timeout: float | None = None,
@@ -54,11 +54,11 @@ class Cmap(Handle[KeyChange]):
             NotExist: The key does not exist.
             TryAgain: The value kept growing while it was being read.
         """
-        return run_blocking(self._handle.get(key), timeout, self._lock)
+        return self._run(self._handle.get(key), timeout)
 
     def get_typed(self, key: str, *, timeout: float | None = None) -> TypedValue:
         """Return the value of a key together with its type. Raises the same errors as `get`."""
-        return run_blocking(self._handle.get_typed(key), timeout, self._lock)
+        return self._run(self._handle.get_typed(key), timeout)
 
     def keys(self, prefix: str = "", *, timeout: float | None = None) -> list[str]:
         """Return the names of all keys that start with `prefix`, in cmap's order (cmap_iter_init(3)).
@@ -68,22 +68,22 @@ class Cmap(Handle[KeyChange]):
         Raises:
             MessageError: The daemon returned more than `MAX_LISTED_KEYS` keys.
         """
-        return run_blocking(self._handle.keys(prefix), timeout, self._lock)
+        return self._run(self._handle.keys(prefix), timeout)
 
     def items(self, prefix: str = "", *, timeout: float | None = None) -> dict[str, Value]:
         """Return all keys that start with `prefix`, with their values.
 
         Keys that are deleted during the call are omitted.
         """
-        return run_blocking(self._handle.items(prefix), timeout, self._lock)
+        return self._run(self._handle.items(prefix), timeout)
 
     def get_all(self, keys: Sequence[str], *, timeout: float | None = None) -> dict[str, Value]:
         """Read several keys in one batch. Keys that do not exist are omitted from the result."""
-        return run_blocking(self._handle.get_all(keys), timeout, self._lock)
+        return self._run(self._handle.get_all(keys), timeout)
 
     def get_or_none(self, key: str, *, timeout: float | None = None) -> Value | None:
         """Return the value of a key, or None if the key does not exist."""
-        return run_blocking(self._handle.get_or_none(key), timeout, self._lock)
+        return self._run(self._handle.get_or_none(key), timeout)
 
     def set(
         self, key: str, value: Value | Buffer, kind: ValueType | None = None, *, timeout: float | None = None
@@ -104,7 +104,7 @@ class Cmap(Handle[KeyChange]):
             Access: The key is read-only while corosync is running.
             NameTooLong: corosync rejected `key` because it is too short or contains an invalid character.
         """
-        run_blocking(self._handle.set(key, value, kind), timeout, self._lock)
+        self._run(self._handle.set(key, value, kind), timeout)
 
     def delete(self, key: str, *, timeout: float | None = None) -> None:
         """Delete a key (cmap_delete(3)).
@@ -113,7 +113,7 @@ class Cmap(Handle[KeyChange]):
             NotExist: The key does not exist.
             Access: The key is read-only.
         """
-        run_blocking(self._handle.delete(key), timeout, self._lock)
+        self._run(self._handle.delete(key), timeout)
 
     def adjust_int(self, key: str, step: int, *, timeout: float | None = None) -> None:
         """Add `step` to an integer value, wrapping around on overflow. This generalizes cmap_inc(3).
@@ -123,15 +123,15 @@ class Cmap(Handle[KeyChange]):
             InvalidParam: The value is not an integer, or `step` is not an int32.
             Access: The key is read-only.
         """
-        run_blocking(self._handle.adjust_int(key, step), timeout, self._lock)
+        self._run(self._handle.adjust_int(key, step), timeout)
 
     def inc(self, key: str, *, timeout: float | None = None) -> None:
         """Increment an integer value (cmap_inc(3)). Raises the same errors as `adjust_int`."""
-        run_blocking(self._handle.inc(key), timeout, self._lock)
+        self._run(self._handle.inc(key), timeout)
 
     def dec(self, key: str, *, timeout: float | None = None) -> None:
         """Decrement an integer value (cmap_dec(3)). Raises the same errors as `adjust_int`."""
-        run_blocking(self._handle.dec(key), timeout, self._lock)
+        self._run(self._handle.dec(key), timeout)
 
     def track_add(self, key: str, changes: TrackType, *, timeout: float | None = None) -> int:
         """Track a key or a prefix, so that each change produces a `KeyChange` event (cmap_track_add(3)).
@@ -152,7 +152,7 @@ class Cmap(Handle[KeyChange]):
                 DELETE. For such prefixes, corosync only reports added and deleted keys. Also raised for a
                 statistic that is a string (`stats.ipcs.*.procname`), because tracking it can crash corosync.
         """
-        return run_blocking(self._handle.track_add(key, changes), timeout, self._lock)
+        return self._run(self._handle.track_add(key, changes), timeout)
 
     def track_delete(self, number: int, *, timeout: float | None = None) -> None:
         """Remove a tracker that was created by `track_add` (cmap_track_delete(3)).
@@ -160,4 +160,4 @@ class Cmap(Handle[KeyChange]):
         Raises:
             InvalidParam: There is no tracker with this number.
         """
-        run_blocking(self._handle.track_delete(number), timeout, self._lock)
+        self._run(self._handle.track_delete(number), timeout)

@@ -30,9 +30,9 @@ class Cpg(Handle[CpgEvent]):
     def initialize(
         cls,
         *,
-        deliver: Callable[[CpgMessage], None] | None = None,
-        confchg: Callable[[CpgConfchg], None] | None = None,
-        totem_confchg: Callable[[CpgTotemConfchg], None] | None = None,
+        deliver: Callable[[CpgMessage], object] | None = None,
+        confchg: Callable[[CpgConfchg], object] | None = None,
+        totem_confchg: Callable[[CpgTotemConfchg], object] | None = None,
         deliver_initial_totem_conf: bool = False,
         address: Address = None,
         server_uids: Collection[int] | None = None,
@@ -79,7 +79,7 @@ class Cpg(Handle[CpgEvent]):
             Exist: This handle has already joined a group; it can't join again, even after `leave`. Also
                 raised if another handle in this process has joined the same group.
         """
-        run_blocking(self._handle.join(group), timeout, self._lock)
+        self._run(self._handle.join(group), timeout)
 
     def leave(self, *, timeout: float | None = None) -> None:
         """Leave the group (cpg_leave(3)). The next `CpgConfchg` lists this process in `left`.
@@ -90,26 +90,26 @@ class Cpg(Handle[CpgEvent]):
         Raises:
             NotExist: This handle is not in a group.
         """
-        run_blocking(self._handle.leave(), timeout, self._lock)
+        self._run(self._handle.leave(), timeout)
 
     def membership_get(self, group: str, *, timeout: float | None = None) -> tuple[CpgAddress, ...]:
         """Return the members of `group`, ordered by node id and pid (cpg_membership_get(3)).
 
         You don't have to join the group first.
         """
-        return run_blocking(self._handle.membership_get(group), timeout, self._lock)
+        return self._run(self._handle.membership_get(group), timeout)
 
     def local_get(self, *, timeout: float | None = None) -> int:
         """Return the local node's id (cpg_local_get(3))."""
-        return run_blocking(self._handle.local_get(), timeout, self._lock)
+        return self._run(self._handle.local_get(), timeout)
 
     def groups(self, *, timeout: float | None = None) -> list[str]:
         """Return the names of all groups that have members (cpg_iteration_initialize(3))."""
-        return run_blocking(self._handle.groups(), timeout, self._lock)
+        return self._run(self._handle.groups(), timeout)
 
     def members(self, *, timeout: float | None = None) -> dict[str, tuple[CpgAddress, ...]]:
         """Return the members of all groups (cpg_iteration_initialize(3))."""
-        return run_blocking(self._handle.members(), timeout, self._lock)
+        return self._run(self._handle.members(), timeout)
 
     def mcast(self, message: Payload, *, timeout: float | None = None) -> None:
         """Send a message to all members of the group, including this one (cpg_mcast_joined(3)).
@@ -128,4 +128,4 @@ class Cpg(Handle[CpgEvent]):
             FailedOperation: The events that you have read show that corosync dropped an earlier message. This
                 message was not sent. The handle remains usable.
         """
-        run_blocking(self._handle.mcast(message), timeout, self._lock)
+        self._run(self._handle.mcast(message), timeout)

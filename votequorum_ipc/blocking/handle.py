@@ -8,16 +8,12 @@ times out, the coroutine is cancelled, and the handle remains usable.
 from __future__ import annotations
 
 import functools
-import inspect
-import threading
-import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Generic, Self, TypeVar
 
-from .._runtime.blocking_backend import RunLock, close_blocking, run_blocking, timeout_error
-from ..errors import BadHandle, Timeout, TryAgain
+from .._runtime.blocking_backend import close_blocking, run_blocking, timeout_error
+from ..errors import Timeout
 from ..handle import Handle as AsyncHandle
-from ..handle import explain_callback_error, parse_dispatch_flags
 from ..types import DispatchFlags
 
 T = TypeVar("T")
@@ -54,8 +50,6 @@ class Handle(Generic[EventT]):
         """Arbitrary data for the application. The library does not use it."""
         self._handle = handle
         self._lock = handle.connection._lifetime.run_lock
-        self._finalized_by: int | None = None
-        """The thread that finalized the handle."""
 
     def finalize(self, *, timeout: float | None = None) -> None:
         """Close the connection and release all resources, even if the timeout expires.
@@ -66,18 +60,37 @@ class Handle(Generic[EventT]):
             BadHandle: The handle has already been finalized; the C libraries report the same error. It is
                 safe to call `finalize` inside a `with` block, though.
         """
-        self._finalized_by = threading.get_ident()
         close_blocking(self._handle.finalize, timeout, self._lock)
+
+    def close(self, *, timeout: float | None = None) -> None:
+        """Like `finalize`, but do nothing if the handle has already been finalized."""
+        close_blocking(self._handle.aclose, timeout, self._lock)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exc_info: Any) -> None:
-        self._finalized_by = threading.get_ident()
         close_blocking(functools.partial(self._handle.__aexit__, *exc_info), None, self._lock)
 
     def __repr__(self) -> str:
         return f"<blocking {type(self._handle).__name__} on {self._handle.connection!r}>"
+
+    def _run(self, coroutine: Coroutine[Any, Any, T], timeout: float | None) -> T:
+        return run_blocking(coroutine, timeout, self._lock, self._response_timeout)
+
+    def _response_timeout(self, timeout: float, operation: str) -> Timeout:
+        return self._with_hint(timeout_error(timeout, operation))
+
+    def _event_timeout(self, timeout: float, operation: str) -> Timeout:
+        return self._with_hint(Timeout(f"next_event received nothing from corosync within {timeout:g} s"))
+
+    def _dispatch_timeout(self, timeout: float, operation: str) -> Timeout:
+        return self._with_hint(Timeout(f"dispatch of corosync's events did not finish within {timeout:g} s"))
+
+    def _with_hint(self, error: Timeout) -> Timeout:
+        if self._handle.connection.has_failed:
+            return error
+        return Timeout(f"{error}; the handle is still usable")
 
     def __iter__(self) -> Iterator[EventT]:
         return self.events()
@@ -108,28 +121,35 @@ class Handle(Generic[EventT]):
 
         An event that has already arrived is returned even if `timeout` is 0.
         """
-        return self._take_event(self._handle._wait_for_event, timeout)
-
-    def _take_event(self, wait: Callable[[], Coroutine[Any, Any, None]], timeout: float | None) -> EventT:
-        deadline = _Deadline(timeout)
-        while True:
-            deadline.run(wait(), self._lock)
-            # We pop the event last, so that a KeyboardInterrupt can't make us lose it. Since we no longer
-            # hold the lock, another thread might have taken the event already. In that case, we wait for the
-            # next one.
-            try:
-                return self._handle._ready.popleft()[0]
-            except IndexError:
-                continue
+        return self._take_event(self._handle._next_event, timeout)
 
     def next_event_nowait(self) -> EventT | None:
         """Return the next event, or None if none has arrived. Raises the same errors as `events`."""
-        while run_blocking(self._handle._fetch_event_to_dispatch(wait=False), None, self._lock):
-            try:
-                return self._handle._ready.popleft()[0]
-            except IndexError:
-                continue  # another thread got the event first
-        return None
+
+        async def take() -> EventT | None:
+            return self._handle.next_event_nowait()
+
+        return self._take_event(take, None)
+
+    def _take_event(self, take: Callable[[], Coroutine[Any, Any, T]], timeout: float | None) -> T:
+        """Run `take`. If a signal handler raises an exception after that, put the event back."""
+        event: Any = None
+
+        async def remember() -> None:
+            nonlocal event
+            event = await take()
+
+        async def put_back() -> None:
+            self._handle._put_back(event)
+
+        try:
+            run_blocking(remember(), timeout, self._lock, self._event_timeout)
+        except BaseException:
+            if event is not None:
+                self._run(put_back(), None)
+            raise
+        taken: T = event
+        return taken
 
     def dispatch(
         self, flags: DispatchFlags = DispatchFlags.BLOCKING, *, timeout: float | None = None
@@ -151,43 +171,13 @@ class Handle(Generic[EventT]):
             InvalidParam: `flags` is not a `DispatchFlags` value.
             Library: The connection to the daemon was lost.
         """
-        wait, only_one = parse_dispatch_flags(flags)
-        deadline = _Deadline(timeout)
-        has_dispatched = False
-        while self._fetch_event_to_dispatch(wait, deadline, has_dispatched):
-            try:
-                event, callback = self._handle._ready.popleft()
-            except IndexError:
-                continue  # another thread got the event first
-            if callback is not None:
-                try:
-                    result = callback(event)
-                except TypeError as error:
-                    explain_callback_error(error)
-                    raise
-                if result is not None and inspect.isawaitable(result):
-                    deadline.run(_await(result), None)
-            if self._finalized_by == threading.get_ident():
-                raise BadHandle("this handle was finalized by a callback")
-            if only_one:
-                return
-            has_dispatched = True
-        if only_one and not wait:
-            raise TryAgain("no event is pending")
-
-    def _fetch_event_to_dispatch(self, wait: bool, deadline: _Deadline, has_dispatched: bool) -> bool:
-        """Fetch the next event for `dispatch`. Return False if `dispatch` should stop instead."""
+        self._handle.connection._lifetime.check_open()
         try:
-            has_event = deadline.run(self._handle._fetch_event_to_dispatch(wait=wait), self._lock)
-        except BadHandle:
-            if has_dispatched and self._handle._finalized:
-                return False  # another thread finalized the handle between two events
+            run_blocking(self._handle._dispatch(flags), timeout, self._lock, self._dispatch_timeout)
+        except RuntimeError as error:
+            if isinstance(error.__cause__, StopIteration):
+                raise error.__cause__ from None  # a callback raised it, and a coroutine can't pass it on
             raise
-        if not has_event or self._handle._finalized:
-            return False
-        if has_dispatched:
-            deadline.check()
-        return True
 
     def fileno(self) -> int:
         """Return a file descriptor that is readable while an event is pending, like `votequorum_fd_get`.
@@ -203,7 +193,7 @@ class Handle(Generic[EventT]):
         async def get_fileno() -> int:
             return self._handle.fileno()
 
-        return run_blocking(get_fileno(), None, self._lock)
+        return self._run(get_fileno(), None)
 
 
 class _EventIterator(Iterator[EventT]):
@@ -214,36 +204,12 @@ class _EventIterator(Iterator[EventT]):
         self._timeout = timeout
 
     def __next__(self) -> EventT:
-        return self._handle._take_event(self._wait_for_event, self._timeout)
+        return self._handle._take_event(self._next_event, self._timeout)
 
-    async def _wait_for_event(self) -> None:
+    async def _next_event(self) -> EventT:
         async_handle = self._handle._handle
         try:
             async_handle._start_iteration_step()
-            await async_handle._wait_for_event()
+            return await async_handle._next_event()
         finally:
             async_handle._is_iterated = False
-
-
-class _Deadline:
-    """A timeout that is shared by several calls to `run_blocking`."""
-
-    def __init__(self, timeout: float | None) -> None:
-        self._timeout = timeout
-        self._start = time.monotonic()
-
-    def run(self, coroutine: Coroutine[Any, Any, T], lock: RunLock | None) -> T:
-        if self._timeout is None:
-            return run_blocking(coroutine, None, lock)
-        try:
-            return run_blocking(coroutine, self._start + self._timeout - time.monotonic(), lock)
-        except Timeout:
-            raise timeout_error(self._timeout) from None
-
-    def check(self) -> None:
-        if self._timeout is not None and time.monotonic() >= self._start + self._timeout:
-            raise timeout_error(self._timeout)
-
-
-async def _await(awaitable: Awaitable[None]) -> None:
-    await awaitable

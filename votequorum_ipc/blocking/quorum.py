@@ -4,12 +4,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any, Literal
+from typing import Any, Literal, overload
 
 from .._runtime.blocking_backend import RunLock, run_blocking
 from ..ipc import Address
 from ..quorum import Quorum as AsyncQuorum
-from ..types import QuorumEvent, QuorumNodelistNotification, QuorumType, TrackFlags
+from ..types import (
+    QuorumEvent,
+    QuorumNodelistNotification,
+    QuorumType,
+    QuorumV0Notification,
+    QuorumV1Notification,
+    TrackFlags,
+)
 from .handle import Handle
 
 
@@ -26,13 +33,39 @@ class Quorum(Handle[QuorumEvent]):
         """Whether the daemon has a quorum provider (`SET`) or always claims to be quorate (`FREE`)."""
         return self._handle.quorum_type
 
+    @overload
+    @classmethod
+    def initialize(
+        cls,
+        *,
+        model: Literal[1] = 1,
+        quorum_notify: Callable[[QuorumV1Notification], object] | None = None,
+        nodelist_notify: Callable[[QuorumNodelistNotification], object] | None = None,
+        address: Address = None,
+        server_uids: Collection[int] | None = None,
+        timeout: float | None = None,
+    ) -> Quorum: ...
+
+    @overload
+    @classmethod
+    def initialize(
+        cls,
+        *,
+        model: Literal[0],
+        quorum_notify: Callable[[QuorumV0Notification], object] | None = None,
+        nodelist_notify: Callable[[QuorumNodelistNotification], object] | None = None,
+        address: Address = None,
+        server_uids: Collection[int] | None = None,
+        timeout: float | None = None,
+    ) -> Quorum: ...
+
     @classmethod
     def initialize(
         cls,
         *,
         model: Literal[0, 1] = 1,
-        quorum_notify: Callable[[Any], None] | None = None,
-        nodelist_notify: Callable[[QuorumNodelistNotification], None] | None = None,
+        quorum_notify: Callable[[Any], object] | None = None,
+        nodelist_notify: Callable[[QuorumNodelistNotification], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
         timeout: float | None = None,
@@ -69,7 +102,7 @@ class Quorum(Handle[QuorumEvent]):
 
     def getquorate(self, *, timeout: float | None = None) -> bool:
         """Return whether this node's partition is quorate (quorum_getquorate(3))."""
-        return run_blocking(self._handle.getquorate(), timeout, self._lock)
+        return self._run(self._handle.getquorate(), timeout)
 
     def trackstart(self, flags: TrackFlags = TrackFlags.CHANGES, *, timeout: float | None = None) -> None:
         """Subscribe to events (quorum_trackstart(3)).
@@ -82,8 +115,8 @@ class Quorum(Handle[QuorumEvent]):
             Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
                 current state.
         """
-        run_blocking(self._handle.trackstart(flags), timeout, self._lock)
+        self._run(self._handle.trackstart(flags), timeout)
 
     def trackstop(self, *, timeout: float | None = None) -> None:
         """Unsubscribe from events (quorum_trackstop(3)). Does nothing if tracking is not enabled."""
-        run_blocking(self._handle.trackstop(), timeout, self._lock)
+        self._run(self._handle.trackstop(), timeout)

@@ -18,7 +18,7 @@ from ..types import (
     TrackFlags,
     VotequorumEvent,
 )
-from ..types.buffers import Buffer
+from ..types.buffers import Payload
 from ..votequorum import Votequorum as AsyncVotequorum
 from .handle import Handle
 
@@ -35,10 +35,10 @@ class Votequorum(Handle[VotequorumEvent]):
     def initialize(
         cls,
         *,
-        quorum_notify: Callable[[QuorumNotification], None] | None = None,
-        nodelist_notify: Callable[[NodelistNotification], None] | None = None,
-        expectedvotes_notify: Callable[[ExpectedVotesNotification], None] | None = None,
-        extra_info_notify: Callable[[QdeviceExtraInfoNotification], None] | None = None,
+        quorum_notify: Callable[[QuorumNotification], object] | None = None,
+        nodelist_notify: Callable[[NodelistNotification], object] | None = None,
+        expectedvotes_notify: Callable[[ExpectedVotesNotification], object] | None = None,
+        extra_info_notify: Callable[[QdeviceExtraInfoNotification], object] | None = None,
         address: Address = None,
         server_uids: Collection[int] | None = None,
         timeout: float | None = None,
@@ -80,7 +80,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Raises:
             NotExist: The daemon has never seen this node as a member.
         """
-        return run_blocking(self._handle.getinfo(nodeid), timeout, self._lock)
+        return self._run(self._handle.getinfo(nodeid), timeout)
 
     def getinfo_all(
         self, nodeids: Sequence[int], *, context: int | None = None, timeout: float | None = None
@@ -96,7 +96,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Returns:
             For each node, its `NodeInfo` or the error that `getinfo` would have raised.
         """
-        return run_blocking(self._handle.getinfo_all(nodeids, context=context), timeout, self._lock)
+        return self._run(self._handle.getinfo_all(nodeids, context=context), timeout)
 
     def setexpected(self, expected_votes: int, *, timeout: float | None = None) -> None:
         """Set the cluster's expected votes (votequorum_setexpected(3)).
@@ -105,7 +105,7 @@ class Votequorum(Handle[VotequorumEvent]):
             InvalidParam: The value is lower than the number of votes currently present, or it would make the
                 cluster lose quorum.
         """
-        run_blocking(self._handle.setexpected(expected_votes), timeout, self._lock)
+        self._run(self._handle.setexpected(expected_votes), timeout)
 
     def setvotes(self, nodeid: int, votes: int, *, timeout: float | None = None) -> None:
         """Set how many votes a node has (votequorum_setvotes(3)).
@@ -114,7 +114,7 @@ class Votequorum(Handle[VotequorumEvent]):
             NameNotFound: The node is unknown.
             InvalidParam: The partition would not be quorate afterwards.
         """
-        run_blocking(self._handle.setvotes(nodeid, votes), timeout, self._lock)
+        self._run(self._handle.setvotes(nodeid, votes), timeout)
 
     def trackstart(
         self, context: int = 0, flags: TrackFlags = TrackFlags.CHANGES, *, timeout: float | None = None
@@ -130,7 +130,7 @@ class Votequorum(Handle[VotequorumEvent]):
             Exist: Tracking is already enabled on this handle. Despite the error, the daemon still sends the
                 current state.
         """
-        run_blocking(self._handle.trackstart(context, flags), timeout, self._lock)
+        self._run(self._handle.trackstart(context, flags), timeout)
 
     def trackstop(self, *, timeout: float | None = None) -> None:
         """Unsubscribe from events (votequorum_trackstop(3)).
@@ -138,7 +138,7 @@ class Votequorum(Handle[VotequorumEvent]):
         Raises:
             NotExist: Tracking is not enabled on this handle.
         """
-        run_blocking(self._handle.trackstop(), timeout, self._lock)
+        self._run(self._handle.trackstop(), timeout)
 
     def qdevice_register(self, name: str, *, timeout: float | None = None) -> None:
         """Register a quorum device on this node (votequorum_qdevice_register(3)).
@@ -155,7 +155,7 @@ class Votequorum(Handle[VotequorumEvent]):
             Access: The configuration does not allow a quorum device.
             TryAgain: Another registration is in progress.
         """
-        run_blocking(self._handle.qdevice_register(name), timeout, self._lock)
+        self._run(self._handle.qdevice_register(name), timeout)
 
     def qdevice_unregister(self, name: str, *, timeout: float | None = None) -> None:
         """Unregister the device and withdraw its vote (votequorum_qdevice_unregister(3)).
@@ -164,7 +164,7 @@ class Votequorum(Handle[VotequorumEvent]):
             NotExist: No device is registered.
             InvalidParam: The registered device has a different name.
         """
-        run_blocking(self._handle.qdevice_unregister(name), timeout, self._lock)
+        self._run(self._handle.qdevice_unregister(name), timeout)
 
     def qdevice_update(self, oldname: str, newname: str, *, timeout: float | None = None) -> None:
         """Rename the device (votequorum_qdevice_update(3)).
@@ -173,7 +173,7 @@ class Votequorum(Handle[VotequorumEvent]):
             NotExist: No device is registered.
             InvalidParam: The registered device is not named `oldname`.
         """
-        run_blocking(self._handle.qdevice_update(oldname, newname), timeout, self._lock)
+        self._run(self._handle.qdevice_update(oldname, newname), timeout)
 
     def qdevice_poll(
         self, name: str, cast_vote: bool | int, ring_id: RingId, *, timeout: float | None = None
@@ -195,7 +195,7 @@ class Votequorum(Handle[VotequorumEvent]):
             InvalidParam: The device has a different name, or `cast_vote` is out of range.
             Access: The configuration does not allow a quorum device.
         """
-        run_blocking(self._handle.qdevice_poll(name, cast_vote, ring_id), timeout, self._lock)
+        self._run(self._handle.qdevice_poll(name, cast_vote, ring_id), timeout)
 
     def qdevice_master_wins(self, name: str, allow: bool, *, timeout: float | None = None) -> None:
         """Set whether the device's vote is enough for quorum (votequorum_qdevice_master_wins(3)).
@@ -203,18 +203,19 @@ class Votequorum(Handle[VotequorumEvent]):
         If `allow` is true, the partition that the device votes for is quorate even if it has too few votes.
         Raises `NotExist`, `InvalidParam` and `Access` in the same cases as `qdevice_poll`.
         """
-        run_blocking(self._handle.qdevice_master_wins(name, allow), timeout, self._lock)
+        self._run(self._handle.qdevice_master_wins(name, allow), timeout)
 
-    def qdevice_set_extra_info(self, data: Buffer, *, timeout: float | None = None) -> None:
+    def qdevice_set_extra_info(self, data: Payload, *, timeout: float | None = None) -> None:
         """Publish up to 4096 bytes about this node's device.
 
-        This requires a version of corosync newer than 3.1.10.
+        This requires a version of corosync newer than 3.1.10. The first call that involves extra info
+        briefly connects to cmap to check the version, so the process must still be allowed to connect.
 
         Raises:
             InvalidParam: The data is too long, or the daemon is corosync 3.0.0 through 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
-        run_blocking(self._handle.qdevice_set_extra_info(data), timeout, self._lock)
+        self._run(self._handle.qdevice_set_extra_info(data), timeout)
 
     def qdevice_get_extra_info(self, nodeid: int, *, timeout: float | None = None) -> bytes:
         """Return the data that a node's device has published.
@@ -225,4 +226,4 @@ class Votequorum(Handle[VotequorumEvent]):
             InvalidParam: The daemon is corosync 3.0.0 through 3.1.10.
             NotSupported: The daemon is corosync 2.x.
         """
-        return run_blocking(self._handle.qdevice_get_extra_info(nodeid), timeout, self._lock)
+        return self._run(self._handle.qdevice_get_extra_info(nodeid), timeout)

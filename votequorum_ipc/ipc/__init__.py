@@ -8,10 +8,11 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 | `opening`, `handshake`, `identity` | connect, and authenticate the server |
 | `diagnosis` | explain why connecting failed |
 | `connection`, `multiplex` | the public API |
-| `exchange` | match requests with responses, and queue events |
+| `exchange`, `event_queue` | match requests with responses, and queue events |
 | `waiting` | schedule the tasks that wait on a connection |
 | `transport`, `shm`, `datagram` | carry messages over shared memory or sockets |
-| `lifetime` | own a connection's file descriptors and shared memory, and release them |
+| `lifetime`, `resources` | track a connection's state, and release its file descriptors and shared memory |
+| `lingering` | keep a closed connection's socket open until a pending registration is answered |
 """
 
 from __future__ import annotations

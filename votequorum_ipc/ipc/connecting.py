@@ -9,10 +9,15 @@ import functools
 import types
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, cast
 
 P = ParamSpec("P")
 T = TypeVar("T", bound=AbstractAsyncContextManager[Any])
+
+PLAIN_WITH: Final = (
+    "this client is asynchronous: use `async with`, or import the client from votequorum_ipc.blocking if you "
+    "have no event loop"
+)
 
 
 class Connecting(Coroutine[Any, Any, T], Generic[T]):
@@ -20,6 +25,7 @@ class Connecting(Coroutine[Any, Any, T], Generic[T]):
 
     def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
         self._coroutine = coroutine
+        self.__name__ = getattr(coroutine, "__name__", "connect")
         self._handle: T
 
     def __await__(self) -> Generator[Any, Any, T]:
@@ -31,6 +37,13 @@ class Connecting(Coroutine[Any, Any, T], Generic[T]):
             raise AttributeError(
                 f"a coroutine has no attribute {name!r}; did you forget `async with` or `await`?"
             )
+
+        def __enter__(self) -> None:
+            self.close()
+            raise TypeError(PLAIN_WITH)
+
+        def __exit__(self, *exc_info: object) -> None:
+            pass  # without this method, Python raises a generic error instead of calling __enter__()
 
     def send(self, value: Any) -> Any:
         return self._coroutine.send(value)

@@ -3,7 +3,8 @@
 Any number of tasks can share a connection. The connection itself doesn't start any tasks or threads.
 
 `Connection` provides the public API, and delegates to three objects. `Exchange` tracks requests, responses
-and events. `Waiting` schedules the tasks that are waiting on the connection. `Lifetime` owns the resources.
+and events. `Waiting` schedules the tasks that are waiting on the connection. `Lifetime` owns the state (open,
+closing, closed or forked) and the resources.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from .._runtime.backend_protocol import Backend, Edges
-from .._runtime.readiness import Readiness
 from ..errors import BadHandle, CsError, TooBig
 from ..types import TransportName
 from .exchange import CallbackWaiter, PendingCall, Undo, Waiter
 from .handshake import Setup
 from .lifetime import Lifetime
+from .resources import Resources
 from .transport import Transport
 from .waiting import Waiting
 
@@ -48,9 +49,11 @@ class Connection:
         self._transport = transport
         self._epoll = epoll
         self._backend = backend
-        self._waiting = Waiting(transport, epoll, edges, backend)
+        resources = Resources(setup, transport, epoll)
+        self._waiting = Waiting(resources, edges, backend)
         self._exchange = self._waiting.exchange
-        self._lifetime = Lifetime(setup, transport, epoll, self._waiting, backend)
+        self._events = self._exchange.events
+        self._lifetime = Lifetime(resources, self._waiting, backend)
         self._lifetime.register()
 
     @property
@@ -87,11 +90,11 @@ class Connection:
                 cancelled, we call `undo` with the response when it arrives. `undo` returns a request that
                 deletes the object, or None. That request is sent the next time a task waits on this
                 connection.
-            rollback: Like `undo`, but only used while the connection is being closed. For some deferred
-                requests, the daemon sends the response even if we have disconnected by then, and another
-                client may receive it. To prevent that, pass `rollback`, which makes `aclose` wait for the
-                response. If the call was cancelled and the response arrives during that wait, `rollback` is
-                called with the response.
+            rollback: Like `undo`, for a deferred request to which the daemon responds even if we have
+                disconnected by then, so that another client may receive the response. If the connection is
+                closed while the request is pending, its socket stays open in the background until the
+                response arrives. A process that exits before then waits for the response, and calls
+                `rollback` with it.
 
         Raises:
             TooBig: The message is larger than `max_msg_size`.
@@ -109,11 +112,7 @@ class Connection:
             self._waiting.start(call)
             await self._waiting.wait(call)
         except BaseException:
-            self._exchange.abandon(call)
-            if self._lifetime.is_open:
-                # If the response arrived just as we were cancelled, abandon() may have queued an undo
-                # request. Send it now.
-                self._waiting.send()
+            self._abandon([call])
             raise
         if call.error is not None:
             raise call.error
@@ -177,18 +176,14 @@ class Connection:
 
         calls[0].follow_up = prepare_follow_up
         try:
-            self._exchange.unsent[calls[0]] = None
+            self._exchange.queue(calls)
             for call in calls:  # the list grows when the first response arrives
-                if self._lifetime.is_open:
-                    self._waiting.send()
+                self._waiting.send()
                 await self._waiting.wait(call)
                 if call.error is not None:
                     raise call.error
         except BaseException:
-            for call in calls:
-                self._exchange.abandon(call)
-            if self._lifetime.is_open:
-                self._waiting.send()
+            self._abandon(calls)
             raise
         finally:
             calls[0].follow_up = None  # break the reference cycle
@@ -216,18 +211,21 @@ class Connection:
 
     async def _send_and_wait(self, calls: Sequence[PendingCall]) -> None:
         try:
-            for call in calls:
-                self._exchange.unsent[call] = None
-            self._waiting.send()
+            self._waiting.send(calls)
             # Calls normally complete in order, so waiting for the last one is usually enough.
             await self._waiting.wait(calls[-1])
             for call in calls:
                 if not call.ready:
                     await self._waiting.wait(call)
         except BaseException:
-            for call in calls:
-                self._exchange.abandon(call)
+            self._abandon(calls)
             raise
+
+    def _abandon(self, calls: Iterable[PendingCall]) -> None:
+        for call in calls:
+            self._exchange.abandon(call)
+        # If a response arrived just as we were cancelled, abandon() may have queued an undo request.
+        self._waiting.send()
 
     def post(self, message: bytes, *, response_size: int | None = None) -> None:
         """Queue a request without waiting, and drop its response.
@@ -239,19 +237,18 @@ class Connection:
             TooBig: The message is larger than `max_msg_size`.
         """
         call = self._new_call(message, response_size)
-        if self._exchange.error is None and self._lifetime.allows_this_thread():
+        if self._exchange.error is None and self._lifetime.is_accessible():
             call.wanted = False
-            self._exchange.unsent[call] = None
-            self._waiting.send()
+            self._waiting.send([call])
 
     def _new_call(
         self, message: bytes, response_size: int | None, deferred: bool = False, undo: Undo | None = None
     ) -> PendingCall:
-        limit = self.max_msg_size
+        limit = self._transport.max_request_size
         if len(message) > limit:
             raise TooBig(f"the message is {len(message)} bytes long, but the limit is {limit}")
-        if response_size is None or response_size > limit:
-            response_size = limit
+        if response_size is None or response_size > self.max_msg_size:
+            response_size = self.max_msg_size
         return PendingCall(message, self._transport.cost(response_size), deferred, undo)
 
     # --- events ---
@@ -276,16 +273,16 @@ class Connection:
 
     def next_event_nowait(self) -> bytes | None:
         """Return the next event, or None if none has arrived. Raises the same errors as `next_event`."""
-        if self.peek_event() is None:
-            return None
-        return self._exchange.take_event()
+        event = self.peek_event()
+        if event is not None:
+            self._events.remove_oldest()
+        return event
 
     def peek_event(self) -> bytes | None:
         """Like `next_event_nowait`, but leave the event in the queue."""
-        self._lifetime.check_open()
-        if not (self._exchange.events or self.queued_events()):
-            return None
-        return self._exchange.events[0]
+        if not (self._events.size and self._lifetime.is_accessible()):
+            self.queued_events()
+        return self._events.peek()
 
     def queued_events(self) -> int:
         """Return the number of unread events.
@@ -294,7 +291,7 @@ class Connection:
         """
         self._lifetime.check_open()
         self._waiting.poll()
-        count = len(self._exchange.events)
+        count = len(self._events)
         if not count:
             self._lifetime.check_connected()
         return count
@@ -307,15 +304,14 @@ class Connection:
         daemon keeps new events in its own memory, without any limit. Use this if the events carry application
         data.
         """
-        self._exchange.pause_when_full = True
+        self._exchange.pause_when_full()
 
     def has_news(self) -> bool:
         """Return True if an event is pending or the connection is unusable. Doesn't consume the event."""
-        exchange = self._exchange
-        if exchange.events or not self._lifetime.is_open or not self._lifetime.allows_this_thread():
+        if self._events.size or not self._lifetime.is_accessible():
             return True
         self._waiting.poll()
-        return bool(exchange.events) or exchange.error is not None
+        return bool(self._events.size) or self._exchange.error is not None
 
     async def wait_for_news(self) -> None:
         """Wait until an event is pending or the connection becomes unusable.
@@ -327,11 +323,11 @@ class Connection:
             await self._backend.checkpoint()
             return
         waiter = Waiter()
-        self._exchange.event_waiters[waiter] = None
         try:
+            self._exchange.add_event_waiter(waiter)
             await self._waiting.wait(waiter)
         finally:
-            self._exchange.event_waiters.pop(waiter, None)
+            self._exchange.remove_event_waiter(waiter)
 
     @contextlib.contextmanager
     def _notify_on_activity(self, callback: Callable[[], None]) -> Iterator[None]:
@@ -341,10 +337,10 @@ class Connection:
         """
         waiter = CallbackWaiter(callback)
         try:
-            self._exchange.event_waiters[waiter] = None
+            self._exchange.add_event_waiter(waiter)
             yield
         finally:
-            self._exchange.event_waiters.pop(waiter, None)
+            self._exchange.remove_event_waiter(waiter)
 
     def fileno(self) -> int:
         """Return a file descriptor that is readable when an event is pending or the daemon has disconnected.
@@ -355,12 +351,7 @@ class Connection:
             BadHandle: The connection is closed, or belongs to another thread or process.
             Library: The process is out of file descriptors.
         """
-        self._lifetime.check_open()
-        if self._exchange.readiness is None:
-            readiness = Readiness(self._transport.event_socket, self._transport.setup_socket)
-            readiness.set(bool(self._exchange.events))
-            self._exchange.readiness = readiness
-        return self._exchange.readiness.fileno()
+        return self._lifetime.fileno()
 
     @property
     def epoll(self) -> select.epoll:
@@ -381,7 +372,7 @@ class Connection:
             await self._backend.checkpoint_if_cancelled()
         except RuntimeError as error:
             raise self._wrong_backend() from error
-        if self._exchange.error is not None or not self._lifetime.allows_this_thread():
+        if self._exchange.error is not None or not self._lifetime.is_accessible():
             self._lifetime.check_connected()
 
     def _wrong_backend(self) -> BadHandle:
@@ -398,15 +389,12 @@ class Connection:
         """Close the connection and release its resources, even if cancelled. Closing twice does nothing.
 
         Tasks that are waiting on the connection get `BadHandle`. If the daemon has died, we remove its files
-        from /dev/shm, as libqb's client does. If a request with a `rollback` is pending, we wait up to 60
-        seconds for its response before closing.
+        from /dev/shm, as libqb's client does.
 
         Raises:
             BadHandle: The connection belongs to another thread.
         """
-        if self._lifetime.is_open:
-            self.check_thread()
-            await self._lifetime.aclose()
+        await self._lifetime.aclose()
         await self._backend.checkpoint()
 
     async def __aenter__(self) -> Connection:
@@ -418,7 +406,7 @@ class Connection:
     def __del__(self) -> None:
         # `_lifetime` is missing if __init__() failed. At interpreter exit, an atexit hook does the cleanup.
         lifetime = getattr(self, "_lifetime", None)
-        if lifetime is not None and lifetime.is_open and not sys.is_finalizing():
+        if lifetime is not None and not sys.is_finalizing():
             lifetime.close_leaked()
 
     def __repr__(self) -> str:

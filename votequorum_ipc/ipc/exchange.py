@@ -2,7 +2,7 @@
 
 Requests are sent in order. We don't wait for a response before sending the next request, provided that the
 transport has space for all of the responses. Responses carry no request id, so each response belongs to the
-oldest call in `unanswered`. There are three special cases:
+oldest unanswered call. There are three special cases:
 
 - If a call is `deferred`, the daemon may have to wait for other nodes before it can respond. We send nothing
   else until the response arrives.
@@ -11,11 +11,11 @@ oldest call in `unanswered`. There are three special cases:
 - If a call is not `wanted`, it was cancelled or was sent by `post`. We pass the response to the call's `undo`
   function if it has one, and otherwise discard the response.
 
-Events are moved from the transport to a local queue whenever a task polls the connection. If we let the event
-ring fill up, corosync would queue further events in its own memory, without a limit, and retry sending them
-20 times per second. When the local queue exceeds its limit, the program receives the queued events and then
-an error. If the events carry application data, the client can choose to stop reading at the limit instead,
-and let corosync queue the rest.
+Events are moved from the transport to an `EventQueue` whenever a task polls the connection. If we let the
+event ring fill up, corosync would queue further events in its own memory, without a limit, and retry sending
+them 20 times per second. When the queue exceeds its limit, the program receives the queued events and then an
+error. If the events carry application data, the client can choose to stop reading at the limit instead, and
+let corosync queue the rest.
 """
 
 from __future__ import annotations
@@ -24,19 +24,16 @@ import collections
 import contextlib
 import copy
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
-from .._runtime.readiness import Readiness
 from ..errors import Busy, CsError, Library, MessageError, QueueFull, TryAgain, is_system_error
-from .transport import FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN, Transport
+from .event_queue import EventQueue
+from .transport import DAEMON_GONE_HINT, FLOW_CONTROL_PAUSED, FLOW_CONTROL_TRY_AGAIN, Transport
 
 MAX_UNREAD_EVENT_BYTES: Final = 8 << 20
 """Maximum memory for the queued events of one connection, in bytes. This is enough for about 35,000
 membership changes in a three-node cluster."""
-
-_EVENT_OVERHEAD: Final = 48
-"""CPython's overhead for a `bytes` object and its slot in a deque, in bytes."""
 
 LENGTH_CHECK_INTERVAL: Final = 200e-6
 """Seconds between checks for truncated shared files. A check takes 2 to 3 microseconds, which adds about 1%
@@ -110,22 +107,15 @@ class Exchange:
 
     def __init__(self, transport: Transport, wake: Callable[[Waiter], None]) -> None:
         """Create an exchange that calls `wake` for each waiter that becomes ready."""
-        self.unsent: collections.OrderedDict[PendingCall, None] = collections.OrderedDict()
-        """The send queue. It is an ordered set, so that cancelling thousands of calls stays fast."""
-        self.unanswered: collections.deque[PendingCall] = collections.deque()
-        self.events: collections.deque[bytes] = collections.deque()
-        self._event_bytes = 0
-        self.pause_when_full = False
-        """If true, we stop reading when `events` is full, and let the daemon queue further events. This is
-        close to the behavior of the C libraries, which leave all unread events queued in the daemon."""
-        self._check_lengths_at = 0.0
-        self.event_waiters: dict[Waiter, None] = {}
-        """The tasks waiting for an event or a disconnect. We wake them all, and the first to run gets the
-        event."""
-        self.readiness: Readiness | None = None
-        """The file descriptor that other event loops poll to find out whether `events` is non-empty."""
+        self.events = EventQueue()
         self.error: CsError | None = None
-        """The error that made the connection unusable."""
+        """The error that made the connection unusable. Read-only."""
+        self._unsent: collections.OrderedDict[PendingCall, None] = collections.OrderedDict()
+        """The send queue. It is an ordered set, so that cancelling thousands of calls stays fast."""
+        self._unanswered: collections.deque[PendingCall] = collections.deque()
+        self._pause_when_full = False
+        self._check_lengths_at = 0.0
+        self._event_waiters: dict[Waiter, None] = {}
         self._pending_undos = 0
         """How many cancelled calls are still in flight and need to be undone. Until they have been undone, we
         send nothing else."""
@@ -134,15 +124,27 @@ class Exchange:
         self._wake = wake
         self._capacity = transport.response_capacity
 
+    # --- calls ---
+
+    def queue(self, calls: Iterable[PendingCall]) -> None:
+        """Add calls to the send queue. The connection must be usable."""
+        for call in calls:
+            self._unsent[call] = None
+
     def send(self) -> None:
         """Send as many queued requests as possible."""
-        if self.error is None and self.unsent:
+        if self.error is None and self._unsent:
             self._guarded(self._send)
 
-    def receive(self) -> None:
-        """Receive all available responses and events, and wake their waiters."""
+    def receive(self, *, has_hung_up: bool = False) -> None:
+        """Receive all available responses and events, and wake their waiters.
+
+        If the daemon `has_hung_up`, the remaining calls fail.
+        """
         if self.error is None:
             self._guarded(self._receive)
+        if has_hung_up and self.error is None:
+            self.fail(Library(f"the daemon closed the connection: {DAEMON_GONE_HINT}"))
 
     def send_immediately(self, call: PendingCall) -> bool:
         """Send a request and check for its response. This is the fast path for a single caller.
@@ -151,36 +153,31 @@ class Exchange:
             True if the request was sent or the call has failed. False if the caller must queue the call, for
             example because other calls are pending or the transport is full.
         """
-        if self.unanswered or self.unsent or self.error is not None:
+        if self._unanswered or self._unsent or self.error is not None:
             return False
         self._guarded(self._send_immediately, call)
         if self.error is not None and not call.ready:
             call.error = copy.copy(self.error)
             call.ready = True
-        return call.ready or bool(self.unanswered)
+        return call.ready or bool(self._unanswered)
 
-    def take_event(self) -> bytes:
-        """Remove and return the oldest queued event."""
-        event = self.events.popleft()
-        self._event_bytes -= len(event) + _EVENT_OVERHEAD
-        if self.readiness is not None:
-            self.readiness.set(bool(self.events))
-        return event
+    def expects_response(self) -> bool:
+        """Return whether a request has been sent and not answered yet."""
+        return bool(self._unanswered)
+
+    def is_idle(self) -> bool:
+        """Return whether no request is queued or unanswered."""
+        return not (self._unsent or self._unanswered)
 
     def abandon(self, call: PendingCall) -> None:
         """Give up on a cancelled call. If the request was already sent, try to undo its effect."""
         call.wanted = False
         if call.ready:
             self._undo(call)
-        elif call in self.unsent:
-            del self.unsent[call]
-        elif call.undo is not None and call in self.unanswered:
+        elif call in self._unsent:
+            del self._unsent[call]
+        elif call.undo is not None and call in self._unanswered:
             self._pending_undos += 1
-
-    def schedule_rollback(self, call: PendingCall) -> None:
-        """Arrange for the effect of a cancelled call to be undone once its response arrives."""
-        call.undo = call.rollback
-        self._pending_undos += 1
 
     def _undo(self, call: PendingCall) -> None:
         message = None
@@ -193,8 +190,60 @@ class Exchange:
             self._queue_first(undo_call)
 
     def _queue_first(self, call: PendingCall) -> None:
-        self.unsent[call] = None
-        self.unsent.move_to_end(call, last=False)
+        self._unsent[call] = None
+        self._unsent.move_to_end(call, last=False)
+
+    # --- events ---
+
+    def pause_when_full(self) -> None:
+        """Stop reading when `events` is full, instead of failing with `QueueFull`.
+
+        This is close to the behavior of the C libraries, which leave all unread events queued in the daemon.
+        """
+        self._pause_when_full = True
+
+    def add_event_waiter(self, waiter: Waiter) -> None:
+        """Wake `waiter` at the next event or failure. We wake all waiters, and the first to run wins."""
+        self._event_waiters[waiter] = None
+
+    def remove_event_waiter(self, waiter: Waiter) -> None:
+        self._event_waiters.pop(waiter, None)
+
+    # --- the end of the connection ---
+
+    def hand_over(self) -> Exchange | None:
+        """Before closing, return a new exchange that awaits the responses, or None if none must be awaited.
+
+        We must await the response to a request that has a `rollback`, unless we can still withdraw the
+        request. Such a request is deferred, so nothing was sent after it.
+        """
+        if not self._unanswered or self._unanswered[-1].rollback is None:
+            return None
+        if self._transport.withdraw_last_request():
+            return None
+        successor = Exchange(self._transport, _wake_nobody)
+        successor._capacity = self._capacity
+        for call in self._unanswered:
+            orphan = PendingCall(call.message, call.cost, call.deferred)
+            orphan.wanted = False
+            orphan.rollback = call.rollback
+            successor._unanswered.append(orphan)
+        return successor
+
+    def schedule_rollback(self) -> None:
+        """Arrange for the unanswered request that has a `rollback` to be undone once its response arrives."""
+        for call in self._unanswered:
+            if call.rollback is not None and call.undo is None:
+                call.undo = call.rollback
+                self._pending_undos += 1
+
+    def disable(self, error: CsError) -> None:
+        """Never touch the transport again. Unlike `fail`, this doesn't wake any waiters."""
+        self.error = error
+
+    def detach(self) -> None:
+        """Forget the `wake` function of a failed exchange, which breaks the reference cycle through it."""
+        self._wake = _wake_nobody
 
     def fail(self, error: CsError) -> None:
         """Mark the connection as unusable, and wake all waiters.
@@ -211,12 +260,14 @@ class Exchange:
 
     def _fail(self, error: CsError) -> None:
         self.error = error
-        for call in (*self.unanswered, *self.unsent):
+        for call in (*self._unanswered, *self._unsent):
             call.error = copy.copy(error)
             self._finish(call)
-        self.unanswered.clear()
-        self.unsent.clear()
+        self._unanswered.clear()
+        self._unsent.clear()
         self._wake_event_waiters()
+
+    # --- the transport ---
 
     def _guarded(self, operation: Callable[..., None], *args: PendingCall) -> None:
         """Run an operation that uses the transport, and abort the connection if it raises."""
@@ -266,23 +317,23 @@ class Exchange:
         if level == FLOW_CONTROL_TRY_AGAIN:
             # Only reject the calls that a task is waiting for. The others stay in the queue, since there's no
             # task to retry them.
-            self._reject([call for call in self.unsent if call.wanted])
+            self._reject([call for call in self._unsent if call.wanted])
             return
         if level == FLOW_CONTROL_PAUSED:
-            self._reject([call for call in self.unsent if call.refuse_if_paused])
+            self._reject([call for call in self._unsent if call.refuse_if_paused])
         batch = self._next_batch()
         if not batch:
             return
         for _ in range(self._transport.send(batch)):
-            # Leave the call in `unsent` until the end, so that fail() can find it if we're interrupted.
-            call = next(iter(self.unsent))
+            # Leave the call in `_unsent` until the end, so that fail() can find it if we're interrupted.
+            call = next(iter(self._unsent))
             if call.cost:
-                self.unanswered.append(call)
+                self._unanswered.append(call)
                 self._capacity -= call.cost
             else:
                 self._transport.expect_no_answer()
                 self._finish(call)
-            del self.unsent[call]
+            del self._unsent[call]
 
     def _send_immediately(self, call: PendingCall) -> None:
         transport = self._transport
@@ -293,7 +344,7 @@ class Exchange:
             call.response = response
             call.ready = True
             return
-        self.unanswered.append(call)
+        self._unanswered.append(call)
         self._capacity -= call.cost
         if response is not None:
             self._deliver(response)
@@ -303,17 +354,17 @@ class Exchange:
         for call in calls:
             call.error = TryAgain("the daemon has enabled flow control; try again later")
             self._finish(call)
-            del self.unsent[call]
+            del self._unsent[call]
 
     def _next_batch(self) -> list[bytes]:
         """Return the queued requests that we can send now without overflowing the response buffer."""
         batch: list[bytes] = []
-        if self.unanswered and (self._pending_undos or self.unanswered[-1].deferred):
+        if self._unanswered and (self._pending_undos or self._unanswered[-1].deferred):
             return batch
         capacity = self._capacity
-        max_count = self._transport.max_unanswered - len(self.unanswered)
-        is_only_call = not self.unanswered
-        for call in self.unsent:
+        max_count = self._transport.max_unanswered - len(self._unanswered)
+        is_only_call = not self._unanswered
+        for call in self._unsent:
             if len(batch) == max_count or (call.cost > capacity and not is_only_call):
                 break
             batch.append(call.message)
@@ -327,28 +378,28 @@ class Exchange:
         transport = self._transport
         while (response := transport.receive()) is not None:
             self._deliver(response)
-        while self._event_bytes <= MAX_UNREAD_EVENT_BYTES:
+        events = self.events
+        while events.size <= MAX_UNREAD_EVENT_BYTES:
             event = transport.receive_event()
             if event is None:
                 break
-            self.events.append(event)
-            self._event_bytes += len(event) + _EVENT_OVERHEAD
-        if self._event_bytes > MAX_UNREAD_EVENT_BYTES and not self.pause_when_full:
+            events.append(event)
+        if events.size > MAX_UNREAD_EVENT_BYTES and not self._pause_when_full:
             raise QueueFull(
                 f"unread events exceeded {MAX_UNREAD_EVENT_BYTES} bytes; reconnect and start tracking again"
             )
         transport.exchange_notifications()
-        if self.events:
+        if events.size and self._event_waiters:
             self._wake_event_waiters()
 
     def _deliver(self, response: bytes) -> None:
         """Complete the oldest pending call."""
-        if not self.unanswered:
+        if not self._unanswered:
             raise MessageError("the daemon sent a response, but no request was pending", field="response")
-        call = self.unanswered[0]
+        call = self._unanswered[0]
         call.response = response
         call.ready = True
-        self.unanswered.popleft()
+        self._unanswered.popleft()
         self._capacity += call.cost
         self._wake(call)
         if not call.wanted and call.undo is not None:
@@ -362,15 +413,17 @@ class Exchange:
                 self._queue_first(successor)
 
     def _wake_event_waiters(self) -> None:
-        if self.readiness is not None:
-            self.readiness.set(bool(self.events))
-        for waiter in reversed(list(self.event_waiters)):
+        for waiter in reversed(list(self._event_waiters)):
             self._finish(waiter)
-        self.event_waiters.clear()
+        self._event_waiters.clear()
 
     def _finish(self, waiter: Waiter) -> None:
         waiter.ready = True
         self._wake(waiter)
+
+
+def _wake_nobody(waiter: Waiter) -> None:
+    pass
 
 
 def _as_cs_error(error: BaseException) -> CsError:

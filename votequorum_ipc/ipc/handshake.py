@@ -13,11 +13,11 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Any, Final, NamedTuple
 
 from .._runtime.backend import current
-from ..addresses import Address, locate
+from ..addresses import KNOWN_SERVICES, Address, locate
 from ..errors import CsError, Library, TooBig, error_from_errno, is_system_error
 from ..ring.sockets import Credentials, credentials, receive_all, send_all
 from ..wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE, UCRED
@@ -39,11 +39,16 @@ class Setup(NamedTuple):
 
 
 async def set_up(
-    service: str, max_msg_size: int, address: Address, server_uids: Collection[int] | None = None
+    service: str,
+    max_msg_size: int,
+    address: Address,
+    server_uids: Collection[int] | None = None,
+    on_open: Callable[[socket.socket], None] | None = None,
 ) -> Setup:
     """Connect to a service and perform the handshake. The caller must close the returned socket.
 
-    See `votequorum_ipc.ipc.connect` for the arguments and errors.
+    See `votequorum_ipc.ipc.connect` for the arguments and errors. `on_open` is called with the socket before
+    we wait for the server. Shutting that socket down ends the handshake.
     """
     if isinstance(address, socket.socket):
         sock = address
@@ -55,14 +60,24 @@ async def set_up(
     def check_sender(sender: Credentials | None) -> None:
         servers.append(sender or unknown_server())
         is_default = address is None
-        check_server(servers[-1], where, server_uids, is_default_address=is_default)
+        is_corosync = service in KNOWN_SERVICES
+        check_server(servers[-1], where, server_uids, is_default_address=is_default, is_corosync=is_corosync)
         # If the caller passed in a socket, it might be one end of a socketpair(), which has no listener.
         if not isinstance(address, socket.socket):
             listener = credentials(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.sizeof()))
-            check_server(listener, where, server_uids, is_default_address=is_default, is_listener=True)
+            check_server(
+                listener,
+                where,
+                server_uids,
+                is_default_address=is_default,
+                is_corosync=is_corosync,
+                is_listener=True,
+            )
 
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(sock.close)
+        if on_open is not None:
+            on_open(sock)
         try:
             backend = current()
             await backend.checkpoint()

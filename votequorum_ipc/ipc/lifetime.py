@@ -1,73 +1,75 @@
-"""Ownership and teardown of a connection's resources.
+"""The lifecycle of a connection: who may use it, and how it ends.
 
-| cause | effect |
-|---|---|
-| the program closes the connection | waiting tasks get `BadHandle`, and all resources are released |
-| the connection is garbage collected, or the program exits | a `ResourceWarning`; the connection is closed |
-| the daemon disconnects | calls raise `Library`; the program must still close the connection |
-| the process forks | calls in the child raise `BadHandle`; the child only releases what it inherited |
+| cause | state | effect |
+|---|---|---|
+| the daemon disconnects | OPEN | calls raise `Library`; the program must still close the connection |
+| the program closes the connection | CLOSING, then CLOSED | all calls raise `BadHandle` |
+| the connection is garbage collected, or the program exits | CLOSED | a `ResourceWarning` |
+| the process forks | FORKED, in the child | calls raise `BadHandle`; the child releases its copies |
 
-The daemon normally removes a connection's files. If the daemon has died, the client removes them on close, as
-libqb's client does. A daemon that is shutting down closes its connections a few milliseconds before it exits,
-so the client waits briefly before it checks whether the daemon is still alive.
+Closing never waits for a response. It only waits if the connection was lost: a daemon that is shutting down
+closes its connections a few milliseconds before it exits, and we must know whether to remove its files.
 """
 
 from __future__ import annotations
 
 import atexit
 import copy
+import enum
 import os
-import select
 import sys
 import threading
-import time
 import warnings
-from collections.abc import Iterator, Sequence
-from pathlib import Path
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from .._runtime.backend import current_run_lock, shielded, sleep
-from .._runtime.backend_protocol import INFINITY, Backend
+from .._runtime.backend_protocol import Backend
+from .._runtime.readiness import Readiness
 from ..errors import BadHandle, Library
-from .handshake import Setup
-from .transport import Transport
+from . import lingering
+from .exchange import Exchange
+from .resources import Resources
 from .waiting import Waiting
 
-_EXIT_CHECKS: Final = 3
-"""How many times to check again if the server has not exited yet. libqb uses the same number."""
+_EXIT_TIMEOUT: Final = 0.03
+"""How long to wait for a daemon to exit after it has disconnected, in seconds. libqb waits equally long."""
 
-_POLL_INTERVAL: Final = 0.01
-"""Seconds between checks while a connection is closing. libqb uses the same interval."""
+_EXIT_POLL_INTERVAL: Final = 0.005
 
-MAX_LINGER: Final = 60.0
-"""How long `aclose` waits for the response to a request that has a `rollback`, in seconds. This is long
-enough for a membership change, even if a quorum device delays it by the default `sync_timeout` of 30
-seconds."""
+_FINALIZED: Final = "this handle was finalized"
 
-_MAX_LINGER_UNREAD: Final = 0.2
-"""How long to wait, in seconds, if the daemon hasn't read the request from shared memory yet. This is much
-shorter than `MAX_LINGER`, because disconnecting discards the request. With the socket transport, the daemon
-may still read the request before it notices the disconnect, so we always use `MAX_LINGER`."""
+
+class State(enum.Enum):
+    OPEN = enum.auto()
+    CLOSING = enum.auto()
+    CLOSED = enum.auto()
+    FORKED = enum.auto()
+
+
+OPEN: Final = State.OPEN
 
 
 class Lifetime:
-    """Owns the resources of one connection, and decides who may use them."""
+    """Owns the state and the resources of one connection."""
 
-    def __init__(
-        self, setup: Setup, transport: Transport, epoll: select.epoll, waiting: Waiting, backend: Backend
-    ) -> None:
+    def __init__(self, resources: Resources, waiting: Waiting, backend: Backend) -> None:
+        self.state = OPEN
+        """Read-only."""
         self.run_lock = current_run_lock() if backend.name == "blocking" else None
         """The lock that threads must hold to use the connection. If None, only the thread that opened the
         connection may use it."""
-        self.is_open = True
-        """Whether the resources are still held. This stays true after the daemon disconnects."""
+        self.on_close: list[Callable[[], None]] = []
+        """Functions that end whatever else belongs to this connection. They must be safe to call twice."""
         self._thread = threading.get_ident()
-        self._setup = setup
-        self._transport = transport
-        self._epoll = epoll
+        self._resources = resources
         self._waiting = waiting
         self._exchange = waiting.exchange
         self._backend = backend
+        self._readiness: Readiness | None = None
+        self._successor: Exchange | None = None
+        """Receives the responses that are still due after closing; see `lingering`."""
+        self._is_adopted = False
         self._waited_for_server_exit = False
 
     def register(self) -> None:
@@ -78,74 +80,127 @@ class Lifetime:
         """
         _open.add(self)
 
+    def adopt(self, other: Lifetime) -> None:
+        """Close `other` together with this connection."""
+        self.on_close.append(other.close)
+        other._is_adopted = True
+
     def __repr__(self) -> str:
-        if not self.is_open:
+        if self.state is not OPEN:
             state = "closed"
         elif self._exchange.error is not None:
             state = "lost"
         else:
             state = "open"
-        return f"<{state} connection to {self._setup.service!r} over {self._transport.name}>"
+        service = self._resources.setup.service
+        return f"<{state} connection to {service!r} over {self._resources.transport.name}>"
 
-    def allows_this_thread(self) -> bool:
-        return self.run_lock is not None or threading.get_ident() == self._thread
+    # --- who may use the connection ---
 
-    def check_thread(self) -> None:
-        """Raise `BadHandle` if the connection is open and belongs to another thread."""
-        if self.is_open and not self.allows_this_thread():
+    def is_accessible(self) -> bool:
+        """Return whether the connection is open, and the calling thread may use it."""
+        return self.state is OPEN and (self.run_lock is not None or threading.get_ident() == self._thread)
+
+    def check_open(self) -> None:
+        """Raise `BadHandle` if the connection is closed or belongs to another thread or process."""
+        if self.is_accessible():
+            return
+        if self.state is OPEN:
             raise BadHandle(
                 f"{self!r} belongs to another thread; use votequorum_ipc.blocking to share a handle between "
                 "threads"
             )
+        if self.state is State.FORKED:
+            raise self._forked_error()
+        raise BadHandle(_FINALIZED)
 
-    def check_open(self) -> None:
-        """Raise `BadHandle` if the connection is closed or belongs to another thread or process."""
-        self.check_thread()
-        if self._exchange.error is not None and not self.is_open:
-            raise copy.copy(self._exchange.error)
+    def check_thread(self) -> None:
+        """Raise `BadHandle` if the connection is open and belongs to another thread."""
+        if self.state is OPEN:
+            self.check_open()
 
     def check_connected(self) -> None:
         """Like `check_open`, but also raise the original error if the connection was lost."""
-        self.check_thread()
+        self.check_open()
         if self._exchange.error is not None:
             raise copy.copy(self._exchange.error)
 
+    def _forked_error(self) -> BadHandle:
+        return BadHandle(
+            f"the connection to {self._resources.setup.service!r} belongs to the parent process and cannot "
+            "be used after fork(); connect again in the child"
+        )
+
+    def fileno(self) -> int:
+        """See `Connection.fileno`. The file descriptor is created on first use."""
+        self.check_open()
+        if self._readiness is None:
+            transport = self._resources.transport
+            readiness = Readiness(transport.event_socket, transport.setup_socket)
+            self._exchange.events.report_to(readiness)
+            self._readiness = readiness
+        return self._readiness.fileno()
+
+    # --- closing ---
+
     async def aclose(self) -> None:
-        """Wait until it is safe to disconnect, then close. The wait is shielded from cancellation."""
+        """Close the connection, unless it is closed or another task is closing it."""
+        if self.state is not OPEN:
+            return
+        self.check_open()
         try:
-            if self._has_pending_rollback():
-                await shielded(INFINITY, self._linger)
-            await wait_for_server_exit([self])
-        finally:
+            self.state = State.CLOSING
+            self._poll()
+            await _wait_for_exit([self])
             self.close()
+        except BaseException:
+            self.close()  # a signal handler may have interrupted the first attempt
+            raise
 
     def close(self) -> None:
-        """Release all resources. Any waiting tasks get `BadHandle`."""
-        if not self.is_open:
+        """Close immediately. Waiting tasks get `BadHandle`. If interrupted, this may be called again."""
+        if self.state in (State.CLOSED, State.FORKED):
             return
-        server_gone = self._is_lost() and self._server_is_dead()
-        # Wake the tasks before closing the file descriptors that they wait on.
-        self._exchange.fail(BadHandle("this handle was finalized"))
-        self.is_open = False
-        _open.discard(self)
+        try:
+            if self.state is OPEN:
+                self.state = State.CLOSING
+                self._poll()
+        finally:
+            self._release()
+        lingering.release_finished()
+
+    def _poll(self) -> None:
+        """Find out whether the daemon is still there, and which responses it still owes us."""
+        if self._exchange.error is None:
+            self._waiting.poll()
+
+    def _release(self) -> None:
+        if self._exchange.error is None:
+            self._successor = self._exchange.hand_over()
+            # Wake the tasks before closing the file descriptors that they wait on.
+            self._exchange.fail(BadHandle(_FINALIZED))
         self._waiting.close()
-        self._epoll.close()
-        if self._exchange.readiness is not None:
-            self._backend.closing(self._exchange.readiness)
-            self._exchange.readiness.close()
-        # Like libqb's client, close the socket first, so that the server is notified before the rings change.
-        self._setup.socket.close()
-        self._transport.close(server_gone=server_gone)
+        for close in self.on_close:
+            close()
+        if self._readiness is not None:
+            self._backend.closing(self._readiness)
+            self._readiness.close()
+        if self._successor is None:
+            self._resources.release(is_lost=self._is_lost())
+        else:
+            lingering.linger(self._resources, self._successor)
+        _open.discard(self)
+        self.state = State.CLOSED
 
     def close_leaked(self) -> None:
-        """Emit a `ResourceWarning` and close the connection.
+        """If the connection is open, emit a `ResourceWarning` and close it.
 
         The connection is closed even if a warnings filter turns the warning into an exception.
         """
         try:
-            warnings.warn(f"unclosed {self!r}", ResourceWarning, source=self, stacklevel=1)
+            if self.state is OPEN and not self._is_adopted:
+                warnings.warn(f"unclosed {self!r}", ResourceWarning, source=self, stacklevel=1)
         finally:
-            self._waiting.poll()
             self.close()
 
     def close_copy(self) -> None:
@@ -154,90 +209,19 @@ class Lifetime:
         This doesn't wake any tasks or notify the event loop. The loop's own file descriptors are shared with
         the parent, so using them would interfere with the parent's loop.
         """
-        self._exchange.error = BadHandle(
-            f"{self!r} belongs to the parent process and cannot be used after fork(); connect again in the "
-            "child"
-        )
-        self.is_open = False
+        self.state = State.FORKED
+        self._exchange.disable(self._forked_error())
         if self.run_lock is not None:
-            self._waiting.close_copy()
-        self._epoll.close()
-        if self._exchange.readiness is not None:
-            self._exchange.readiness.close()
-        self._setup.socket.close()
-        self._transport.close_copy()
-
-    # --- requests that must be answered before disconnecting ---
-
-    def _has_pending_rollback(self) -> bool:
-        return any(call.rollback is not None for call in self._exchange.unanswered)
-
-    async def _linger(self) -> None:
-        for delay in self._linger_steps():
-            await sleep(delay)
-
-    def _linger_steps(self) -> Iterator[float]:
-        """If a pending call has a `rollback`, wait for the response. Roll the call back if it was cancelled.
-
-        This generator polls the connection. Between polls, it yields the number of seconds that the caller
-        should sleep.
-        """
-        exchange = self._exchange
-        if not self._has_pending_rollback():
-            return
-        call = exchange.unanswered[-1]  # the request is deferred, so nothing was sent after it
-        was_read = False
-        waited = 0.0
-        while self.is_open:
-            self._waiting.poll()
-            if not (exchange.unanswered or exchange.unsent):
-                return
-            if was_read and not call.ready and not call.wanted and call.undo is None:
-                # The daemon has read the request but hasn't responded, so it must still be executing the
-                # request. This is the only case that needs a rollback. If the daemon had responded
-                # immediately, that would mean that the request hadn't changed anything.
-                exchange.schedule_rollback(call)
-            was_read = was_read or self._transport.server_has_read_requests()
-            is_discardable = not was_read and self._transport.name == "shm"
-            if waited >= (_MAX_LINGER_UNREAD if is_discardable else MAX_LINGER):
-                return
-            yield _POLL_INTERVAL
-            waited += _POLL_INTERVAL
-
-    # --- the daemon's process ---
+            self._waiting.close()
+        if self._readiness is not None:
+            self._readiness.close()
+        self._resources.release_copy()
 
     def _is_lost(self) -> bool:
         return isinstance(self._exchange.error, Library)
 
-    def _server_is_dead(self) -> bool:
-        pid = self._setup.server.pid
-        if not pid:
-            # We can't check without a pid, so we assume that the daemon is dead. libqb's client does the
-            # same, and removes the files whenever the connection was lost.
-            return True
-        return _has_exited(pid)
-
     def _server_may_be_exiting(self) -> bool:
-        return not self._waited_for_server_exit and self._is_lost() and not self._server_is_dead()
-
-
-def _has_exited(pid: int) -> bool:
-    """Return whether a process is gone or is a zombie.
-
-    We don't use pidfd_open(), because it is often unavailable.
-    """
-    try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return True
-    except OSError:
-        pass  # the process belongs to another user
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_bytes()
-    except OSError:
-        return False
-    # The state follows the command name, which is in parentheses and may contain anything.
-    return stat.rpartition(b") ")[2].startswith((b"Z", b"X"))
+        return not self._waited_for_server_exit and self._is_lost() and not self._resources.server_is_dead()
 
 
 async def wait_for_server_exit(lifetimes: Sequence[Lifetime]) -> None:
@@ -245,22 +229,23 @@ async def wait_for_server_exit(lifetimes: Sequence[Lifetime]) -> None:
 
     The wait is shielded from cancellation.
     """
-    lifetimes = [lifetime for lifetime in lifetimes if lifetime.is_open]
+    lifetimes = [lifetime for lifetime in lifetimes if lifetime.state is OPEN]
     for lifetime in lifetimes:
-        lifetime.check_thread()
-        lifetime._waiting.poll()
+        lifetime.check_open()
+        lifetime._poll()
+    await _wait_for_exit(lifetimes)
 
+
+async def _wait_for_exit(lifetimes: Sequence[Lifetime]) -> None:
     def any_server_may_be_exiting() -> bool:
         return any(lifetime._server_may_be_exiting() for lifetime in lifetimes)
 
     async def wait() -> None:
-        for _ in range(_EXIT_CHECKS):
-            await sleep(_POLL_INTERVAL)
-            if not any_server_may_be_exiting():
-                break
+        while any_server_may_be_exiting():
+            await sleep(_EXIT_POLL_INTERVAL)
 
     if any_server_may_be_exiting():
-        await shielded(INFINITY, wait)
+        await shielded(_EXIT_TIMEOUT, wait)
     for lifetime in lifetimes:
         lifetime._waited_for_server_exit = True
 
@@ -286,14 +271,13 @@ def _close_at_exit() -> None:
     """
     for lifetime in list(_open):
         may_be_in_use = lifetime.run_lock is not None and threading.active_count() > 1
-        if may_be_in_use or not lifetime.allows_this_thread():
+        if may_be_in_use or not lifetime.is_accessible():
             continue
-        for delay in lifetime._linger_steps():
-            time.sleep(delay)
         try:
             lifetime.close_leaked()
         except ResourceWarning as warning:
             sys.excepthook(type(warning), warning, warning.__traceback__)
+    lingering.finish_at_exit()
 
 
 atexit.register(_close_at_exit)

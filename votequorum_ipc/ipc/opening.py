@@ -3,23 +3,27 @@
 from __future__ import annotations
 
 import contextlib
+import functools
+import socket
 from collections.abc import Callable, Collection
 from typing import Final
 
 from .._runtime.backend import current
 from .._runtime.polling import new_epoll
 from ..addresses import Address
-from ..errors import InvalidParam, NotSupported, error_from_errno
+from ..errors import CsError, InvalidParam, NotSupported, error_from_errno
 from ..ring.files import SharedFileMissing
 from ..ring.platform import check_platform
+from ..ring.sockets import hang_up
 from ..wire.layout import ServiceMessages
 from ..wire.setup import TRANSPORT_SHM, TRANSPORT_SOCKET
+from . import lingering
 from .connecting import connecting
 from .connection import Connection
 from .datagram import SocketTransport
 from .debug_log import with_debug_log
 from .diagnosis import shared_memory_missing
-from .handshake import set_up
+from .handshake import Setup, set_up
 from .shm import ShmTransport
 from .transport import Transport
 
@@ -71,10 +75,46 @@ async def connect(
         raise InvalidParam("the service name must not be empty")
     if not 0 < max_msg_size < 1 << 32:
         raise InvalidParam(f"max_msg_size must be a positive uint32, got {max_msg_size}")
-    backend = current()
-    setup = await set_up(service, max_msg_size, address, server_uids)
+    current()  # raises RuntimeError if no backend is running
+    lingering.release_finished()
+    return _open_transport(await set_up(service, max_msg_size, address, server_uids))
+
+
+async def connect_for(
+    owner: Connection, service: str, address: Address, server_uids: Collection[int] | None
+) -> Connection:
+    """Open a connection that belongs to `owner`. Closing `owner` closes it, even during the handshake.
+
+    Raises:
+        BadHandle: `owner` is closed.
+        CsError: See `connect`.
+    """
+    lifetime = owner._lifetime
+    lifetime.check_open()
+
+    def hang_up_on_close(sock: socket.socket) -> None:
+        lifetime.on_close.append(functools.partial(hang_up, sock))
+        cleanup.callback(lifetime.on_close.remove, lifetime.on_close[-1])
+
+    with contextlib.ExitStack() as cleanup:
+        try:
+            setup = await set_up(service, DEFAULT_MAX_MSG_SIZE, address, server_uids, hang_up_on_close)
+            connection = _open_transport(setup)
+        except CsError:
+            lifetime.check_open()
+            raise
+    lifetime.adopt(connection._lifetime)
+    if not lifetime.is_accessible():
+        await connection.aclose()
+        lifetime.check_open()
+    return connection
+
+
+def _open_transport(setup: Setup) -> Connection:
+    service = setup.service
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(setup.socket.close)
+        backend = current()
         connection_type = setup.response.connection_type
         if connection_type not in TRANSPORTS:
             raise NotSupported(f"{service!r} uses unknown transport {connection_type}")

@@ -72,6 +72,7 @@ class ShmTransport(Transport):
         self._request, self._response, self._event = self._rings
         self.files = [*self._request.files, *self._response.files, *self._event.files]
         self.response_capacity = self._response.words - _RESERVED_WORDS
+        self.max_request_size = int(response.max_msg_size)
         self._bytes_to_send = 0
         self._bytes_to_receive = 0
         self.cost = chunk_words
@@ -125,6 +126,12 @@ class ShmTransport(Transport):
         except (BrokenPipeError, ConnectionResetError):
             # epoll reports the disconnect. Messages that are already in the rings can still be read.
             self._bytes_to_send = 0
+
+    def withdraw_last_request(self) -> bool:
+        try:
+            return self._request.unpublish()
+        except MessageError:
+            return True  # the ring was truncated, so the server can't read it either
 
     def needs_polling(self) -> bool:
         return self.server_has_read_requests()

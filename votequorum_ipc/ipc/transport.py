@@ -32,7 +32,7 @@ FLOW_CONTROL_PAUSED: Final = 2
 The C libraries still send requests at this level. The only exception is libcpg, which refuses to multicast.
 """
 
-DAEMON_GONE_HINT: Final = "corosync has stopped or crashed; check its log, restart it and reconnect"
+DAEMON_GONE_HINT: Final = "it may have stopped or crashed; check its log and reconnect"
 
 _BEING_FREED: Final = 1
 """The value that TIOCOUTQ reports if the data has been read but not freed yet. The kernel's `sock_wfree`
@@ -52,6 +52,8 @@ class Transport(Protocol):
     """The value of `system.qb_ipc_type` in corosync.conf that selects this transport."""
     response_capacity: int
     """The space available for the responses to all pending requests, in the same units as `cost`."""
+    max_request_size: int
+    """The size of the largest request that can be sent, in bytes."""
     max_unanswered: int
     """Maximum number of requests in flight."""
     event_socket: socket.socket
@@ -105,6 +107,13 @@ class Transport(Protocol):
         except OSError:
             return True
         return bool(unread <= _BEING_FREED)
+
+    def withdraw_last_request(self) -> bool:
+        """Try to keep the server from ever reading the latest request, and return whether that succeeded.
+
+        The connection must be closed afterwards.
+        """
+        return False
 
     def needs_polling(self) -> bool:
         """Return whether the next response will arrive without triggering an epoll event."""

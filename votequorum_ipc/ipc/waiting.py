@@ -23,14 +23,14 @@ I/O. This guarantees that some task is doing the I/O for as long as any task is 
 
 from __future__ import annotations
 
-import select
+from collections.abc import Iterable
 from typing import Any, Final
 
 from .._runtime.backend_protocol import Backend, Edges
-from ..errors import Library, error_from_errno
-from ..ring.sockets import HANG_UP
+from ..errors import error_from_errno
 from .exchange import CallbackWaiter, Exchange, PendingCall, Waiter
-from .transport import DAEMON_GONE_HINT, EDGES, Transport
+from .resources import Resources
+from .transport import EDGES
 
 # If a response won't trigger an epoll event, we poll for it. The delay between polls starts at _MIN_DELAY
 # seconds, and doubles until it reaches _MAX_DELAY.
@@ -47,16 +47,15 @@ another try, measured in calls."""
 class Waiting:
     """Keeps track of the tasks that are waiting on a connection, and picks one of them to do the I/O."""
 
-    def __init__(self, transport: Transport, epoll: select.epoll, edges: Edges, backend: Backend) -> None:
-        self.exchange = Exchange(transport, self.wake)
+    def __init__(self, resources: Resources, edges: Edges, backend: Backend) -> None:
+        self.exchange = Exchange(resources.transport, self.wake)
         self.suspended: dict[Waiter, Any] = {}
         """The backend's resume token for each suspended waiter, in arrival order."""
         self.io_task: Waiter | None = None
         self._io_task_is_asleep = False
         """Whether the I/O task is waiting on epoll. If not, it is about to send all queued requests."""
         self._waiter_count = 0
-        self._transport = transport
-        self._epoll = epoll
+        self._resources = resources
         self._backend = backend
         self._edges = edges
         self._delay = _MIN_DELAY
@@ -65,12 +64,13 @@ class Waiting:
     def start(self, call: PendingCall) -> None:
         """Send a request immediately if no other task is waiting. Otherwise add it to the next batch."""
         if self._waiter_count or not self.exchange.send_immediately(call):
-            self.exchange.unsent[call] = None
+            self.exchange.queue([call])
             if self._io_task_is_asleep:
                 self.exchange.send()
 
-    def send(self) -> None:
-        """Send the queued requests, unless the I/O task is about to send them."""
+    def send(self, calls: Iterable[PendingCall] = ()) -> None:
+        """Queue `calls`. Then send all queued requests, unless the I/O task is about to send them."""
+        self.exchange.queue(calls)
         if self.io_task is None or self._io_task_is_asleep:
             self.exchange.send()
 
@@ -96,24 +96,18 @@ class Waiting:
 
     def poll(self) -> None:
         """Receive everything that has arrived, and send queued requests. Does not block."""
-        setup_socket = self._transport.setup_socket
         try:
             # Consume the epoll events before receiving. That way, anything that arrives after receive()
             # triggers a new event and wakes us from the next wait.
-            hung_up = False
-            for fd, events in self._epoll.poll(0):
-                if events & HANG_UP and fd == setup_socket.fileno():
-                    hung_up = True
-            self.exchange.receive()
-            if hung_up and self.exchange.error is None:
-                self.exchange.fail(Library(f"the daemon closed the connection: {DAEMON_GONE_HINT}"))
+            has_hung_up = self._resources.consume_edges()
+            self.exchange.receive(has_hung_up=has_hung_up)
         except BaseException:
             # A signal handler raised an exception, and we may have consumed a hang-up event without handling
             # it. Re-arm the socket so that epoll reports the hang-up again.
-            self._epoll.modify(setup_socket, EDGES)
+            self._resources.epoll.modify(self._resources.setup.socket, EDGES)
             raise
         self.exchange.send()
-        if self.exchange.unanswered and self.io_task is not None:
+        if self.io_task is not None and self.exchange.expects_response():
             # Some responses are still missing, and now that we have consumed the epoll events, there may be
             # nothing left to wake the I/O task. Wake it ourselves, so that it can switch to polling on a
             # timer if it needs to.
@@ -135,11 +129,7 @@ class Waiting:
         Call this after waking all waiters and before closing the epoll object.
         """
         self._edges.close()
-        del self.exchange  # break the reference cycle
-
-    def close_copy(self) -> None:
-        """In a forked child, close the inherited copies of the blocking backend's file descriptors."""
-        self._edges.close()
+        self.exchange.detach()
 
     async def _do_io(self, waiter: Waiter) -> None:
         """Send and receive on behalf of all tasks until `waiter` is ready."""
@@ -153,7 +143,7 @@ class Waiting:
                 await self._backend.let_others_run()
             exchange.send()
             exchange.receive()
-            if not waiter.ready and exchange.unanswered and not self.suspended:
+            if not waiter.ready and exchange.expects_response() and not self.suspended:
                 self._spin(waiter)
             while not waiter.ready:
                 self.poll()
@@ -202,10 +192,10 @@ class Waiting:
         responding. If the daemon has read all the bytes and a response is still missing, no event will fire
         when that response arrives, so we have to poll.
         """
-        if not self.exchange.unanswered:
+        if not self.exchange.expects_response():
             self._delay = _MIN_DELAY
             return None
-        if not self._transport.needs_polling():
+        if not self._resources.transport.needs_polling():
             return None
         delay = self._delay
         self._delay = min(delay * 2, _MAX_DELAY)

@@ -236,6 +236,13 @@ class Ring:
             if self._post():
                 raise MessageError("sem_post() failed", field="ring header.posted_sem")
 
+    def unpublish(self) -> bool:
+        """Keep the reader from taking the last chunk, and return True. Return False if it is too late.
+
+        The ring must not be written to again.
+        """
+        return not self._try_wait()
+
     def read(self) -> bytes | None:
         """Remove and return the next message, or return None if the ring is empty."""
         if self._try_wait():

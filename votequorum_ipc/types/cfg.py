@@ -48,6 +48,11 @@ class NodeStatus(NamedTuple):
     link_status: tuple[LinkStatus, ...]
     """Eight entries, indexed by link number. `enabled` is false for links that are not configured."""
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
 
 class RingStatus(NamedTuple):
     """A human-readable description of a local link (`corosync_cfg_ring_status_get`)."""

@@ -48,6 +48,11 @@ class QdeviceExtraInfoNotification:
     nodeid: int
     extra_info: bytes
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
 
 @dataclass(frozen=True, slots=True)
 class QuorumV0Notification:

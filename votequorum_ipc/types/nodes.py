@@ -17,6 +17,11 @@ class RingId(NamedTuple):
     nodeid: int
     seq: int
 
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
+
     def __str__(self) -> str:
         return f"{self.nodeid:x}.{self.seq:x}"
 
@@ -26,6 +31,11 @@ class Node(NamedTuple):
 
     nodeid: int
     state: NodeState
+
+    @property
+    def node_id(self) -> int:
+        """The same as `nodeid`."""
+        return self.nodeid
 
 
 TransportName = Literal["shm", "socket"]

@@ -1,0 +1,220 @@
+"""Tests for `Votequorum`, against corosync and against the simulator."""
+
+import contextlib
+import inspect
+import select
+import time
+
+import pytest
+
+import votequorum_ipc
+from harness.backends import TASKS, all_backends, settled, task_group
+from harness.waiting import DEADLINE, eventually
+from tests.support import nothing_left
+from votequorum_ipc import (
+    BadHandle,
+    DispatchFlags,
+    NodelistNotification,
+    QuorumNotification,
+    Timeout,
+    TryAgain,
+    Votequorum,
+    blocking,
+    types,
+)
+from votequorum_ipc._runtime.backend import move_on_after
+from votequorum_ipc.testing import simulated_cluster_in_process, simulated_cluster_in_thread
+
+
+@pytest.fixture(scope="module")
+def simulated_address():
+    # Another process, so that the simulator's file descriptors don't count as leaks.
+    with simulated_cluster_in_process(nodes=1) as cluster:
+        yield cluster.address(1)
+
+
+@pytest.fixture(params=["simulator", "shm_daemon", "socket_daemon"])
+def address(request):
+    """The address of a one-node cluster."""
+    if request.param == "simulator":
+        return request.getfixturevalue("simulated_address")
+    request.getfixturevalue(request.param)
+    return None
+
+
+def is_readable(handle):
+    return bool(select.select([handle], [], [], 0)[0])
+
+
+def track(vq):
+    """Start tracking, and wait until the first two events have arrived."""
+    vq.trackstart()
+    eventually(lambda: vq._handle.connection.queued_events() == 2)
+
+
+# --- closing ---
+
+
+@all_backends()
+async def test_aclose_twice(address):
+    with nothing_left():
+        async with contextlib.aclosing(await Votequorum.initialize(address=address)) as vq:
+            await vq.aclose()
+    for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.finalize):
+        with pytest.raises(BadHandle):
+            await call()
+
+
+def test_close_twice(address):
+    with nothing_left(), contextlib.closing(blocking.Votequorum.initialize(address=address)) as vq:
+        vq.close()
+    for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.fileno, vq.finalize):
+        with pytest.raises(BadHandle):
+            call()
+
+
+@pytest.mark.parametrize("name", ["Votequorum", "Quorum", "Cmap", "Cfg", "Cpg"])
+@all_backends(without={"blocking": TASKS})
+async def test_concurrent_closes(address, name):
+    with nothing_left():
+        handle = await getattr(votequorum_ipc, name).initialize(address=address)
+        async with task_group() as group:
+            for _ in range(3):
+                group.start(handle.aclose)
+            await handle.__aexit__(None, None, None)
+    assert "closed" in repr(handle)
+
+
+def test_finalize_ignores_registration(daemon):
+    """A hung daemon and a pending registration don't delay `finalize`."""
+    vq = blocking.Votequorum.initialize()
+    with daemon.frozen():
+        with pytest.raises(Timeout):
+            vq.qdevice_register("device", timeout=0.02)
+        vq.finalize(timeout=DEADLINE)
+    eventually(lambda: blocking.Votequorum.initialize().close() or not daemon.connections())
+
+
+@all_backends(without={"blocking": TASKS})
+async def test_close_ends_version_check(daemon):
+    """The first call for extra info connects to cmap, and the other calls wait for that one."""
+
+    async def call():
+        with pytest.raises(BadHandle):
+            await vq.qdevice_get_extra_info(1)
+
+    with nothing_left(), move_on_after(DEADLINE) as scope:
+        vq = await Votequorum.initialize()
+        with daemon.frozen():
+            async with task_group() as group:
+                for _ in range(3):
+                    group.start(call)
+                await settled()
+                await vq.finalize()
+    assert not scope.cancelled_caught
+
+
+# --- events ---
+
+
+def test_fileno_after_dispatch_timeout(address):
+    """The event that `dispatch` had no time for keeps the file descriptor readable."""
+
+    def outlast_timeout(_):
+        time.sleep(0.002)
+
+    with blocking.Votequorum.initialize(address=address, nodelist_notify=outlast_timeout) as vq:
+        track(vq)
+        with pytest.raises(Timeout, match="dispatch"):
+            vq.dispatch(DispatchFlags.ALL, timeout=0.001)
+        assert is_readable(vq)
+        assert isinstance(vq.next_event_nowait(), QuorumNotification)
+
+
+@all_backends()
+async def test_dispatch_uses_next_event(address):
+    class Logging(Votequorum):
+        async def next_event(self):
+            logged.append(await super().next_event())
+            return logged[-1]
+
+        def next_event_nowait(self):
+            if (event := super().next_event_nowait()) is not None:
+                logged.append(event)
+            return event
+
+    logged, delivered = [], []
+    callbacks = {"nodelist_notify": delivered.append, "quorum_notify": delivered.append}
+    async with Logging.initialize(address=address, **callbacks) as vq:
+        await vq.trackstart()
+        await vq.dispatch(DispatchFlags.ONE)
+        await vq.dispatch(DispatchFlags.ONE)
+    assert [type(event) for event in logged] == [NodelistNotification, QuorumNotification]
+    assert logged == delivered
+
+
+def test_callback_raises_stop_iteration(simulated_address):
+    with blocking.Votequorum.initialize(
+        address=simulated_address, quorum_notify=lambda _: next(iter(()))
+    ) as vq:
+        track(vq)
+        with pytest.raises(StopIteration):
+            vq.dispatch(DispatchFlags.ALL)
+
+
+# --- messages and conventions ---
+
+
+def test_timeout_messages():
+    with simulated_cluster_in_thread(nodes=1) as cluster:
+        address = cluster.address(1)
+        with blocking.Votequorum.initialize(address=address) as vq:
+            cluster.pause(1)
+            usable = "; the handle is still usable"
+            for call, message in [
+                (vq.getinfo, f"corosync did not respond to getinfo within 0.01 s{usable}"),
+                (vq.next_event, f"next_event received nothing from corosync within 0.01 s{usable}"),
+                (
+                    lambda timeout: blocking.cluster_status(address, timeout=timeout),
+                    "corosync did not respond to cluster_status within 0.01 s",
+                ),
+                (
+                    lambda timeout: blocking.Quorum.initialize(address=address, timeout=timeout),
+                    "corosync did not respond to initialize within 0.01 s",
+                ),
+            ]:
+                with pytest.raises(Timeout) as raised:
+                    call(timeout=0.01)
+                assert str(raised.value) == message
+        with pytest.raises((Timeout, BadHandle)) as raised:
+            vq.getinfo(timeout=0)
+        assert "usable" not in str(raised.value)
+
+
+async def test_plain_with_names_blocking(simulated_address):
+    with pytest.raises(TypeError, match=r"votequorum_ipc\.blocking"), Votequorum.initialize():
+        pass
+    async with Votequorum.initialize(address=simulated_address) as vq:
+        with pytest.raises(TypeError, match="async with"), vq:
+            pass
+
+
+def test_blocking_retry(simulated_address):
+    refusals = [TryAgain("busy")] * 2
+
+    def getinfo(nodeid):
+        if refusals:
+            raise refusals.pop()
+        return vq.getinfo(nodeid)
+
+    with blocking.Votequorum.initialize(address=simulated_address) as vq:
+        with pytest.raises(TryAgain, match="busy"):
+            blocking.retry(getinfo, 1, timeout=0)
+        assert blocking.retry(getinfo, 1).node_id == 1
+
+
+def test_values_offer_node_id():
+    classes = [cls for _, cls in inspect.getmembers(types, inspect.isclass) if hasattr(cls, "nodeid")]
+    assert types.RingId in classes
+    assert [cls for cls in classes if not hasattr(cls, "node_id")] == []
+    assert types.RingId(7, 4).node_id == 7

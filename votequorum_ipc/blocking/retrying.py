@@ -1,0 +1,39 @@
+"""The blocking version of `retry`."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import TypeVar, TypeVarTuple
+
+from .._runtime.blocking_backend import run_blocking
+from ..retry import retry as async_retry
+
+T = TypeVar("T")
+Args = TypeVarTuple("Args")
+
+
+def retry(
+    call: Callable[[*Args], T], *args: *Args, timeout: float = math.inf, deadline: float = math.inf
+) -> T:
+    """Call a function, and retry with exponential backoff for as long as it raises `TryAgain`.
+
+    For example, `retry(vq.getinfo, 1, timeout=30)` calls `vq.getinfo(1)`. We always make at least one
+    attempt. An attempt in progress is never interrupted, so to guard against a daemon that hangs, give the
+    call its own timeout: `retry(lambda: vq.getinfo(1, timeout=5), timeout=30)`.
+
+    Args:
+        call: The function to call.
+        *args: Its positional arguments.
+        timeout: How long to keep retrying, in seconds.
+        deadline: When to stop retrying, as a value of `time.monotonic`.
+
+    Raises:
+        TryAgain: The next attempt would start after the timeout or the deadline. Other exceptions from
+            `call` propagate immediately.
+    """
+
+    async def attempt() -> T:
+        return call(*args)
+
+    return run_blocking(async_retry(attempt, timeout=timeout, deadline=deadline))

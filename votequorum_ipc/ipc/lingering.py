@@ -1,0 +1,106 @@
+"""Keeps a closed connection open on the daemon's side for as long as the daemon may still respond on it.
+
+corosync responds to `qdevice_register` once the cluster has confirmed the registration. It does so even if it
+has freed the connection in the meantime, and another client may then receive the response.
+
+So if a connection is closed while such a request is pending, its resources move here. The caller doesn't
+wait. We check for the response whenever the process opens or closes a connection, and release the resources
+once it has arrived. Only the exit of the process has to wait, because the kernel would close the sockets.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from typing import Final
+
+from ..errors import Library
+from .exchange import Exchange
+from .resources import Resources
+
+MAX_LINGER: Final = 60.0
+"""How long an exiting process waits for a response, in seconds. This is long enough for a membership change,
+even if a quorum device delays it by the default `sync_timeout` of 30 seconds."""
+
+_MAX_LINGER_UNREAD: Final = 0.2
+"""How long an exiting process waits for the daemon to read the request, in seconds. A daemon that takes
+longer is hung, and must not keep the program from exiting."""
+
+_POLL_INTERVAL: Final = 0.01
+
+_log: Final = logging.getLogger("votequorum_ipc")
+
+_lingering: Final[dict[Resources, Exchange]] = {}
+"""A thread removes an entry before it touches the connection, so no two threads ever use the same one."""
+
+
+def linger(resources: Resources, exchange: Exchange) -> None:
+    """Take ownership of `resources`, and keep them until `exchange` has received its responses."""
+    _lingering[resources] = exchange
+
+
+def release_finished() -> None:
+    """Release the connections whose responses have arrived or whose daemon is gone. Does not block."""
+    for resources in list(_lingering):
+        exchange = _lingering.pop(resources, None)
+        if exchange is None:
+            continue
+        try:
+            if not _is_pending(resources, exchange):
+                _release(resources, exchange)
+                continue
+        except BaseException:
+            _release(resources, exchange)
+            raise
+        _lingering[resources] = exchange
+
+
+def finish_at_exit() -> None:
+    """Wait for the remaining responses, roll their requests back, and release the connections."""
+    start = time.monotonic()
+    while _lingering:
+        resources, exchange = _lingering.popitem()
+        try:
+            _wait_and_roll_back(resources, exchange, start)
+        finally:
+            _release(resources, exchange)
+
+
+def _wait_and_roll_back(resources: Resources, exchange: Exchange, start: float) -> None:
+    was_read = False
+    has_warned = False
+    while _is_pending(resources, exchange):
+        if was_read:
+            # The daemon has read the request but hasn't responded, so it is still executing the request. An
+            # immediate response would have meant that the request had changed nothing. Nor do we roll back
+            # a response that arrived before the exit: another client may rely on the registration by now.
+            exchange.schedule_rollback()
+        was_read = was_read or resources.transport.server_has_read_requests()
+        waited = time.monotonic() - start
+        if waited >= (MAX_LINGER if was_read else _MAX_LINGER_UNREAD):
+            return
+        if waited >= _MAX_LINGER_UNREAD and not has_warned:
+            has_warned = True
+            _log.warning("waiting up to %g s for corosync to finish a pending registration", MAX_LINGER)
+        time.sleep(_POLL_INTERVAL)
+
+
+def _is_pending(resources: Resources, exchange: Exchange) -> bool:
+    has_hung_up = resources.consume_edges()
+    exchange.receive(has_hung_up=has_hung_up)
+    exchange.send()
+    return not exchange.is_idle()
+
+
+def _release(resources: Resources, exchange: Exchange) -> None:
+    resources.release(is_lost=isinstance(exchange.error, Library))
+
+
+def _release_copies() -> None:
+    for resources in _lingering:
+        resources.release_copy()
+    _lingering.clear()
+
+
+os.register_at_fork(after_in_child=_release_copies)
