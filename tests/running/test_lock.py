@@ -150,6 +150,28 @@ async def test_crash_is_not_reported_as_slow(virtual_time: trio.testing.MockCloc
         assert permission.reason.startswith("the lease expired: nothing is listening")
 
 
+async def test_no_lock_after_pause(virtual_time: trio.testing.MockClock) -> None:
+    """A resumed corosync may report quorum in a ring that the others have left, but no claim is confirmed."""
+    async with (
+        simulated_cluster(nodes=3, detection_delay=True) as cluster,
+        aclosing(LockPermit("paused", stop_within=0.1, address=cluster.address(1))) as permit,
+    ):
+        cluster.settle()
+        while "waiting up to" not in (await permit.next_permission()).reason:
+            pass
+        cluster.pause(1)
+        cluster.partition({1}, {2, 3})
+        cluster.advance(20)
+        await trio.sleep(20)  # The quiet period ends during the pause.
+        cluster.resume(1)
+        with trio.move_on_after(15):
+            while True:
+                assert (await permit.next_permission()).deadline is None
+        assert cluster.model.node(1).quorate
+        cluster.settle()
+        assert await permit.next_permission() == Permission(None, "this node does not have quorum")
+
+
 async def test_the_configuration_is_looked_at_again_after_a_reload(
     shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
