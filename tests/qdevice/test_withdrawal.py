@@ -128,9 +128,13 @@ async def test_a_device_that_is_cancelled_while_it_registers_is_not_left_registe
     register = Votequorum.qdevice_register
 
     async def register_and_cancel(handle: Votequorum, name: str) -> None:
-        pair[2].kill()
-        scope.deadline = trio.current_time() + 0.1
-        await register(handle, name)
+        # Node 1 can't form the next ring before we have cancelled, however long this process is delayed.
+        with pair[1].frozen():
+            pair[2].kill()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(register, handle, name)
+                await trio.testing.wait_all_tasks_blocked()
+                scope.cancel()
 
     async with watch(pair[1]) as (one,):
         with pytest.MonkeyPatch.context() as patch, pair[1].namespace(), trio.CancelScope() as scope:
