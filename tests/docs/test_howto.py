@@ -17,6 +17,7 @@ from typing import IO, NamedTuple
 import pytest
 
 from harness import leftovers
+from harness.config import Config
 from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually
 from tests.samples import pytest_on
@@ -132,6 +133,25 @@ def test_the_script_exits_with_1_if_quorum_is_unknown(host: Host) -> None:
 def test_the_script_says_quorate(served: Served) -> None:
     done = run(served.host, sys.executable, "-c", block("check-in-a-script"))
     assert (done.stdout, done.stderr, done.returncode) == ("quorate\n", "", 0)
+
+
+def test_script_without_provider(start_daemon) -> None:
+    """Such a daemon claims to be quorate, even on an isolated node."""
+    daemon = start_daemon(Config(provider=None))
+    done = daemon.run([sys.executable, "-c", block("check-in-a-script")])
+    assert (done.stdout, done.returncode) == ("", 1)
+    assert "without a quorum provider" in done.stderr
+
+
+def test_polling_main_loop(served: Served) -> None:
+    *_, program = re.findall(r"```python\n(.*?)```", (HOWTO / "check-in-a-script.md").read_text(), re.DOTALL)
+    with running(served.host, program) as output:
+        assert "working\n" in output
+        print("split 1:1", file=served.words, flush=True)
+        try:
+            assert any(line.startswith("waiting: 1 of 4 votes is present") for line in output)
+        finally:
+            print("heal", file=served.words, flush=True)
 
 
 def test_the_shell_script_does_not_start_without_quorum(host: Host) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 from typing import Any
+from unittest import mock
 
 import pytest
 import trio
@@ -125,7 +126,7 @@ async def test_what_a_daemon_says_after_a_hang_counts_only_when_the_others_would
         monkeypatch.setattr(Votequorum, "getinfo_all", hang)
         assert isinstance((await anext(watcher)).error, Timeout)
         await trio.sleep(5)
-        cluster.set_statistic(1, "stats.srp.orf_token_rx", 1)  # no token arrives
+        monkeypatch.setattr(Follower, "_read_counter", mock.AsyncMock(return_value=None))  # as in corosync 2
         answers.set()
         woken, since = await watcher.current(), trio.current_time()
         assert isinstance(woken.error, BeingDecided)

@@ -62,7 +62,7 @@ def test_seeds_differ_in_what_happens() -> None:
 
 FOUND_AT = {
     "a view keeps the last known state": 1,
-    "announcements during a query are not seen": 58,
+    "announcements during a query are not seen": 0,
     "a status mixes two moments": 32,
     "every seventh change is lost": 52,
     "a change is reported twice": 5,

@@ -70,7 +70,7 @@ METRICS: Final = (
     ),
     Metric(
         "corosync_undecided_seconds",
-        "Roughly how long the current quorum decision has been pending (0 if none is pending)",
+        "A lower bound on how long the current quorum decision has been pending (0 if none is pending)",
     ),
     Metric(
         "corosync_undecided_memberships",

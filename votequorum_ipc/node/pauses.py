@@ -9,7 +9,8 @@ After a pause, we trust the ring again as soon as one of these holds:
 
 - The token has arrived again, so the other members are still passing it on.
 - Another ring has formed.
-- The token and consensus timeouts have expired, so corosync would have noticed a broken ring itself.
+- We can't count tokens, and the token and consensus timeouts have expired. By then, corosync has noticed a
+  broken ring itself. For the same reason, we ignore a pause that ended longer ago than that.
 
 Sources: `timer_function_scheduler_timeout` in corosync's exec/main.c, and cmap_keys(7).
 """
@@ -37,8 +38,10 @@ class PauseDetector:
         self._checked_at = -math.inf
         """When we last knew all scheduling misses."""
         self._resumed_at = -math.inf
-        self._trusted_at = -math.inf
-        """When we can trust the ring again."""
+        self._expires_at = -math.inf
+        """When corosync will have noticed a broken ring itself."""
+        self._proven_at = math.inf
+        """When we had proof that the ring is intact."""
         self._ring_id: RingId | None = None
         """The first ring that corosync reported after the pause."""
         self._token_count: int | None = None
@@ -46,7 +49,9 @@ class PauseDetector:
 
     def is_suspect(self, now: float) -> bool:
         """Return whether the ring may be one that the other nodes have left."""
-        return now < self._trusted_at
+        if now >= self._proven_at:
+            return False
+        return self._token_count is not None or now < self._expires_at
 
     def on_misses(
         self, misses: Iterable[SchedulingMiss], now: float, wall_time: float, failover: FailoverTimes
@@ -75,7 +80,8 @@ class PauseDetector:
     def on_resume(self, resumed_at: float, failover: FailoverTimes) -> None:
         """Record the end of a pause that was longer than the token timeout."""
         self._resumed_at = max(self._resumed_at, resumed_at)
-        self._trusted_at = self._resumed_at + failover.lost
+        self._expires_at = self._resumed_at + failover.lost
+        self._proven_at = math.inf
         self._ring_id = None
         self._token_count = None
 
@@ -84,11 +90,11 @@ class PauseDetector:
         if self._ring_id is None:
             self._ring_id = ring_id
         elif ring_id != self._ring_id:
-            self._trusted_at = -math.inf
+            self._proven_at = now
 
-        if token_count is None or now < self._resumed_at + _SETTLING_TIME:
+        if now < self._resumed_at + _SETTLING_TIME:
             return
-        if self._token_count is not None and token_count > self._token_count:
+        if token_count is not None and self._token_count is not None and token_count > self._token_count:
             # The token may belong to a new ring that corosync has yet to announce.
-            self._trusted_at = min(self._trusted_at, now + _SETTLING_TIME)
+            self._proven_at = min(self._proven_at, now + _SETTLING_TIME)
         self._token_count = token_count

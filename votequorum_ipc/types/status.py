@@ -186,7 +186,7 @@ class ClusterStatus:
     """The number of memberships formed since the last quorum decision. A value greater than 1 means that
     the nodes cannot agree on a membership."""
     undecided_for: float = 0.0
-    """Roughly how long the quorum decision has been pending, in seconds.
+    """A lower bound on how long the quorum decision has been pending, in seconds.
 
     We may have connected after the wait began, so the duration that we measured can be too short. We
     therefore also use `rings_since` to estimate the duration, and report whichever is longer. The estimate

@@ -1,0 +1,114 @@
+"""Tests the state machine that holds a watcher's deadlines."""
+
+import math
+
+import pytest
+
+from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node.liveness import GRACE_PERIOD, Liveness
+
+
+@pytest.fixture
+def liveness():
+    """The default timeouts, after a response at time 0. The token timeout is 3 s."""
+    liveness = Liveness(timeout=1.5, decision_timeout=1.0, suspended=0)
+    liveness.failover = FailoverTimes.of({})
+    liveness.on_query(0)
+    liveness.on_response(0, suspended=0)
+    liveness.on_result(0)
+    return liveness
+
+
+def test_next_query_after_result(liveness):
+    assert (liveness.next_query, liveness.is_querying) == (1, False)
+
+
+def test_deadline_survives_cancel(liveness):
+    assert liveness.on_query(1) == 2.5
+    liveness.on_cancel(1.2, is_silent=True)
+    assert liveness.next_query == -math.inf
+    assert liveness.on_query(2) == 2.5
+
+
+def test_hang_gets_one_grace_period(liveness):
+    delays = [liveness.on_cancel(now, is_silent=now > 1) for now in (1, 1.1, 2.4)]
+    assert delays == pytest.approx([GRACE_PERIOD, 0, 0])
+
+
+def test_overdue_query_is_completed(liveness):
+    """Otherwise, a caller with a timeout of 0 would never get the UNKNOWN view."""
+    liveness.on_query(1)
+    assert liveness.on_cancel(2.5, is_silent=True) > 0
+
+
+def test_no_grace_after_timeout(liveness):
+    liveness.on_query(1)
+    liveness.on_timeout(2.5)
+    assert liveness.on_cancel(2.6, is_silent=True) == 0
+
+
+def test_idle_time_is_not_a_hang(liveness):
+    liveness.on_query(1)
+    liveness.on_progress(100)
+    assert liveness.on_query(100) == 101.5
+
+
+def test_grace_grows_for_slow_daemon(liveness):
+    delays = [liveness.on_cancel(now, is_silent=False) for now in range(10, 80, 10)]
+    assert delays == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.5, 1.5])
+    liveness.on_result(80)
+    assert liveness.on_cancel(81, is_silent=False) == pytest.approx(GRACE_PERIOD)
+
+
+def test_handshake_is_retried():
+    """Without a timeout, nothing else would notice that a hung daemon has resumed."""
+    liveness = Liveness(timeout=math.inf, decision_timeout=math.inf, suspended=0)
+    delays = [liveness.on_cancel(now, is_silent=True) for now in (0, 0.5, 1.1)]
+    assert delays == pytest.approx([GRACE_PERIOD, 0, GRACE_PERIOD])
+
+
+def test_pending_decision_is_reported_late(liveness):
+    reported = []
+    for now in (1, 1.9, 2, 3):
+        liveness.on_query(now)
+        reported.append(liveness.on_pending(now))
+    assert reported == [False, False, True, True]
+
+
+def test_retries_share_one_timeout(liveness):
+    liveness.on_query(1)
+    liveness.on_pending(1)
+    assert liveness.on_query(1.5) == 2.5
+
+
+def test_busy_daemon_times_out(liveness):
+    assert [liveness.on_busy(now, 0.1) for now in (1, 2.4, 2.5)] == [False, False, True]
+
+
+def test_busy_after_long_decision(liveness):
+    """The time spent waiting for a decision doesn't count against the first inconsistent response."""
+    liveness.on_pending(1)
+    assert not liveness.on_busy(30, 0.1)
+
+
+@pytest.mark.parametrize(
+    ("timed_out", "now", "suspended", "absent"),
+    [(True, 2.9, 0, False), (True, 3.1, 0, True), (False, 100, 0, False), (False, 1, 3.1, True)],
+)
+def test_absence(liveness, timed_out, now, suspended, absent):
+    if timed_out:
+        liveness.on_timeout(2.5)
+    assert liveness.on_response(now, suspended) == absent
+
+
+def test_result_ages_during_suspend(liveness):
+    assert liveness.is_recent(2, suspended=0)
+    assert not liveness.is_recent(3, suspended=0)
+    assert not liveness.is_recent(0, suspended=3)
+
+
+def test_short_totem_timeouts(liveness):
+    liveness.failover = FailoverTimes(token=0.5, consensus=0.7, device=0, decision=0)
+    assert (liveness.timeout, liveness.decision_timeout, liveness.poll_interval) == pytest.approx(
+        (0.6, 0.4, 0.3)
+    )

@@ -1,0 +1,225 @@
+"""Tests that nothing trusts a ring that the other nodes may have left while corosync was paused."""
+
+import contextlib
+import time
+from dataclasses import replace
+
+import pytest
+import trio
+
+from harness.config import Config, Node
+from harness.waiting import DEADLINE, eventually_async
+from votequorum_ipc import BeingDecided, Cmap, RingId, cluster_status, watch_quorum
+from votequorum_ipc.node.failover import FailoverTimes
+from votequorum_ipc.node.overview import Observer, read_once
+from votequorum_ipc.node.pauses import PauseDetector
+from votequorum_ipc.running.permit import QuorumPermit
+from votequorum_ipc.testing import simulated_cluster
+from votequorum_ipc.testing.cluster import configuration
+from votequorum_ipc.types import SchedulingMiss
+
+FAILOVER = FailoverTimes(token=3, consensus=4, device=0, decision=0)
+RING = RingId(1, 4)
+WALL_TIME = 1000
+
+
+def miss(age, delay):
+    return SchedulingMiss((WALL_TIME - age) * 1000, delay * 1000)
+
+
+def detector_after(*misses):
+    detector = PauseDetector()
+    detector.on_misses(misses, 0, WALL_TIME, FAILOVER)
+    return detector
+
+
+# --- The state machine ---
+
+
+@pytest.mark.parametrize(
+    ("misses", "suspect"),
+    [
+        ([], False),
+        ([miss(age=0, delay=2.9)], False),
+        ([miss(age=0, delay=3.1)], True),
+        ([miss(age=6, delay=60)], True),
+        ([miss(age=8, delay=60)], False),
+        ([miss(age=0, delay=2.5), miss(age=3, delay=60)], True),
+    ],
+)
+def test_only_long_recent_pauses_count(misses, suspect):
+    assert detector_after(*misses).is_suspect(0) == suspect
+
+
+def test_miss_counts_once():
+    """A timestamp in the future, after the clock was set back, must not keep the ring suspect."""
+    detector = detector_after(miss(age=-3600, delay=60))
+    assert detector.is_suspect(6.9)
+    detector.on_misses([miss(age=-3600, delay=60)], 7, WALL_TIME + 7, FAILOVER)
+    assert not detector.is_suspect(7)
+
+
+def test_clock_jump_hides_no_pause():
+    detector = detector_after()
+    detector.on_misses([miss(age=3600, delay=60)], 1, WALL_TIME, FAILOVER)
+    assert detector.is_suspect(1)
+
+
+def test_token_restores_trust():
+    detector = detector_after(miss(age=1, delay=60))
+    detector.on_ring(RING, 10, 0)
+    detector.on_ring(RING, 11, 0.5)
+    assert detector.is_suspect(0.5)
+    assert not detector.is_suspect(0.6)
+
+
+def test_queued_token_is_no_proof():
+    detector = detector_after(miss(age=0, delay=60))
+    for now, token_count in [(0, 10), (0.01, 12), (0.1, 14), (5, 14)]:
+        detector.on_ring(RING, token_count, now)
+    assert detector.is_suspect(60)
+
+
+def test_new_ring_restores_trust():
+    detector = detector_after(miss(age=0, delay=60))
+    detector.on_ring(RING, None, 0)
+    detector.on_ring(RingId(1, 8), None, 0)
+    assert not detector.is_suspect(0)
+
+
+# --- The simulator ---
+
+
+@pytest.fixture
+async def cluster():
+    async with simulated_cluster(3, detection_delay=True) as cluster:
+        cluster.settle()
+        yield cluster
+
+
+def pause(cluster, seconds, *, isolate):
+    cluster.pause(1)
+    if isolate:
+        cluster.partition({1}, {2, 3})
+    cluster.advance(seconds)
+    cluster.resume(1)
+
+
+async def test_idle_watcher_after_pause(autojump_clock, cluster):
+    async with watch_quorum(cluster.address(1)) as watcher:
+        assert (await watcher.current()).quorate
+        pause(cluster, 20, isolate=True)
+        assert isinstance((await watcher.current()).error, BeingDecided)
+
+
+@pytest.mark.parametrize("patience", [1.5, 60, None])
+async def test_new_watcher_after_pause(autojump_clock, cluster, patience):
+    pause(cluster, 20, isolate=True)
+    async with watch_quorum(cluster.address(1), patience=patience) as watcher, trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.keep_time)
+        assert not (await anext(watcher)).quorate
+        nursery.cancel_scope.cancel()
+
+
+async def test_query_that_spans_a_pause(autojump_clock, cluster):
+    async def resume_later():
+        await trio.sleep(20)
+        cluster.advance(20)
+        cluster.resume(1)
+        await cluster.keep_time()
+
+    async with watch_quorum(cluster.address(1), patience=60) as watcher, trio.open_nursery() as nursery:
+        assert (await watcher.current()).quorate
+        cluster.pause(1)
+        cluster.partition({1}, {2, 3})
+        nursery.start_soon(resume_later)
+        assert (await watcher.current()).quorate is False
+        nursery.cancel_scope.cancel()
+
+
+async def test_cluster_status_after_pause(autojump_clock, cluster):
+    pause(cluster, 20, isolate=True)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.keep_time)
+        assert not (await cluster_status(cluster.address(1))).quorate
+        nursery.cancel_scope.cancel()
+
+
+async def test_commands_after_pause(autojump_clock, cluster):
+    """`status` and `health` use `read_once`, and the exporter uses an `Observer`."""
+    pause(cluster, 20, isolate=True)
+    assert (await read_once(cluster.address(1), decided_within=1)).reported.being_decided
+    async with Observer(cluster.address(1)) as observer:
+        assert (await observer.read()).status is None
+
+
+async def test_run_after_pause(autojump_clock, cluster):
+    pause(cluster, 20, isolate=True)
+    async with contextlib.aclosing(QuorumPermit(cluster.address(1))) as permit:
+        assert (await permit.next_permission()).deadline is None
+
+
+@pytest.mark.parametrize("seconds", [0.5, 3.2, 20])
+async def test_no_false_alarm_after_pause(autojump_clock, cluster, seconds):
+    async with watch_quorum(cluster.address(1)) as watcher:
+        await watcher.current()
+        pause(cluster, seconds, isolate=False)
+        assert (await watcher.current()).quorate
+    assert (await cluster_status(cluster.address(1))).quorate
+
+
+# --- The real daemon ---
+
+
+async def read_misses(address=None):
+    async with Cmap.initialize(map="stats", address=address) as stats:
+        return await stats.items("stats.schedmiss.")
+
+
+@pytest.mark.parametrize(("seconds", "count"), [(2.5, 0), (3, 2)])
+async def test_simulated_miss_threshold(autojump_clock, cluster, seconds, count):
+    """The token timeout of three nodes is 3.65 s, and corosync's threshold is 80% of that."""
+    pause(cluster, seconds, isolate=False)
+    assert len(await read_misses(cluster.address(1))) == count
+
+
+async def test_simulated_miss_matches_corosync(start_daemon):
+    daemon = start_daemon(Config(totem={"token": 500}))
+    with daemon.namespace():
+        with daemon.frozen():
+            await trio.sleep(0.7)  # the fault itself
+            resumed_at = time.time()
+        await cluster_status()
+        real = await read_misses()
+    async with simulated_cluster(config=replace(configuration(1, {}), token=500)) as cluster:
+        pause(cluster, 0.7, isolate=False)
+        simulated = await read_misses(cluster.address(1))
+    assert simulated.keys() == {"stats.schedmiss.0.delay", "stats.schedmiss.0.timestamp"}
+    for values in (real, simulated):
+        assert values["stats.schedmiss.0.delay"] >= 700
+        assert values["stats.schedmiss.0.timestamp"] >= int(resumed_at * 1000)
+
+
+async def test_real_pause_without_a_watcher(start_cluster):
+    """The node is paused before it is isolated, so a token is usually waiting when it resumes."""
+    cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
+
+    def others_went_on():
+        status = cluster[1].status()
+        return status is not None and status.members == (1, 2)
+
+    with cluster[3].namespace():
+        async with watch_quorum(patience=DEADLINE) as idle, watch_quorum(patience=DEADLINE) as new:
+            assert (await idle.current()).quorate
+            with cluster[3].frozen():
+                await eventually_async(others_went_on)
+                cluster.partition([1, 2], [3])
+            results = []
+
+            async def check(query):
+                results.append((await query()).quorate)
+
+            async with trio.open_nursery() as nursery:
+                for query in (idle.current, new.current, cluster_status):
+                    nursery.start_soon(check, query)
+    assert not any(results)

@@ -1,0 +1,254 @@
+"""Tests callers that wait for the next view with a short timeout, or with none at all."""
+
+import asyncio
+import inspect
+import math
+from unittest import mock
+
+import pytest
+import trio
+
+from harness.backends import all_backends
+from harness.waiting import DEADLINE, eventually
+from tests.support import nothing_left
+from votequorum_ipc import (
+    BeingDecided,
+    Connected,
+    MembershipChanged,
+    QuorumChanged,
+    QuorumWatcher,
+    Timeout,
+    Votequorum,
+    blocking,
+    watch_quorum,
+)
+from votequorum_ipc._runtime import backend
+from votequorum_ipc.node.follow import Follower
+from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
+
+short_timeouts = pytest.mark.parametrize("timeout", [0, 0.01, 0.9, 2])
+INTERVAL = 0.25
+
+
+class Poller:
+    """A main loop that has other work to do between its calls."""
+
+    def __init__(self, watcher, timeout, interval=INTERVAL):
+        self.watcher = watcher
+        self.timeout = timeout
+        self.interval = interval
+        self.longest_call = 0
+
+    async def next_view(self, within):
+        """Return the next view, or None if there is none within this many seconds."""
+        deadline = backend.current_time() + within
+        while (started_at := backend.current_time()) <= deadline:
+            with backend.move_on_after(self.timeout):
+                return await anext(self.watcher)
+            self.longest_call = max(self.longest_call, backend.current_time() - started_at)
+            await backend.sleep(self.interval)
+        return None
+
+
+@pytest.fixture
+async def cluster():
+    async with simulated_cluster(3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def watcher(cluster):
+    async with watch_quorum(cluster.address(1)) as watcher:
+        assert (await anext(watcher)).quorate
+        yield watcher
+
+
+@pytest.fixture
+def threaded_cluster():
+    with simulated_cluster_in_thread(3) as cluster:
+        yield cluster
+
+
+# --- With a mock clock ---
+
+
+@short_timeouts
+async def test_poller_sees_hang(autojump_clock, cluster, watcher, timeout):
+    poller = Poller(watcher, timeout)
+    cluster.pause(1)
+    view = await poller.next_view(within=2.5 + 3 * INTERVAL)
+    assert isinstance(view.error, Timeout)
+    assert await poller.next_view(within=10) is None
+    assert poller.longest_call <= timeout + 0.051
+
+    cluster.resume(1)
+    while not view.quorate:
+        view = await poller.next_view(within=3)
+
+
+@short_timeouts
+async def test_poller_sees_partition(autojump_clock, cluster, watcher, timeout):
+    cluster.partition({1}, {2, 3})
+    view = await Poller(watcher, timeout).next_view(within=1.1 * INTERVAL)
+    assert QuorumChanged(False) in view.changes
+
+
+@short_timeouts
+async def test_poller_sees_lost_token(autojump_clock, cluster, watcher, timeout):
+    cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 9000)
+    view = await Poller(watcher, timeout).next_view(within=2 + 3 * INTERVAL)
+    assert isinstance(view.error, BeingDecided)
+
+
+@short_timeouts
+async def test_poller_sees_busy_daemon(autojump_clock, cluster, watcher, timeout):
+    cluster.set_busy(1)
+    view = await Poller(watcher, timeout).next_view(within=2.5 + 3 * INTERVAL)
+    assert isinstance(view.error, Timeout)
+
+
+@short_timeouts
+async def test_poller_connects_after_hang(autojump_clock, cluster, timeout):
+    cluster.pause(1)
+    async with watch_quorum(cluster.address(1)) as watcher:
+        poller = Poller(watcher, timeout)
+        assert isinstance((await poller.next_view(within=1.5 + 3 * INTERVAL)).error, Timeout)
+        cluster.resume(1)
+        assert (await poller.next_view(within=3)).changes == (Connected(),)
+
+
+@pytest.mark.parametrize("interval", [0.3, 5])
+async def test_healthy_poller_sees_nothing(autojump_clock, watcher, interval):
+    assert await Poller(watcher, 0, interval).next_view(within=10) is None
+
+
+async def test_slow_daemon_is_not_unknown(autojump_clock, cluster, watcher, monkeypatch):
+    getinfo_all = Votequorum.getinfo_all
+
+    async def slow(*args, **options):
+        await trio.sleep(0.3)
+        return await getinfo_all(*args, **options)
+
+    monkeypatch.setattr(Votequorum, "getinfo_all", slow)
+    cluster.kill(3)
+    view = await Poller(watcher, 0).next_view(within=5)
+    assert (view.quorate, len(view.members)) == (True, 2)
+
+
+async def test_old_left_over_is_not_quorate(autojump_clock, cluster, watcher):
+    """The cancelled call leaves a QUORATE view, but corosync hangs before the next call."""
+    cluster.kill(3)
+    with trio.move_on_after(0):
+        await anext(watcher)
+    cluster.pause(1)
+    await trio.sleep(10)
+    view = await anext(watcher)
+    assert view.quorate is None
+    assert any(isinstance(change, MembershipChanged) for change in view.changes)
+
+
+async def test_current_with_timeout_sees_hang(autojump_clock, cluster, watcher):
+    cluster.pause(1)
+    views = []
+    for _ in range(4):
+        with trio.move_on_after(0.4):
+            views.append(await watcher.current())
+    assert [type(view.error) for view in views] == [Timeout]
+
+
+async def test_cancel_keeps_open_connections(autojump_clock, cluster, monkeypatch):
+    initialize_quorum = mock.create_autospec(Follower._initialize_quorum)
+    initialize_quorum.side_effect = Follower._initialize_quorum
+    monkeypatch.setattr(Follower, "_initialize_quorum", initialize_quorum)
+    async with watch_quorum(cluster.address(1)) as watcher:
+        with mock.patch.object(Follower, "_connect_cmap", hang), trio.move_on_after(0.5):
+            await watcher.current()
+        assert (await watcher.current()).quorate
+    assert initialize_quorum.call_count == 1
+
+
+async def hang(_):
+    await trio.sleep(math.inf)
+
+
+async def test_close_while_half_connected(shm_daemon):
+    async def cancel(_):
+        scope.cancel()
+        await trio.lowlevel.checkpoint()
+
+    with nothing_left():
+        async with watch_quorum(patience=DEADLINE) as watcher:
+            with mock.patch.object(Follower, "_connect_cmap", cancel), trio.CancelScope() as scope:
+                await watcher.current()
+
+
+# --- With the real clock ---
+
+
+@all_backends()
+async def test_zero_timeout_on_each_backend(threaded_cluster):
+    async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
+        poller = Poller(watcher, 0, interval=0.01)
+        assert (await poller.next_view(within=DEADLINE)).quorate
+        threaded_cluster.partition({1}, {2, 3})
+        assert (await poller.next_view(within=DEADLINE)).quorate is False
+
+
+def test_next_view_with_zero_timeout(threaded_cluster):
+    def has_lost_quorum():
+        try:
+            return watcher.next_view(timeout=0).quorate is False
+        except Timeout:
+            return False
+
+    with blocking.watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
+        assert watcher.next_view().quorate
+        threaded_cluster.partition({1}, {2, 3})
+        eventually(has_lost_quorum)
+
+
+def test_status_timeout_message(threaded_cluster):
+    threaded_cluster.pause(1)
+    with pytest.raises(Timeout, match=r"corosync did not respond within 0\.01 s") as caught:
+        blocking.cluster_status(threaded_cluster.address(1), timeout=0.01)
+    assert "handle" not in str(caught.value)
+
+
+def test_wait_for_current_repeats_nothing(threaded_cluster):
+    """On Python 3.11, `wait_for` runs the call in a temporary task."""
+
+    async def main():
+        async with watch_quorum(threaded_cluster.address(1), patience=DEADLINE) as watcher:
+            await anext(watcher)
+            threaded_cluster.kill(3)
+            first = await asyncio.wait_for(watcher.current(), DEADLINE)
+            threaded_cluster.kill(2)
+            return first.changes + (await anext(watcher)).changes
+
+    changes = asyncio.run(main())
+    assert [change.left for change in changes if isinstance(change, MembershipChanged)] == [(3,), (2,)]
+
+
+# --- Mocks and views ---
+
+
+@pytest.mark.parametrize("name", ["__anext__", "current"])
+async def test_mocks_are_awaitable(name):
+    assert inspect.iscoroutinefunction(getattr(QuorumWatcher, name))
+    with mock.patch.object(QuorumWatcher, name, return_value="view"):
+        assert await getattr(watch_quorum(), name)() == "view"
+    method = getattr(mock.create_autospec(QuorumWatcher, instance=True), name)
+    method.return_value = "view"
+    assert await method() == "view"
+
+
+async def test_view_quorate_and_reason(autojump_clock, cluster, watcher):
+    view = await watcher.current()
+    assert (view.quorate, view.reason) == (True, None)
+    cluster.partition({1}, {2, 3})
+    view = await watcher.current()
+    assert view.quorate is False
+    assert view.reason.startswith("1 of 3 votes is present; 2 are needed")
+    cluster.kill(1)
+    view = await watcher.current()
+    assert (view.quorate, view.reason) == (None, str(view.error))
