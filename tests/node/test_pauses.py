@@ -188,7 +188,7 @@ async def test_simulated_miss_matches_corosync(start_daemon):
     with daemon.namespace():
         with daemon.frozen():
             await trio.sleep(0.7)  # the fault itself
-            resumed_at = time.time()
+            resumed_at = time.time() - 0.02  # corosync uses a coarse clock
         await cluster_status()
         real = await read_misses()
     async with simulated_cluster(config=replace(configuration(1, {}), token=500)) as cluster:

@@ -259,7 +259,7 @@ class Follower:
         handles = self._handles()
         if self._votequorum is not None and self._announced.undecided:
             handles = [self._votequorum]  # The other services defer their responses.
-        return any(handle.connection._exchange.unanswered for handle in handles)
+        return any(handle.connection._exchange.expects_response() for handle in handles)
 
     def drain(self) -> bool:
         """Process all queued notifications. Return whether any came from the votequorum or quorum service.

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 import warnings
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
+from typing import Any
 
 from ..errors import CsError
 from .enumerations import InfoFlags
@@ -235,3 +236,15 @@ class QuorumView:
         if self.status is None:
             return None
         return self.status.margin
+
+
+def _restore_view(view: QuorumView, values: list[Any]) -> None:
+    """Unpickle a `QuorumView`. Older pickles lack the last fields, which get their defaults."""
+    members = fields(view)
+    defaults = [member.default for member in members[len(values) :]]
+    for member, value in zip(members, [*values, *defaults], strict=True):
+        object.__setattr__(view, member.name, value)
+
+
+# Before Python 3.11.4, `dataclass(slots=True)` replaces a `__setstate__` that the class defines.
+QuorumView.__setstate__ = _restore_view  # type: ignore[attr-defined]
