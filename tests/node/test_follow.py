@@ -40,7 +40,7 @@ from votequorum_ipc import (
 )
 from votequorum_ipc._runtime.backend import current_time
 from votequorum_ipc.daemon import ServerConnection
-from votequorum_ipc.node import follow
+from votequorum_ipc.node import follow, ring_check
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.node.follow import Follower, open_follower
 from votequorum_ipc.testing import simulated_cluster
@@ -215,7 +215,7 @@ async def test_after_a_new_ring_the_token_is_not_lost_until_its_age_has_been_com
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     passed = 0.0
-    monkeypatch.setattr(follow, "current_time", lambda: current_time() + passed)
+    monkeypatch.setattr(ring_check, "current_time", lambda: current_time() + passed)
     monkeypatch.setattr(Follower, "failover", FailoverTimes(token=0.1, consensus=0.1, device=0, decision=0))
     async with simulated_cluster(2) as cluster, open_follower(cluster.address(1)) as follower:
         cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 6000)

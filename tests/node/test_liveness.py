@@ -64,7 +64,7 @@ def test_handshake_is_retried():
     """Without a timeout, nothing else would notice that a hung daemon has resumed."""
     liveness = Liveness(timeout=math.inf, decision_timeout=math.inf, suspended=0)
     delays = [liveness.on_cancel(now, is_silent=True) for now in (0, 0.5, 1.1)]
-    assert delays == pytest.approx([GRACE_PERIOD, 0, GRACE_PERIOD])
+    assert delays == pytest.approx([GRACE_PERIOD, 0, 0.2])
 
 
 def test_pending_decision_is_reported_late(liveness):

@@ -137,6 +137,15 @@ async def test_query_that_spans_a_pause(autojump_clock, cluster):
         nursery.cancel_scope.cancel()
 
 
+async def test_iterator_is_told_of_pause(autojump_clock, cluster):
+    """The iterating task holds a QUORATE view, so `patience` must not delay the next one."""
+    async with watch_quorum(cluster.address(1), patience=60) as watcher:
+        assert (await anext(watcher)).quorate
+        pause(cluster, 20, isolate=True)
+        with trio.fail_after(1.01):
+            assert isinstance((await anext(watcher)).error, BeingDecided)
+
+
 async def test_cluster_status_after_pause(autojump_clock, cluster):
     pause(cluster, 20, isolate=True)
     async with trio.open_nursery() as nursery:

@@ -58,7 +58,7 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc.ipc import Connection, exchange
-from votequorum_ipc.node import follow, liveness, watch
+from votequorum_ipc.node import follow, liveness, poller, watch
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster
 
@@ -270,7 +270,7 @@ async def test_after_a_suspension_nothing_counts_that_corosync_decided_before_it
         assert (await watcher.current()).state is QUORATE
         cluster.reform(1)  # the watcher has not heard of this ring
         cluster.set_statistic(1, "stats.srp.orf_token_rx", 1)  # no token arrives
-        monkeypatch.setattr(watch, "suspended", lambda: 1e9)
+        monkeypatch.setattr(poller, "suspended", lambda: 1e9)
         assert isinstance((await watcher.current()).error, BeingDecided)
         assert isinstance((await watcher.current()).error, BeingDecided)
         cluster.reform(1)
@@ -780,7 +780,7 @@ async def test_if_one_connection_ends_the_daemon_is_lost_and_found_again_in_one_
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
     ):
         first = await anext(watcher)
-        getattr(watcher._follower.current, handle).connection._transport.setup_socket.shutdown(2)
+        getattr(watcher._poller._follower.current, handle).connection._transport.setup_socket.shutdown(2)
         view = await anext(watcher)
         lost, found = view.changes
         assert isinstance(lost, Lost)

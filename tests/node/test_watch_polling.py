@@ -96,7 +96,7 @@ async def test_poller_sees_partition(autojump_clock, cluster, watcher, timeout):
 @short_timeouts
 async def test_poller_sees_lost_token(autojump_clock, cluster, watcher, timeout):
     cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 9000)
-    view = await Poller(watcher, timeout).next_view(within=2 + 3 * INTERVAL)
+    view = await Poller(watcher, timeout).next_view(within=1 + 3 * INTERVAL)
     assert isinstance(view.error, BeingDecided)
 
 
@@ -154,6 +154,24 @@ async def test_current_with_timeout_sees_hang(autojump_clock, cluster, watcher):
         with trio.move_on_after(0.4):
             views.append(await watcher.current())
     assert [type(view.error) for view in views] == [Timeout]
+
+
+@pytest.mark.parametrize("timeout", [0, 0.2, math.inf])
+async def test_hang_found_by_another_task(autojump_clock, cluster, watcher, timeout):
+    """The iterator must not need a query of its own, which would have to time out as well."""
+
+    async def keep_querying():
+        while True:
+            await watcher.current()
+
+    cluster.pause(1)
+    started_at = trio.current_time()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keep_querying)
+        view = await Poller(watcher, timeout).next_view(within=2)
+        nursery.cancel_scope.cancel()
+    assert isinstance(view.error, Timeout)
+    assert trio.current_time() - started_at <= 2
 
 
 async def test_cancel_keeps_open_connections(autojump_clock, cluster, monkeypatch):
@@ -240,6 +258,11 @@ async def test_mocks_are_awaitable(name):
     method = getattr(mock.create_autospec(QuorumWatcher, instance=True), name)
     method.return_value = "view"
     assert await method() == "view"
+
+
+def test_plain_with_is_explained():
+    with pytest.raises(TypeError, match="use `async with`"), watch_quorum():
+        pass
 
 
 async def test_view_quorate_and_reason(autojump_clock, cluster, watcher):

@@ -25,6 +25,7 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc.node.follow import Follower, open_follower
+from votequorum_ipc.node.ring_check import RingCheck
 from votequorum_ipc.testing import simulated_cluster
 
 
@@ -126,7 +127,7 @@ async def test_what_a_daemon_says_after_a_hang_counts_only_when_the_others_would
         monkeypatch.setattr(Votequorum, "getinfo_all", hang)
         assert isinstance((await anext(watcher)).error, Timeout)
         await trio.sleep(5)
-        monkeypatch.setattr(Follower, "_read_counter", mock.AsyncMock(return_value=None))  # as in corosync 2
+        monkeypatch.setattr(RingCheck, "_read_counter", mock.AsyncMock(return_value=None))  # as in corosync 2
         answers.set()
         woken, since = await watcher.current(), trio.current_time()
         assert isinstance(woken.error, BeingDecided)
@@ -209,7 +210,7 @@ async def test_a_connection_whose_answers_never_agree_is_replaced_after_patience
         watch_quorum(cluster.address(1), patience=patience) as watcher,
     ):
         await anext(watcher)
-        first = watcher._follower.current
+        first = watcher._poller._follower.current
 
         async def disagree(follower: Follower) -> Any:
             return None if follower is first else await ask(follower)

@@ -17,6 +17,7 @@ import trio
 from votequorum_ipc.errors import CsError, Library
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.node.liveness import Liveness
+from votequorum_ipc.node.poller import Poller
 from votequorum_ipc.node.watch import QuorumWatcher
 from votequorum_ipc.qdevice import device, run, withdrawal
 from votequorum_ipc.types import ClusterStatus, DispatchFlags, QuorumChanged, QuorumState, QuorumView
@@ -89,16 +90,16 @@ def _repeated_change() -> contextlib.AbstractContextManager[Any]:
 
 def _lost_by_cancelling() -> contextlib.AbstractContextManager[Any]:
     """A cancelled query loses the changes."""
-    ask = QuorumWatcher._query
+    ask = QuorumWatcher._refresh
 
-    async def asked(self: QuorumWatcher) -> ClusterStatus | CsError | None:
+    async def asked(self: QuorumWatcher) -> QuorumView | None:
         try:
             return await ask(self)
         except BaseException:
             self._changes.clear()
             raise
 
-    return mock.patch.object(QuorumWatcher, "_query", asked)
+    return mock.patch.object(QuorumWatcher, "_refresh", asked)
 
 
 def _impatient() -> contextlib.AbstractContextManager[Any]:
@@ -119,14 +120,14 @@ def _believes_without_provider() -> contextlib.AbstractContextManager[Any]:
 
 def _never_again() -> contextlib.AbstractContextManager[Any]:
     """The watcher never reconnects after it loses the connection."""
-    answer = QuorumWatcher._read_status
+    answer = Poller._read_status
 
-    async def answered(self: QuorumWatcher, follower: Follower) -> ClusterStatus | None:
+    async def answered(self: Poller, follower: Follower) -> ClusterStatus | None:
         if self._connected is False:
             raise Library
         return await answer(self, follower)
 
-    return mock.patch.object(QuorumWatcher, "_read_status", answered)
+    return mock.patch.object(Poller, "_read_status", answered)
 
 
 def _optimistic() -> contextlib.AbstractContextManager[Any]:

@@ -170,8 +170,8 @@ class Client:
             finally:
                 # Changes that are not in any view yet are part of the history.
                 with contextlib.suppress(CsError):
-                    if watcher._follower.current is not None:
-                        watcher._follower.current.drain()
+                    if watcher._poller._follower.current is not None:
+                        watcher._poller._follower.current.drain()
                 for change in watcher._changes:
                     self._record_change(history, change, None)
                 self._report_watched(history, "closed")

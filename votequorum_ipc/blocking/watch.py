@@ -32,15 +32,17 @@ def cluster_status(
     Raises:
         Timeout: If the call takes longer than `timeout` seconds.
     """
-    try:
-        return run_blocking(async_cluster_status(address, server_uids=server_uids), timeout)
-    except Timeout:
-        if timeout is None:
-            raise
-        raise Timeout(
-            f"corosync did not respond within {timeout:g} s; it is hung or stopped, or a quorum decision is "
-            "pending"
-        ) from None
+    return run_blocking(async_cluster_status(address, server_uids=server_uids), timeout, None, _no_status)
+
+
+def _no_status(timeout: float, _: str) -> Timeout:
+    return Timeout(
+        f"corosync did not respond within {timeout:g} s; it is hung, stopped, or still deciding quorum"
+    )
+
+
+def _no_change(timeout: float, _: str) -> Timeout:
+    return Timeout(f"nothing has changed within {timeout:g} s")
 
 
 class QuorumWatcher(Iterator[QuorumView]):
@@ -81,7 +83,9 @@ class QuorumWatcher(Iterator[QuorumView]):
             BadHandle: If the watcher is closed.
         """
         try:
-            return run_blocking(self._watcher._next_view(threading.get_ident()), timeout, self._lock)
+            return run_blocking(
+                self._watcher._next_view(threading.get_ident()), timeout, self._lock, _no_change
+            )
         except Timeout:
             view = run_blocking(self._take_left_over(), 0, self._lock)
             if view is None:
@@ -108,7 +112,10 @@ class QuorumWatcher(Iterator[QuorumView]):
         if timeout is not None:
             timeout = max(timeout, GRACE_PERIOD)
         return run_blocking(
-            self._watcher._current(queries_before_call, threading.get_ident()), timeout, self._lock
+            self._watcher._current(queries_before_call, threading.get_ident()),
+            timeout,
+            self._lock,
+            _no_status,
         )
 
     def close(self) -> None:

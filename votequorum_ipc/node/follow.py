@@ -8,7 +8,7 @@ inconsistent, we retry the whole query.
 
 After the totem token is lost, votequorum keeps reporting its old decision until it has made a new one for the
 next ring. We therefore only trust a decision if it belongs to the current ring, and if cmap's statistics show
-that the token is still circulating and that corosync hasn't just been paused (see `pauses`).
+that the token is still circulating and that corosync hasn't just been paused (see `ring_check`).
 
 While the nodes are synchronizing, votequorum is the only service that responds on existing connections. If a
 decision is still pending, we therefore build the status without querying the other services.
@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import time
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
@@ -28,7 +27,7 @@ from typing import Any, Final, TypeVar
 from .._runtime.backend import current_time, move_on_after, sleep
 from .._runtime.backend_protocol import Event
 from ..cmap import Cmap
-from ..errors import BadHandle, CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
+from ..errors import CsError, InvalidParam, Library, NotExist, NotSupported, QueueFull, TryAgain
 from ..handle import Handle
 from ..ipc import Address, let_servers_end, sibling, wait_for_any
 from ..ipc.handshake import nothing_listens
@@ -47,27 +46,11 @@ from ..types import (
 from ..votequorum import Votequorum
 from .announced import STATUS_KEYS, Announced
 from .failover import TIMEOUT_KEYS, TIMEOUT_PREFIXES, FailoverTimes
-from .links import SCHEDULING_MISS_KEYS, scheduling_misses
 from .nodelist import PREFIX
-from .pauses import PauseDetector
+from .ring_check import RingCheck
 from .services import ATTEMPT_TIMEOUTS, Services
 
 HandleT = TypeVar("HandleT", Quorum, Votequorum)
-
-_TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
-"""The time since the token last arrived, in milliseconds. corosync updates it every 1.5 seconds."""
-_TOKEN_AGE_LAG: Final = 1.8
-"""How long corosync may take to update the token age once the token is circulating again, in seconds. The
-time is counted from the last poll that still showed the old ring."""
-_TOKEN_AGE_MODULUS: Final = 1 << 32
-"""After 49.7 days of uptime, corosync 3.1.8 and earlier report a token age that is too large by a multiple of
-this value."""
-_RING_COUNT_KEY: Final = "stats.srp.operational_entered"
-"""The statistic that counts how many rings have formed. Unlike the token age, it doesn't lag: corosync
-updates it as soon as a ring forms."""
-_TOKEN_COUNT_KEY: Final = "stats.srp.orf_token_rx"
-"""The statistic that counts the tokens received. It doesn't lag either."""
-_NEWEST_MISS_KEY: Final = "stats.schedmiss.0.timestamp"
 
 _TOKEN_POLL_INTERVAL: Final = 0.2
 """The polling interval while the token is lost, in seconds."""
@@ -103,7 +86,7 @@ class Follower:
         self.services = services
         self.inconsistent = False
         """Whether the responses to the last query contradicted each other."""
-        self.pauses = PauseDetector()
+        self.ring_check = RingCheck(services)
         self._record = record
         self._announced: Announced
         self._count_before_read = 0
@@ -112,13 +95,6 @@ class Follower:
         self._quorum: Quorum | None = None
         self._votequorum: Votequorum | None = None
         self._cmap: Cmap | None = None
-        self._has_statistics = True
-        """False if the daemon is too old to have the stats map."""
-        self._ring_count: int | None = None
-        """The value of `_RING_COUNT_KEY` at the last poll. Only set while the token appears to be lost."""
-        self._ring_count_polled_at = -math.inf
-        self._token_seen_after = -math.inf
-        """A lower bound on the time when corosync last received the token."""
         self._undecided_since = math.inf
         """The time at which we first noticed the pending quorum decision."""
         self._draining = False
@@ -370,7 +346,7 @@ class Follower:
         status = await self._query()
         # The statistics come last, so that they show a pause that has interrupted the query.
         queried_at = current_time()
-        if not await self._is_ring_intact():
+        if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
             self.inconsistent = False
             return None
         # If the pause has interrupted this last request, corosync may have responded before recording it.
@@ -394,55 +370,6 @@ class Follower:
             if self._announced.count > self._count_before_read + _MAX_BACKLOG:
                 raise QueueFull("too many notifications since the last query; reconnect")
             await self._votequorum.getinfo()
-
-    async def _is_ring_intact(self) -> bool:
-        """Return True, unless corosync's statistics show a lost token or a recent pause."""
-        values = await self._read_statistics([_TOKEN_AGE_KEY, _NEWEST_MISS_KEY])
-        misses = []
-        if values.get(_NEWEST_MISS_KEY) not in (None, self.pauses.newest_miss):
-            misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
-        self.pauses.on_misses(misses, current_time(), time.time(), self.failover)
-        is_suspect = self.pauses.is_suspect(current_time())
-        if is_suspect:
-            token_count = await self._read_counter(_TOKEN_COUNT_KEY)
-            self.pauses.on_ring(self._announced.ring_id, token_count, current_time())
-            is_suspect = self.pauses.is_suspect(current_time())
-        return await self._has_token(values.get(_TOKEN_AGE_KEY)) and not is_suspect
-
-    async def _has_token(self, age: Value | None) -> bool:
-        """Return True, unless the token age shows that the token has been lost."""
-        if not isinstance(age, int) or age % _TOKEN_AGE_MODULUS <= self.failover.token * 1000:
-            self._ring_count = None
-            return True
-        # corosync may not have updated the token age yet. If a new ring has formed since our last poll, we
-        # know that the token is circulating again.
-        ring_count = await self._read_counter(_RING_COUNT_KEY)
-        now = current_time()
-        if self._ring_count is not None and self._ring_count != ring_count:
-            self._token_seen_after = self._ring_count_polled_at
-        self._ring_count = ring_count
-        self._ring_count_polled_at = now
-        return now - self._token_seen_after <= max(self.failover.token, _TOKEN_AGE_LAG)
-
-    async def _read_counter(self, key: str) -> int | None:
-        """Return an integer from the stats map, or None if it is unavailable."""
-        values = await self._read_statistics([key])
-        value = values.get(key)
-        return value if isinstance(value, int) else None
-
-    async def _read_statistics(self, keys: Sequence[str]) -> dict[str, Value]:
-        """Return values from the stats map, omitting those that are unavailable."""
-        if not self._has_statistics:
-            return {}
-        try:
-            return await self.services.statistics.call(lambda stats: stats.get_all(keys))
-        except BadHandle:
-            raise
-        except NotSupported:
-            self._has_statistics = False
-            return {}
-        except CsError:
-            return {}
 
     async def _read_undecided(self) -> ClusterStatus:
         """Return a status that contains the current members and the result of the last quorum decision.

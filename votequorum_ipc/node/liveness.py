@@ -33,6 +33,9 @@ POLL_INTERVAL: Final = 1.0
 GRACE_PERIOD: Final = 0.05
 """How long a query may delay the cancellation of its call, in seconds. A query normally takes about 1 ms."""
 
+_HANDSHAKE_GRACE_PERIOD: Final = 0.2
+"""The grace period for a handshake that has failed to complete before. corosync may be slow, not hung."""
+
 _PENDING_POLL_INTERVAL: Final = 0.1
 """The polling interval while we wait for a quorum decision. No notification announces the token's return."""
 
@@ -56,6 +59,7 @@ class Liveness:
         """When the next query is due, unless a notification arrives first."""
         self.is_retrying = False
         """Whether the last query produced nothing to report."""
+        self.has_default_timeout = timeout == DEFAULT_TIMEOUT
         self._timeout = timeout
         self._decision_timeout = decision_timeout
         self._queried_at: float | None = None
@@ -79,14 +83,14 @@ class Liveness:
         The default is capped at half the time that it takes the other nodes to declare this node dead. A
         timeout other than `DEFAULT_TIMEOUT` is never reduced.
         """
-        if self._timeout != DEFAULT_TIMEOUT or self.failover is None:
+        if not self.has_default_timeout or self.failover is None:
             return self._timeout
         return min(DEFAULT_TIMEOUT, self.failover.lost / 2)
 
     @property
     def decision_timeout(self) -> float:
         """How long a quorum decision may be pending before we report that."""
-        if self._timeout != DEFAULT_TIMEOUT or self.failover is None:
+        if not self.has_default_timeout or self.failover is None:
             return self._decision_timeout
         return self.timeout * DECISION_SHARE
 
@@ -144,7 +148,7 @@ class Liveness:
             return 2 * self._grace_period  # The query only has to report the timeout.
         if self.failover is None and now >= self._grace_until + self.poll_interval:
             # A cancelled handshake is closed, so only a new one can show that corosync responds again.
-            self._grace_until = now + self._grace_period
+            self._grace_until = now + _HANDSHAKE_GRACE_PERIOD
         if self._timed_out and is_silent:
             return 0
         return max(self._grace_until - now, 0)
@@ -182,7 +186,9 @@ class Liveness:
         if self.is_retrying:
             self.next_query = min(now + _PENDING_POLL_INTERVAL, deadline)
         else:
-            self.next_query = now + self.poll_interval / 2
+            # Keep polling quickly while the decision is still likely to arrive soon.
+            is_late = now >= self._pending_since + POLL_INTERVAL
+            self.next_query = now + (self.poll_interval / 2 if is_late else _PENDING_POLL_INTERVAL)
         return not self.is_retrying
 
     def on_busy(self, now: float, delay: float) -> bool:

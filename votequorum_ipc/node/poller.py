@@ -1,0 +1,254 @@
+"""Runs a watcher's queries: connects, reconnects, and enforces the deadlines that `liveness` sets.
+
+Everything that a query has achieved is kept here when its call is cancelled: the open connections, and the
+time since which corosync has owed us a response.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+from .._runtime.backend import current_time, move_on_after, sleep
+from .._runtime.backend_protocol import Event
+from .._util.kernel import boottime, suspended
+from ..errors import BadHandle, CsError, Timeout, TryAgain
+from ..types import Change, ClusterStatus, Connected, Lost, RingId
+from .failover import FailoverTimes
+from .follow import Follower
+from .liveness import GRACE_PERIOD, Liveness
+from .services import Reconnecting, Services
+
+# The delays between checks for the response to a cancelled request, in seconds. Nothing signals its arrival.
+_MIN_SILENCE_DELAY: Final = 0.001
+_MAX_SILENCE_DELAY: Final = 0.1
+
+
+class Poller:
+    """Queries one node's corosync, across restarts. Only one query may run at a time.
+
+    Args:
+        services: The node's shared connections.
+        timeout: How long corosync may take to respond, in seconds.
+        decision_timeout: How long a quorum decision may be pending before `query` reports that, in seconds.
+        record: Called with each change.
+    """
+
+    def __init__(
+        self, services: Services, timeout: float, decision_timeout: float, record: Callable[[Change], None]
+    ) -> None:
+        self.queried_at = 0.0
+        """When the latest query started, as a `boottime` value."""
+        self._services = services
+        self._record = record
+        self._liveness = Liveness(timeout, decision_timeout, suspended())
+        self._follower = Reconnecting(
+            services.backoff, self._connect, Follower.aclose, limits=(), lost=self._record_loss
+        )
+        self._connecting: Follower | None = None
+        """A follower that has yet to open some of its connections."""
+        self._connected = False
+        self._connection_error: CsError | None = None
+        self._closed = False
+
+    @property
+    def failover(self) -> FailoverTimes:
+        """corosync's timeouts, or the defaults if we aren't connected."""
+        follower = self._follower.current
+        if follower is None:
+            return FailoverTimes.of({})
+        return follower.failover
+
+    @property
+    def is_retrying(self) -> bool:
+        """Whether the last query produced nothing to report."""
+        return self._liveness.is_retrying
+
+    async def aclose(self) -> None:
+        """Close the connections. A pending query raises `BadHandle`."""
+        self._closed = True
+        async with contextlib.aclosing(self._follower):
+            await self._stop_connecting()
+
+    def check_open(self) -> None:
+        """Raise `BadHandle` after `aclose`."""
+        if self._closed:
+            raise BadHandle("the watcher is closed")
+
+    # --- Scheduling ---
+
+    def is_up_to_date(self) -> bool:
+        """Return whether the last result is recent, and nothing has happened since."""
+        follower = self._follower.current
+        if follower is None or follower.has_news() or self.is_retrying:
+            return False
+        return self._liveness.is_recent(current_time(), suspended())
+
+    def on_cancel(self) -> float:
+        """Return how long the query that is due may delay the cancellation of a call, in seconds."""
+        if self._closed:
+            return 0
+        return self._liveness.on_cancel(current_time(), is_silent=self._is_silent())
+
+    def is_due(self) -> bool:
+        """Return whether a notification has arrived, or it is time for the next query."""
+        follower = self._follower.current
+        return current_time() >= self._liveness.next_query or (follower is not None and follower.has_news())
+
+    def _is_silent(self) -> bool:
+        """Return whether corosync has yet to respond to a cancelled query."""
+        follower = self._follower.current
+        if follower is not None:
+            return follower.is_silent()
+        has_responded = self._connecting is not None and self._connecting.connection_count > 0
+        return self._liveness.is_querying and not has_responded
+
+    async def wait_until_due(self, wakeup: Event | None = None) -> None:
+        """Wait for a notification, for `wakeup`, or for the time of the next query."""
+        delay = self._liveness.next_query - current_time()
+        if delay <= 0:
+            return
+        follower = self._follower.current
+        if follower is not None:
+            with contextlib.suppress(CsError):
+                await follower.wait(delay, wakeup)
+        elif wakeup is not None:
+            with move_on_after(delay):
+                await wakeup.wait()
+
+    # --- Queries ---
+
+    async def query(self, relied_on: RingId | None) -> ClusterStatus | CsError | None:
+        """Return the current status, the error if the query failed, or None if it must be retried.
+
+        Args:
+            relied_on: The ring that a task assumes to be quorate until it gets another view, if any. If that
+                ring is in doubt, we report this without waiting for the next quorum decision.
+        """
+        self.queried_at = boottime()
+        if self._follower.current is None:
+            if not self._is_silent():
+                self._liveness.on_progress(current_time())
+            # A cancelled handshake can't tell us whether corosync responded, so we have to try again.
+            timeout = self._liveness.on_query(current_time()) - current_time()
+            timeout = max(timeout, min(GRACE_PERIOD, self._liveness.timeout))
+        elif await self._wait_for_late_responses():
+            self._liveness.on_progress(current_time())
+            timeout = self._liveness.on_query(current_time()) - current_time()
+        else:
+            return await self._time_out()
+
+        try:
+            with move_on_after(timeout) as scope:
+                status = await self._follower.call(self._read_status)
+        except CsError as error:
+            self.check_open()
+            if isinstance(error, BadHandle):
+                raise  # Not a daemon failure: we were called from the wrong thread or after a fork.
+            await self._disconnect(error)
+            return error
+        if scope.cancelled_caught:
+            return await self._time_out()
+        return await self._judge(status, relied_on)
+
+    async def _wait_for_late_responses(self) -> bool:
+        """Wait until corosync has responded to any cancelled query. Return False if it times out first."""
+        delay = _MIN_SILENCE_DELAY
+        while self._follower.current is not None and self._is_silent():
+            remaining = self._liveness.on_query(current_time()) - current_time()
+            if remaining <= 0:
+                return False
+            await sleep(min(delay, remaining))
+            delay = min(2 * delay, _MAX_SILENCE_DELAY)
+        self.check_open()
+        return True
+
+    async def _connect(self) -> Follower:
+        """Connect a follower, continuing where a cancelled call has stopped."""
+        follower = self._connecting or Follower(self._services, self._record)
+        self._connecting = follower
+        try:
+            await follower.connect()
+        except BaseException as error:
+            if self._closed or isinstance(error, Exception):
+                self._connecting = None
+                await follower.aclose()
+            raise
+        self._connecting = None
+        return follower
+
+    async def _stop_connecting(self) -> None:
+        follower = self._connecting
+        self._connecting = None
+        if follower is not None:
+            await follower.aclose()
+
+    async def _read_status(self, follower: Follower) -> ClusterStatus | None:
+        """Return the status, or None if the daemon is busy or its responses are inconsistent."""
+        self._liveness.failover = follower.failover
+        try:
+            status = await follower.poll(self._liveness.decision_timeout)
+            if self._liveness.on_response(current_time(), suspended()):
+                # corosync doesn't record a suspend as a pause, and old versions record no pauses at all.
+                follower.ring_check.pauses.on_resume(current_time(), follower.failover)
+                status = await follower.poll(self._liveness.decision_timeout)
+        except TryAgain:
+            return None
+        self._liveness.failover = follower.failover
+        if not self._connected:
+            self._connected = True
+            self._connection_error = None
+            self._record(Connected())
+        return status
+
+    async def _judge(
+        self, status: ClusterStatus | None, relied_on: RingId | None
+    ) -> ClusterStatus | CsError | None:
+        """Decide whether to report the result of `_read_status`, to retry, or to give up."""
+        self.check_open()
+        follower = self._follower.current
+        assert follower is not None
+        now = current_time()
+        if status is None:
+            if self._liveness.on_busy(now, follower.retry_delay):
+                return await self._time_out()
+            return None
+        if not status.being_decided:
+            self._liveness.on_result(now)
+            return status
+        limit = follower.decision_limit
+        check = follower.ring_check
+        if relied_on is not None and check.pauses.is_suspect(now):
+            limit = 0
+        # With another timeout, the program has chosen how much of a failover it wants to ride out.
+        if relied_on == status.ring_id and check.has_lost_token and self._liveness.has_default_timeout:
+            limit = 0
+        if self._liveness.on_pending(now, limit):
+            return status
+        return None
+
+    async def _time_out(self) -> Timeout:
+        self.check_open()
+        timeout = round(self._liveness.timeout, 2)
+        error = Timeout(f"corosync did not respond within {timeout:g} s; it is hung or stopped")
+        follower = self._follower.current
+        if follower is None or follower.inconsistent:
+            # If the responses are still inconsistent, the follower's own state may be wrong, so reconnect.
+            await self._disconnect(error)
+        else:
+            self._liveness.on_timeout(current_time())
+        return error
+
+    async def _disconnect(self, error: CsError) -> None:
+        self._record_loss(error)
+        self._liveness.on_disconnect(current_time() + self._services.backoff.remaining())
+        await self._follower.drop(self._follower.current)
+        await self._stop_connecting()
+
+    def _record_loss(self, error: CsError) -> None:
+        self._liveness.failover = None
+        self._connected = False
+        if type(error) is not type(self._connection_error):
+            self._record(Lost(error))
+        self._connection_error = error

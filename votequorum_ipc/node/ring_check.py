@@ -1,0 +1,104 @@
+"""Checks corosync's statistics for signs that its ring is broken, although it still reports that ring.
+
+There are two signs: the token hasn't arrived for longer than the token timeout, or corosync has just been
+paused (see `pauses`). If the statistics are unavailable, we have to assume that the ring is intact.
+
+Sources: corosync's exec/main.c and exec/stats.c.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from .._runtime.backend import current_time
+from ..errors import BadHandle, CsError, NotSupported
+from ..types import RingId, Value
+from .failover import FailoverTimes
+from .links import SCHEDULING_MISS_KEYS, scheduling_misses
+from .pauses import PauseDetector
+from .services import Services
+
+_TOKEN_AGE_KEY: Final = "stats.srp.time_since_token_last_received"
+"""The time since the token last arrived, in milliseconds. corosync updates it every 1.5 seconds."""
+_TOKEN_AGE_LAG: Final = 1.8
+"""How long corosync may take to update the token age once the token is circulating again, in seconds. The
+time is counted from the last poll that still showed the old ring."""
+_TOKEN_AGE_MODULUS: Final = 1 << 32
+"""After 49.7 days of uptime, corosync 3.1.8 and earlier report a token age that is too large by a multiple of
+this value."""
+_RING_COUNT_KEY: Final = "stats.srp.operational_entered"
+"""The statistic that counts how many rings have formed. Unlike the token age, it doesn't lag: corosync
+updates it as soon as a ring forms."""
+_TOKEN_COUNT_KEY: Final = "stats.srp.orf_token_rx"
+"""The statistic that counts the tokens received. It doesn't lag either."""
+_NEWEST_MISS_KEY: Final = "stats.schedmiss.0.timestamp"
+
+
+class RingCheck:
+    """Tracks the health of one corosync process's ring."""
+
+    def __init__(self, services: Services) -> None:
+        self.pauses = PauseDetector()
+        self.has_lost_token = False
+        """Whether the token was lost at the last check."""
+        self._services = services
+        self._has_statistics = True
+        """False if the daemon is too old to have the stats map."""
+        self._ring_count: int | None = None
+        """The value of `_RING_COUNT_KEY` at the last poll. Only set while the token appears to be lost."""
+        self._ring_count_polled_at = -math.inf
+        self._token_seen_after = -math.inf
+        """A lower bound on the time when corosync last received the token."""
+
+    async def is_intact(self, ring_id: RingId, failover: FailoverTimes) -> bool:
+        """Return True, unless corosync's statistics show a lost token or a recent pause."""
+        values = await self._read_statistics([_TOKEN_AGE_KEY, _NEWEST_MISS_KEY])
+        misses = []
+        if values.get(_NEWEST_MISS_KEY) not in (None, self.pauses.newest_miss):
+            misses = scheduling_misses(await self._read_statistics(SCHEDULING_MISS_KEYS))
+        self.pauses.on_misses(misses, current_time(), time.time(), failover)
+        is_suspect = self.pauses.is_suspect(current_time())
+        if is_suspect:
+            token_count = await self._read_counter(_TOKEN_COUNT_KEY)
+            self.pauses.on_ring(ring_id, token_count, current_time())
+            is_suspect = self.pauses.is_suspect(current_time())
+        self.has_lost_token = not await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
+        return not (is_suspect or self.has_lost_token)
+
+    async def _has_token(self, age: Value | None, failover: FailoverTimes) -> bool:
+        """Return True, unless the token age shows that the token has been lost."""
+        if not isinstance(age, int) or age % _TOKEN_AGE_MODULUS <= failover.token * 1000:
+            self._ring_count = None
+            return True
+        # corosync may not have updated the token age yet. If a new ring has formed since our last poll, we
+        # know that the token is circulating again.
+        ring_count = await self._read_counter(_RING_COUNT_KEY)
+        now = current_time()
+        if self._ring_count is not None and self._ring_count != ring_count:
+            self._token_seen_after = self._ring_count_polled_at
+        self._ring_count = ring_count
+        self._ring_count_polled_at = now
+        return now - self._token_seen_after <= max(failover.token, _TOKEN_AGE_LAG)
+
+    async def _read_counter(self, key: str) -> int | None:
+        """Return an integer from the stats map, or None if it is unavailable."""
+        values = await self._read_statistics([key])
+        value = values.get(key)
+        return value if isinstance(value, int) else None
+
+    async def _read_statistics(self, keys: Sequence[str]) -> dict[str, Value]:
+        """Return values from the stats map, omitting those that are unavailable."""
+        if not self._has_statistics:
+            return {}
+        try:
+            return await self._services.statistics.call(lambda stats: stats.get_all(keys))
+        except BadHandle:
+            raise
+        except NotSupported:
+            self._has_statistics = False
+            return {}
+        except CsError:
+            return {}
