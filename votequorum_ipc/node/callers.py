@@ -37,13 +37,13 @@ def records_caller(method: MethodT) -> MethodT:
         _caller.set(task)
         return await method(self)
 
-    @functools.wraps(method)
     def call(self: Any) -> Coroutine[Any, Any, Any]:
         # trio has no temporary tasks, and `start_soon(method)` makes this call on behalf of the new task.
         if running_loops() != ("asyncio",):
             return method(self)
         return run(self, current().current_task())
 
+    functools.update_wrapper(call, method)
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(call)
     else:
