@@ -11,9 +11,10 @@ from trio.testing import MockClock
 from harness.host import ROOT
 from tests.samples import pytest_on
 from votequorum_ipc.strategies import Happening
+from votequorum_ipc.testing import simulated_cluster_in_thread
 
 PAGE = (ROOT / "docs" / "howto" / "fuzz-cluster-faults.md").read_text()
-NAIVE, FIX = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+NAIVE, FIX, ORACLE, ASYNCIO = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
 SHOWN_FAILURE, _ = re.findall(r"```console\n\$ .*?\n(.*?)```", PAGE, re.DOTALL)
 
 
@@ -62,3 +63,28 @@ def test_detecting_a_hang_is_not_enough_without_the_hold_off():
 @pytest.mark.thorough
 def test_the_fix_passes_the_generated_schedules():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
+
+
+def test_oracle_ignores_stale_quorum():
+    """An isolated or hung node still believes that it is quorate."""
+    has_quorum = load(ORACLE)["has_quorum"]
+    with simulated_cluster_in_thread(5, detection_delay=True) as cluster:
+        cluster.partition([1])
+        cluster.pause(2)
+        assert [has_quorum(cluster, node) for node in (1, 2, 3)] == [False, False, True]
+        assert cluster.model.node(1).quorate
+        cluster.kill(3)
+        assert [has_quorum(cluster, node) for node in (3, 4)] == [False, False]
+
+
+def test_asyncio_example_detects_a_wrong_yes():
+    schedule = (Happening("kill", (3,)), Happening("partition", ((1,),)))
+    load(ORACLE + ASYNCIO)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
+    careless = ASYNCIO.replace("return bool(view.state)", "return bool(view.members)")
+    with pytest.raises(AssertionError):
+        load(ORACLE + careless)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
+
+
+@pytest.mark.thorough
+def test_asyncio_example_passes():
+    load(ORACLE + seeded(ASYNCIO))["test_writes_need_quorum"]()

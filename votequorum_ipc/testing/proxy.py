@@ -26,7 +26,7 @@ from typing import Any, Concatenate, Final, ParamSpec, Unpack
 
 import trio
 
-from ..cluster import ClusterConfig
+from ..cluster import Cluster, ClusterConfig
 from .cluster import ClusterOptions, SimulatedCluster, simulated_cluster
 
 P = ParamSpec("P")
@@ -92,6 +92,12 @@ class SimulatedClusterProxy:
         """The current configuration."""
         config: ClusterConfig = self._call("config")
         return config
+
+    @property
+    def model(self) -> Cluster:
+        """A copy of the cluster model in its current state."""
+        model: Cluster = self._call("model")
+        return model
 
     def address(self, nodeid: int = 1) -> str:
         """Return the address of a node's services, for a client's `address` argument or for `--address`."""
