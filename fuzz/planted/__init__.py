@@ -1,6 +1,7 @@
-"""Two small C programs with planted bugs.
+"""C programs with planted bugs, to check that the recipes in docs/howto/fuzz-your-own.md really find bugs.
 
-We use them to check that the example tests in docs/howto/fuzz-your-own.md really find bugs.
+Each set of programs is a directory with client.c, server.c and bugs.toml. For each program, bugs.toml lists
+its libraries, its arguments and the names of its bugs. An argument enables one bug at a time.
 """
 
 from __future__ import annotations
@@ -8,40 +9,78 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+import tomllib
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-PROGRAMS: Final = {"client": "-lvotequorum", "server": "-lqb"}
-"""Maps each program to the linker option for the library it uses."""
+from hypothesis import given, is_hypothesis_test, seed
 
-BUGS: Final = ("unchecked-count", "missing-nul", "ignored-error", "integer-overflow", "stale-state")
+ROLES: Final = ("client", "server")
 NO_BUG: Final = "none"
 
-_DIRECTORY: Final = Path(__file__).parent
-_PAGE: Final = _DIRECTORY.parents[1] / "docs" / "howto" / "fuzz-your-own.md"
+DIRECTORY: Final = Path(__file__).parent
+_PAGE: Final = DIRECTORY.parents[1] / "docs" / "howto" / "fuzz-your-own.md"
 
 
-def build(program: str, directory: Path) -> Path:
-    """Compile `program` ("client" or "server") with sanitizers, and return the path of the executable."""
-    executable = directory / program
-    source = _DIRECTORY / f"{program}.c"
-    options = ["-g", "-fsanitize=address,undefined", "-o", str(executable)]
-    subprocess.run(["gcc", *options, str(source), PROGRAMS[program]], check=True)
-    return executable
+@dataclass(frozen=True)
+class Program:
+    """A program with planted bugs."""
+
+    source: Path
+    libraries: list[str]
+    arguments: list[str]
+    """The command-line arguments, with "{bug}", "{transport}" and "{name}" (the socket) to be filled in."""
+    bugs: list[str]
+    service: str = "votequorum"
+    """The service that a server provides."""
+
+    @classmethod
+    def load(cls, directory: Path, role: str) -> Program:
+        """Read the description of a set's "client" or "server"."""
+        description = tomllib.loads((directory / "bugs.toml").read_text())
+        return cls(directory / f"{role}.c", **description[role])
+
+    @property
+    def role(self) -> str:
+        return self.source.stem
+
+    def build(self, directory: Path) -> Path:
+        """Compile the program with sanitizers, and return the path of the executable."""
+        executable = directory / self.role
+        options = ["-g", "-fsanitize=address,undefined", "-o", str(executable)]
+        libraries = [f"-l{library}" for library in self.libraries]
+        subprocess.run(["gcc", *options, str(self.source), *libraries], check=True)
+        return executable
+
+    def load_recipe(self, executable: Path, transport: str, bug: str) -> dict[str, Any]:
+        """Load the program's recipe from the how-to guide, and return the recipe's globals.
+
+        The globals include the test function, which is named `test_client` or `test_server`. We substitute
+        our own command, address, service and transport, but otherwise leave the recipe as it is.
+        """
+        blocks = re.findall(r"```python\n(.*?)```", _PAGE.read_text(), re.DOTALL)
+        [source] = [block for block in blocks if f"def test_{self.role}(" in block]
+        source = source.replace('"shm"', repr(transport)).replace('"votequorum"', repr(self.service))
+        namespace: dict[str, Any] = {}
+        exec(source, namespace)
+        prefix = f"planted-{os.getpid()}"
+        values = {"bug": bug, "transport": transport, "name": f"{prefix}-{self.service}"}
+        namespace[self.role.upper()] = [str(executable), *(each.format(**values) for each in self.arguments)]
+        namespace["ADDRESS"] = f"@{prefix}-{{service}}"
+        return namespace
 
 
-def load_recipe(executable: Path, transport: str, bug: str) -> dict[str, Any]:
-    """Load the example test for this executable from the how-to guide, and return the example's globals.
+def seeded(recipe: dict[str, Any], role: str, number: int) -> Callable[[], None]:
+    """Return the recipe's test, with a fixed seed."""
+    test: Callable[[], None] = recipe[f"test_{role}"]
+    if is_hypothesis_test(test):
+        return seed(number)(test)
 
-    The globals include the test function, which is named `test_client` or `test_server`. We substitute our
-    own command, address and transport, but otherwise leave the example as it is.
-    """
-    blocks = re.findall(r"```python\n(.*?)```", _PAGE.read_text(), re.DOTALL)
-    [source] = [block for block in blocks if f"def test_{executable.name}(" in block]
-    namespace: dict[str, Any] = {}
-    exec(source.replace('"shm"', repr(transport)), namespace)
-    prefix = f"planted-{os.getpid()}"
-    namespace["CLIENT"] = [str(executable), bug]
-    namespace["SERVER"] = [str(executable), f"{prefix}-votequorum", transport, bug]
-    namespace["ADDRESS"] = f"@{prefix}-{{service}}"
-    return namespace
+    # The test applies `given` when it runs.
+    def seeded_given(*strategies: Any) -> Callable[[Any], Any]:
+        return lambda function: seed(number)(given(*strategies)(function))
+
+    recipe["given"] = seeded_given
+    return test

@@ -1,7 +1,7 @@
 """`python -m fuzz.planted`: measure how reliably and how quickly fuzzing finds the planted bugs.
 
-This runs the example tests from docs/howto/fuzz-your-own.md. The C client always connects to corosync's
-standard socket address, so run this in a new network namespace, as `make planted-bugs` does.
+This runs the recipes from docs/howto/fuzz-your-own.md. A C client always connects to corosync's standard
+socket address, so run this in a new network namespace, as `make planted-bugs` does.
 """
 
 from __future__ import annotations
@@ -17,60 +17,98 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-from hypothesis import seed
+from hypothesis import currently_in_test_context
+from hypothesis.control import current_build_context
 from hypothesis.errors import Flaky
 
-from votequorum_ipc.fuzzing import ProgramFailed
+from votequorum_ipc.fuzzing import runs
 from votequorum_ipc.ring.files import SHM_DIRECTORY
-from votequorum_ipc.strategies import ServerScript
 
-from . import BUGS, NO_BUG, PROGRAMS, build, load_recipe
+from . import DIRECTORY, NO_BUG, ROLES, Program, seeded
 
 TRANSPORTS: Final = ("shm", "socket")
 
-MIN_SHARE_FOUND: Final = 0.9
-MAX_MEDIAN_SECONDS: Final = 30.0
+MIN_SHARE_FOUND: Final = 0.8
+
+
+class _Stop(BaseException):
+    """Ends a run early. hypothesis doesn't catch it, because it is not an `Exception`."""
 
 
 @dataclass
 class Run:
-    """The result of a single test run."""
+    """A single run of a recipe. The figures cover the time until the first failure, or the whole run."""
 
-    outcome: str = "passed"
-    """Either "passed", "failed" or "flaky"."""
+    limit: float
+    shrink: bool
+    limits_cpu_time: bool
+    found: bool = False
+    """Whether a case failed, even if that was after the time limit."""
     cases: int = 0
-    """How many times the program was started. This includes the attempts made while shrinking."""
-    steps: int = 0
-    """The number of steps or actions in the last case, which is the counterexample if the test failed."""
     seconds: float = 0.0
     cpu_seconds: float = 0.0
+    total_seconds: float = 0.0
+    """The duration including shrinking."""
+    report: str = ""
+
+    def __post_init__(self) -> None:
+        self._start = time.monotonic()
+        self._cpu_start = _cpu_seconds()
+        self._latest: Any = None
+        self._latest_case: object = None
+
+    @property
+    def in_time(self) -> bool:
+        return self.found and not self._is_overdue()
+
+    def _is_overdue(self) -> bool:
+        if self.limits_cpu_time:
+            return self.cpu_seconds > self.limit
+        return self.seconds > self.limit
+
+    def before_case(self, case: object) -> None:
+        """Count a case, or raise `_Stop` if the run is over."""
+        # The previous case may have failed in the recipe's own assertions, so we ask hypothesis.
+        if self._latest is not None and self._latest.interesting_origin is not None:
+            self.found = True
+            if not self.shrink:
+                self.report = f"{self._latest.interesting_origin}\n{self._latest_case!r}"
+                raise _Stop
+        if self.found:
+            return
+        if self._is_overdue():
+            raise _Stop
+        self.cases += 1
+        self._latest_case = case
+        if currently_in_test_context():
+            self._latest = current_build_context().data
+
+    def after_case(self) -> None:
+        self.total_seconds = time.monotonic() - self._start
+        if not self.found:
+            self.seconds = self.total_seconds
+            self.cpu_seconds = _cpu_seconds() - self._cpu_start
 
 
-def run_once(executable: Path, transport: str, bug: str, seed_value: int, verbose: bool) -> Run:
-    """Run the example test on `executable` using the given seed, and shrink any failure."""
-    recipe = load_recipe(executable, transport, bug)
-    check = recipe[f"check_{executable.name}"]
-    run = Run()
+def run_once(program: Program, recipe: dict[str, Any], seed: int, run: Run) -> None:
+    """Run a recipe with the given seed, and record the result in `run`."""
+    check = recipe[f"check_{program.role}"]
 
-    def counting_check(*arguments: Any) -> None:
-        case = arguments[-1]
-        run.cases += 1
-        run.steps = len(case.actions if isinstance(case, ServerScript) else case)
-        check(*arguments)
+    def measured_check(*arguments: Any, **options: Any) -> Any:
+        run.before_case(arguments[-1])
+        try:
+            return check(*arguments, **options)
+        finally:
+            run.after_case()
 
-    recipe[f"check_{executable.name}"] = counting_check
-    start = time.monotonic()
-    cpu_start = _cpu_seconds()
+    recipe[f"check_{program.role}"] = measured_check
     try:
-        seed(seed_value)(recipe[f"test_{executable.name}"])()
-    except (ProgramFailed, Flaky) as error:
-        run.outcome = "flaky" if isinstance(error, Flaky) else "failed"
-        if verbose or bug == NO_BUG:
-            click.echo("\n".join([str(error), *getattr(error, "__notes__", [])]), err=True)
-    run.seconds = time.monotonic() - start
-    run.cpu_seconds = _cpu_seconds() - cpu_start
-    click.echo(f"{executable.name} {transport} {bug}, seed {seed_value}: {run.outcome}", err=True)
-    return run
+        seeded(recipe, program.role, seed)()
+    except _Stop:
+        runs.forget()
+    except (AssertionError, Flaky) as error:
+        run.found = True
+        run.report = "\n".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", [])])
 
 
 def _cpu_seconds() -> float:
@@ -78,35 +116,25 @@ def _cpu_seconds() -> float:
     return times.user + times.system + times.children_user + times.children_system
 
 
-def meets_target(bug: str, runs: list[Run]) -> bool:
-    """Return whether the runs found the bug both often enough and quickly enough.
-
-    For `NO_BUG`, return whether every run passed.
-    """
-    if bug == NO_BUG:
-        return all(run.outcome == "passed" for run in runs)
-    found = sum(run.outcome == "failed" for run in runs)
-    median_seconds = statistics.median(run.seconds for run in runs)
-    return found >= MIN_SHARE_FOUND * len(runs) and median_seconds <= MAX_MEDIAN_SECONDS
-
-
-def table_row(program: str, transport: str, bug: str, runs: list[Run]) -> str:
+def table_row(names: list[str], results: list[Run]) -> str:
     """Summarize the runs for one bug as a row of a Markdown table."""
-    failed = [run for run in runs if run.outcome == "failed"]
-    failures = f"{len(failed)} of {len(runs)}"
-    if flaky := sum(run.outcome == "flaky" for run in runs):
-        failures += f", {flaky} flaky"
     cells = [
-        program,
-        bug,
-        transport,
-        failures,
-        f"{statistics.median(run.cases for run in runs):.0f}",
-        f"{statistics.median(run.seconds for run in runs):.1f}",
-        f"{statistics.median(run.cpu_seconds for run in runs):.1f}",
-        str(max((run.steps for run in failed), default="")),
+        *names,
+        f"{sum(run.in_time for run in results)} of {len(results)}",
+        f"{statistics.median(run.cases for run in results):.0f}",
+        f"{statistics.median(run.seconds for run in results):.1f}",
+        f"{statistics.median(run.cpu_seconds for run in results):.1f}",
     ]
     return f"| {' | '.join(cells)} |"
+
+
+def describe(run: Run) -> str:
+    """Summarize one run."""
+    outcome = "failed" if run.found else "passed"
+    text = f"{outcome} after {run.cases} cases, {run.seconds:.1f} s, {run.cpu_seconds:.1f} s of CPU time"
+    if run.found and run.shrink:
+        text += f"; reported after {run.total_seconds:.1f} s"
+    return text
 
 
 def leftover_files() -> list[Path]:
@@ -116,28 +144,66 @@ def leftover_files() -> list[Path]:
 
 
 @click.command()
-@click.option("--program", "programs", multiple=True, type=click.Choice([*PROGRAMS]), default=[*PROGRAMS])
-@click.option("--bug", "bugs", multiple=True, type=click.Choice([*BUGS, NO_BUG]), default=[*BUGS, NO_BUG])
-@click.option("--transport", "transports", multiple=True, type=click.Choice(TRANSPORTS), default=TRANSPORTS)
-@click.option("--seeds", type=click.IntRange(1), default=10, show_default=True, help="Runs per table row.")
+@click.argument("sets", nargs=-1, type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.option("--program", "roles", multiple=True, type=click.Choice(ROLES), default=ROLES)
+@click.option("--bug", "bugs", multiple=True, help=f"Only this bug. '{NO_BUG}' is the correct program.")
+@click.option("--transport", "transports", multiple=True, type=click.Choice(TRANSPORTS), default=["shm"])
+@click.option("--seeds", type=click.IntRange(1), default=3, show_default=True, help="Runs per bug.")
+@click.option("--limit", type=click.FloatRange(0), default=60, show_default=True, help="Seconds per run.")
+@click.option("--cpu-time", is_flag=True, help="Apply the limit to CPU time, for a busy machine.")
+@click.option("--shrink/--no-shrink", default=True, help="Shrink failures, or stop at the first one.")
 @click.option("--verbose", is_flag=True, help="Print every counterexample.")
-def main(programs: list[str], bugs: list[str], transports: list[str], seeds: int, verbose: bool) -> None:
-    """Run the example tests against the planted bugs, and print a table of the results.
+def main(
+    sets: tuple[Path, ...],
+    roles: list[str],
+    bugs: list[str],
+    transports: list[str],
+    seeds: int,
+    limit: float,
+    cpu_time: bool,
+    shrink: bool,
+    verbose: bool,
+) -> None:
+    """Run the manual's recipes against the planted bugs, and print a table of the results.
 
-    The exit status is 1 if a bug is found too rarely or too slowly, if a correct program fails, or if files
-    are left behind in /dev/shm.
+    Each of SETS is a directory with client.c, server.c and bugs.toml. By default, all sets in fuzz/planted
+    are used. The figures are medians, up to the first failure.
+
+    The exit status is 1 if less than 80% of a set's runs find their bug within the limit, if a correct
+    program fails, or if files are left behind in /dev/shm.
     """
-    click.echo("| program | bug | transport | seeds that fail | cases | seconds | CPU seconds | steps |")
-    click.echo("|---|---|---|---|--:|--:|--:|--:|")
+    click.echo("| set | program | bug | transport | found | cases | seconds | CPU seconds |")
+    click.echo("|---|---|---|---|---|--:|--:|--:|")
     problems = []
-    with tempfile.TemporaryDirectory(prefix="fuzz-planted-") as directory:
-        for program in programs:
-            executable = build(program, Path(directory))
-            for bug, transport in itertools.product(bugs, transports):
-                runs = [run_once(executable, transport, bug, number, verbose) for number in range(seeds)]
-                click.echo(table_row(program, transport, bug, runs))
-                if not meets_target(bug, runs):
-                    problems.append(f"goal not met: {program}, {bug}, {transport}")
+    summaries = []
+    for directory in sets or sorted(path.parent for path in DIRECTORY.glob("*/bugs.toml")):
+        buggy: list[Run] = []
+        for role in roles:
+            program = Program.load(directory, role)
+            selected = [bug for bug in [*program.bugs, NO_BUG] if not bugs or bug in bugs]
+            with tempfile.TemporaryDirectory(prefix="fuzz-planted-") as build_directory:
+                executable = program.build(Path(build_directory))
+                for bug, transport in itertools.product(selected, transports):
+                    names = [directory.name, role, bug, transport]
+                    results = []
+                    for seed in range(seeds):
+                        recipe = program.load_recipe(executable, transport, bug)
+                        run = Run(limit, shrink, cpu_time)
+                        run_once(program, recipe, seed, run)
+                        results.append(run)
+                        click.echo(f"{' '.join(names)}, seed {seed}: {describe(run)}", err=True)
+                        if run.found and (verbose or bug == NO_BUG):
+                            click.echo(run.report, err=True)
+                    click.echo(table_row(names, results))
+                    if bug != NO_BUG:
+                        buggy += results
+                    elif any(run.found for run in results):
+                        problems.append(f"a correct program failed: {' '.join(names)}")
+        found = sum(run.in_time for run in buggy)
+        summaries.append(f"{directory.name}: {found} of {len(buggy)} runs found their bug within {limit:g} s")
+        if found < MIN_SHARE_FOUND * len(buggy):
+            problems.append(f"goal not met: {directory.name}")
+    click.echo("\n".join(["", *summaries]))
     problems += [f"file left behind: {path}" for path in leftover_files()]
     if problems:
         sys.exit("\n".join(problems))

@@ -7,13 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import Phase, settings
+from hypothesis import seed
 
 from harness.host import ROOT
 from votequorum_ipc.strategies import cases
-
-QUICK = settings(phases=[Phase.generate, Phase.shrink], database=None, derandomize=True)
-"""Skip hypothesis's explain phase, which would take most of the time."""
 
 
 def test_the_reference_shows_the_case_that_its_test_fails_with() -> None:
@@ -23,7 +20,7 @@ def test_the_reference_shows_the_case_that_its_test_fails_with() -> None:
     names: dict[str, Any] = {}
     exec(program, names)
     with pytest.raises(AssertionError) as failure:
-        QUICK(names["test_an_error_never_reads_as_quorate"])()
+        seed(0)(names["test_an_error_never_reads_as_quorate"])()
     [printed] = [note for note in failure.value.__notes__ if "answer=" in note]
     call = printed.partition(": ")[2]
     shown = {**vars(cases), "test_an_error_never_reads_as_quorate": lambda answer: answer}

@@ -252,13 +252,15 @@ def test_an_attack_never_sends_a_shutdown_request(steps: tuple[Step, ...]) -> No
 @given(attacks(damage=False))
 @some
 def test_an_attack_without_damage_does_what_clients_of_libqb_can_do(steps: tuple[Step, ...]) -> None:
+    sizes = {}
     for step in steps:
         match step:
             case Connect():
-                assert step.max_msg_size == HONEST_SIZE
+                assert step.max_msg_size >= HONEST_SIZE
+                sizes[step.connection] = step.max_msg_size
             case Send():
                 assert (step.posts, step.bells, step.chunk_size) == (1, 1, None)
-                assert len(step.data) <= HONEST_SIZE
+                assert len(step.data) <= sizes[step.connection]
             case _:
                 assert isinstance(step, Close)
 

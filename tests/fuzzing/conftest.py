@@ -12,7 +12,7 @@ def compiled(name, directory):
     if not shutil.which("gcc"):
         pytest.skip("gcc is not installed")
     try:
-        return planted.build(name, directory)
+        return planted.Program.load(planted.DIRECTORY / "first", name).build(directory)
     except subprocess.CalledProcessError:
         pytest.skip("libqb-dev, libvotequorum-dev or gcc's sanitizers are not installed")
 

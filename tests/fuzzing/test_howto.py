@@ -25,6 +25,11 @@ def block(page, containing):
     return found
 
 
+def load_recipe(executable, bug):
+    program = planted.Program.load(planted.DIRECTORY / "first", executable.name)
+    return program.load_recipe(executable, "shm", bug)
+
+
 def counterexample(page, **names):
     """Return the steps from the failure report that is shown on a documentation page."""
     report = re.search(r"^E +steps=(.*?),\nE +\)\n```", page, re.DOTALL | re.MULTILINE)[1]
@@ -37,7 +42,7 @@ def without_symbols(monkeypatch):
 
 
 def test_the_counterexample_for_a_server_fails(c_server):
-    recipe = planted.load_recipe(c_server, "shm", "integer-overflow")
+    recipe = load_recipe(c_server, "integer-overflow")
     with pytest.raises(ProgramFailed):
         recipe["test_server"].hypothesis.inner_test(counterexample(OWN_PAGE))
 
@@ -45,11 +50,11 @@ def test_the_counterexample_for_a_server_fails(c_server):
 @pytest.mark.parametrize("program", ["server", "client"])
 @pytest.mark.thorough
 def test_the_recipe_finds_and_shrinks_a_bug(request, host, program):
-    recipe = planted.load_recipe(request.getfixturevalue(f"c_{program}"), "shm", "ignored-error")
+    recipe = load_recipe(request.getfixturevalue(f"c_{program}"), "ignored-error")
     with host.namespace(), pytest.raises(ProgramFailed) as failure:
-        seed(1)(recipe[f"test_{program}"])()
+        planted.seeded(recipe, program, 1)()
     report = "\n".join(failure.value.__notes__)
-    assert report.count("Frame(") == 1
+    assert report.count("Frame(" if program == "server" else "Fault(") == 1
     assert len(report.splitlines()) < 50
 
 

@@ -21,13 +21,14 @@ from .command import serving
 
 if TYPE_CHECKING:
     from .calling import answers
-    from .checks import ProgramFailed, check_client, check_server
+    from .checks import ClientRun, ProgramFailed, check_client, check_server
     from .recorded import conversations
     from .server import hostile_server
 else:
     __getattr__, __dir__ = lazy_attributes(
         __name__,
         {
+            "ClientRun": ".checks",
             "ProgramFailed": ".checks",
             "answers": ".calling",
             "check_client": ".checks",
@@ -38,6 +39,7 @@ else:
     )
 
 __all__ = [
+    "ClientRun",
     "ProgramFailed",
     "answers",
     "attack",

@@ -21,6 +21,7 @@ from ..ipc.handshake import nothing_listens
 from ..strategies.services import Service, service_name
 from ..strategies.steps import Bell, Close, Connect, Handshake, Poke, PokeData, Post, Send, Step, Truncate
 from ..wire import SERVICES, FuzzHints, ServiceMessages, reply_error, service_messages
+from .handles import Handles
 from .raw import HANDSHAKE_TIMEOUT, RawConnection
 
 SERVED: Final = "served"
@@ -55,9 +56,14 @@ class Attacker:
         self._step_timeout = step_timeout
         self._connections: dict[int, RawConnection] = {}
         self._sockets: list[socket.socket] = []
+        self._handles: dict[str, Handles] = {}
 
     def perform(self, steps: Sequence[Step]) -> None:
         """Perform the steps in order, ignoring refused and broken connections."""
+        if any(isinstance(step, Send) and step.reuse for step in steps):
+            for step in steps:
+                if isinstance(step, Connect) and (step.declaration or step.service in SERVICES):
+                    self._handles[step.service] = Handles(service_messages(step.declaration or step.service))
         for step in steps:
             with contextlib.suppress(OSError, CsError):
                 if isinstance(step, Connect):
@@ -69,6 +75,7 @@ class Attacker:
                 elif connection := self._connections.get(step.connection):
                     self._use(connection, step)
                     self.synchronize(connection.service, connection)
+                    self._read_responses(connection)
 
     def close(self) -> None:
         """Close all connections, without sending a disconnect request."""
@@ -112,6 +119,12 @@ class Attacker:
             sock.shutdown(socket.SHUT_WR)
             sock.recv(1)
 
+    def _read_responses(self, connection: RawConnection) -> None:
+        """Learn from the responses, if a step needs them. Otherwise, they pile up unread."""
+        if handles := self._handles.get(connection.service):
+            while response := connection.receive():
+                handles.learn(response)
+
     def _connect(self, step: Connect) -> None:
         self._disconnect(step.connection)
         timeout = self._step_timeout or HANDSHAKE_TIMEOUT
@@ -139,7 +152,10 @@ class Attacker:
     def _use(self, connection: RawConnection, step: Step) -> None:
         match step:
             case Send():
-                connection.send(step.data, step.posts, step.bells, step.chunk_size)
+                data = step.data
+                if handles := self._handles.get(connection.service):
+                    data = handles.inserted(data, step.reuse)
+                connection.send(data, step.posts, step.bells, step.chunk_size)
                 if (step.posts, step.bells, step.chunk_size) == (1, 1, None):
                     return
             case Bell():

@@ -17,7 +17,7 @@ from ..addresses import KNOWN_SERVICES
 from ..ipc.diagnosis import listening_sockets
 from ..ring.files import SHM_DIRECTORY
 from ..strategies.services import Service, service_names
-from .processes import describe_exit, is_busy, output_excerpt, process_state
+from .processes import describe_exit, is_busy, output_excerpt, process_state, wait_for_exit
 
 START_TIMEOUT: Final = 10.0
 """How long to wait for a server to start listening, in seconds."""
@@ -126,8 +126,7 @@ def _is_ready(
 def _stop(process: subprocess.Popen[bytes]) -> None:
     try:
         process.terminate()
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(STOP_TIMEOUT)
+        wait_for_exit(process, STOP_TIMEOUT)
     finally:
         process.kill()
         process.wait()

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import select
 import signal
+import subprocess
 from pathlib import Path
 from typing import IO, Final
 
@@ -35,6 +38,26 @@ def process_state(pid: int) -> str | None:
 def is_busy(pid: int) -> bool:
     """Return whether a process is running, waiting for a CPU, or waiting for a disk."""
     return process_state(pid) in ("R", "D")
+
+
+def wait_for_exit(process: subprocess.Popen[bytes], timeout: float) -> int | None:
+    """Return a process's exit status, or None if it is still running after `timeout` seconds."""
+    if process.returncode is not None:
+        return process.returncode
+    try:
+        pidfd = os.pidfd_open(process.pid)
+    except (AttributeError, OSError):
+        # `Popen.wait` polls with exponential backoff, which can double the duration of a short run.
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(timeout)
+        return process.returncode
+    try:
+        poll = select.poll()
+        poll.register(pidfd, select.POLLIN)
+        poll.poll(timeout * 1000)
+    finally:
+        os.close(pidfd)
+    return process.poll()
 
 
 def describe_exit(returncode: int) -> str:

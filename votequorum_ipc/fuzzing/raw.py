@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
+import socket
 import sys
 import termios
 from pathlib import Path
@@ -102,7 +103,7 @@ class RawConnection:
         self._rings: dict[str, Ring] = {}
         with contextlib.ExitStack() as cleanup:
             cleanup.enter_context(setup.socket)
-            size = setup.response.max_msg_size
+            size = self._max_msg_size = setup.response.max_msg_size
             if setup.response.connection_type == TRANSPORT_SHM:
                 for way in WAYS:
                     self._rings[way] = Ring.open(getattr(setup.response, way), size)
@@ -130,6 +131,15 @@ class RawConnection:
                 self.files.overwrite("request", chunk_start, chunk_size)
         self.post("request", posts)
         self.bell(bells)
+
+    def receive(self) -> bytes | None:
+        """Return the next response, or None if there is none yet."""
+        if self._rings:
+            return self._rings["response"].read()
+        try:
+            return self._requests.recv(self._max_msg_size, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return None
 
     def post(self, way: str, times: int) -> None:
         """Increase a channel's count of queued messages by `times`, without writing a message."""

@@ -26,7 +26,7 @@ def conversations(path: str | os.PathLike[str]) -> list[tuple[Step, ...]]:
         if isinstance(seen, SeenCall) and seen.request:
             service = seen.client.service
             steps = by_client.setdefault(seen.client, [Connect(0, service)])
-            steps.append(Send(0, seen.request, about=f"{service} {seen.layout}"))
+            steps.append(Send(0, seen.request, about=f"{service} {seen.layout or 'request'}"))
     if not by_client:
         raise ValueError(f"{path} contains no requests; record it again while a program is making calls")
     return [tuple(steps) for steps in by_client.values()]

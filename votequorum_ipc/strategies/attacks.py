@@ -1,7 +1,8 @@
 """Strategies that generate attacks on a server. An attack is a sequence of steps; see the `steps` module.
 
 A sequence starts by connecting, because most steps need a connection. It continues with requests, most of
-them valid or almost valid, mixed with steps that corrupt the transport.
+them valid or almost valid, mixed with steps that corrupt the transport. If the transport stays intact, a
+sequence is much longer, because the server usually survives it, and concentrates on a few kinds of request.
 
 We never generate requests that are meant to stop the daemon. We also never ask for a message size above
 1 MiB, because that could fill /dev/shm for the whole machine.
@@ -13,16 +14,20 @@ import functools
 import sys
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from hypothesis import strategies as st
 
 from ..addresses import KNOWN_SERVICES
 from ..wire import Kind, Layout, ServiceMessages
 from ..wire.setup import CONNECTION_REQUEST
-from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames_among, layouts
+from .combinators import independent, shrinkable_lists, weighted
+from .intact import CONNECTION_NUMBERS, RARELY, intact_steps
+from .messages import AlmostValid, Frame, almost_valid, arbitrary, layout_indexes, layouts, one_layout
+from .messages import describe as describe
 from .mutations import Lie
 from .printing import Encoded
+from .requests import check_known_values, requests_of
 from .rings import HEADER_WORDS
 from .services import Services, is_built_in, resolve_services
 from .steps import (
@@ -39,17 +44,19 @@ from .steps import (
     Step,
     Truncate,
 )
-from .values import fields_with, integers, weighted
+from .values import integers
 
 _MAX_MSG_SIZE: Final = 1 << 20
 
-_connection_numbers = st.sampled_from([0, 0, 0, 1])
+_MAX_DAMAGING_STEPS: Final = 12
+_MAX_INTACT_STEPS: Final = 300
+
 _ways = st.sampled_from(WAYS)
 _words = integers("L")
 
 
 def attacks(
-    most_steps: int = 12,
+    most_steps: int | None = None,
     *,
     services: Services = KNOWN_SERVICES,
     conversations: Sequence[tuple[Step, ...]] | None = None,
@@ -60,15 +67,16 @@ def attacks(
 
     Args:
         most_steps: The maximum number of steps in an attack. This doesn't count the opening steps, which
-            connect to the server and may replay recorded requests, or an optional final `Close`.
+            connect to the server and may replay recorded requests, or an optional final `Close`. The default
+            is 12, or 300 with `damage=False`.
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
         conversations: Recorded conversations from `fuzzing.conversations`. If given, half of the attacks
             start by replaying the beginning of a conversation.
         damage: Whether to attack the transport too. If False, requests can still be invalid, but they are
             sent the way libqb sends them. Use False for a server that is built on libqb.
-        exclude: Requests that must never be sent, such as a shutdown request. They are matched by message id.
-            The requests in `FuzzHints.exclude`, such as cfg's `killnode` and `tryshutdown`, are always
-            excluded.
+        exclude: Requests that must never be sent, such as a shutdown request. They are matched by message id,
+            if they have one. The requests in `FuzzHints.exclude`, such as cfg's `killnode` and `tryshutdown`,
+            are always excluded.
 
     Raises:
         ValueError: If a service is unknown, `conversations` is empty, `exclude` contains anything other than
@@ -78,18 +86,23 @@ def attacks(
     if conversations is not None and not conversations:
         raise ValueError("conversations must not be empty")
     conversations = conversations or ()
+    if most_steps is None:
+        most_steps = _MAX_DAMAGING_STEPS if damage else _MAX_INTACT_STEPS
     excluded = _built_in_exclusions() | _request_ids(declarations, exclude)
+    avoided = set(exclude)
     for service in declarations:
         excluded |= _request_ids([service], service.fuzz_hints.exclude)
+        avoided.update(service.fuzz_hints.exclude)
+        check_known_values(service)
 
-    mixed = _sequences(most_steps, declarations, conversations, damage, excluded)
+    mixed = _sequences(most_steps, declarations, conversations, damage, excluded, avoided)
     if len(declarations) == 1:
         return mixed
     # Most sequences use a single service. The rest mix services, so some requests go to the wrong one.
     per_service = []
     for service in declarations:
         relevant = [steps for steps in conversations if Connect(0, service.name) in steps]
-        per_service.append(_sequences(most_steps, [service], relevant, damage, excluded))
+        per_service.append(_sequences(most_steps, [service], relevant, damage, excluded, avoided))
     return st.one_of(*per_service, mixed)
 
 
@@ -124,19 +137,6 @@ def raw_id(data: bytes) -> int:
     return int.from_bytes(data[:4], sys.byteorder, signed=True)
 
 
-def describe(message: Frame | AlmostValid | bytes) -> str:
-    """Describe a message, for the `about` field of a `Send` step.
-
-    The fuzzer stores these descriptions in known.json, so their wording must not change.
-    """
-    match message:
-        case Frame():
-            return f"{message.service} {message.message}"
-        case AlmostValid():
-            return f"{describe(message.frame)} with a false {message.lie.value} ({message.field})"
-    return "arbitrary bytes"
-
-
 @functools.cache
 def _built_in_exclusions() -> frozenset[tuple[str, int]]:
     """Return the requests that corosync's services exclude.
@@ -156,7 +156,7 @@ def _request_ids(services: list[ServiceMessages], requests: Collection[Layout]) 
             raise ValueError(
                 f"exclude may only contain requests that belong to the given services, got {request!r}"
             )
-    return {(owners[request], request.id) for request in requests}
+    return {(owners[request], request.id) for request in requests if request.id is not None}
 
 
 def _sequences(
@@ -165,48 +165,42 @@ def _sequences(
     conversations: Sequence[tuple[Step, ...]],
     damage: bool,
     excluded: Collection[tuple[str, int]],
+    avoided: Collection[Layout],
 ) -> st.SearchStrategy[tuple[Step, ...]]:
-    names = [service.name for service in services]
-    requests = _valid_requests(services)
+    pairs = layouts(services=services, kinds=[Kind.REQUEST])
     # libqb clients request a buffer that is large enough for all their messages.
-    buffer_size = HONEST_SIZE
-    for _, layout in layouts(services=services, kinds=[Kind.REQUEST]):
-        buffer_size = max(buffer_size, 2 * layout.least_size)
+    buffer_size = max([HONEST_SIZE, *(2 * layout.least_size for _, layout in pairs)])
+    pairs = [pair for pair in pairs if pair[1] not in avoided] or pairs
+    by_layout = {layout: requests_of(service, layout) for service, layout in pairs}
+    requests = one_layout(pairs).flatmap(lambda pair: by_layout[pair[1]])
+    frames = requests.map(lambda request: request.frame)
     lengths = st.integers(0, 2 * buffer_size if damage else buffer_size)
-    resized = st.builds(AlmostValid, requests, st.just(Lie.LENGTH), st.just("length"), lengths)
+    resized = st.builds(AlmostValid, frames, st.just(Lie.LENGTH), st.just("length"), lengths)
     garbage = arbitrary(services=services)
     connects = _connects(services, buffer_size, damage)
 
-    steps: st.SearchStrategy[Step]
     if damage:
-        steps = weighted(
-            (3, _sends(requests, damage=False)),
-            (3, _sends(st.one_of(requests, almost_valid(requests), resized, garbage), damage=True)),
+        steps: st.SearchStrategy[Step] = weighted(
+            (3, _sends(frames, damage=False)),
+            (3, _sends(st.one_of(frames, almost_valid(frames), resized, garbage), damage=True)),
             (2, _corruptions()),
             (1, connects),
-            (1, _handshakes(names)),
+            (1, _handshakes([service.name for service in services])),
         )
+        middles = shrinkable_lists(steps, 1, max_steps)
     else:
-        steps = weighted(
-            (5, _sends(requests, damage=False)),
-            (6, _sends(almost_valid(requests), damage=False)),
+        others: st.SearchStrategy[Step] = weighted(
             (4, connects),
+            (1, st.builds(Close, st.just(1))),
             (1, _sends(resized | garbage, damage=False)),
         )
-        steps = steps.filter(lambda step: not isinstance(step, Send) or len(step.data) <= buffer_size)
+        middles = intact_steps(list(by_layout.values()), layout_indexes(pairs), others, max_steps)
 
     starts: st.SearchStrategy[tuple[Step, ...]] = st.tuples(connects)
     if conversations:
         starts |= _prefixes([_with_declarations(recorded, services) for recorded in conversations])
-    return _joined(starts, _step_lists(steps, max_steps), excluded)
-
-
-def _step_lists(steps: st.SearchStrategy[Step], max_steps: int) -> st.SearchStrategy[list[Step]]:
-    # hypothesis can only delete a list element that was generated from a few choices, and even the simplest
-    # request takes more than that. So we let a step shrink to None first, which is small enough to delete.
-    optional_steps = weighted((1, st.none()), (19, steps))
-    lists = st.lists(optional_steps, min_size=1, max_size=max_steps)
-    return lists.map(lambda drawn: [step for step in drawn if step is not None])
+    sequences = _joined(starts, middles, excluded, damage)
+    return sequences if damage else independent(sequences)
 
 
 @st.composite
@@ -215,12 +209,27 @@ def _joined(
     starts: st.SearchStrategy[tuple[Step, ...]],
     middles: st.SearchStrategy[list[Step]],
     excluded: Collection[tuple[str, int]],
+    damage: bool,
 ) -> tuple[Step, ...]:
     steps = [*draw(starts), *draw(middles)]
     # One client in four disconnects right after its last step.
-    if draw(st.sampled_from([False, False, False, True])):
+    if draw(RARELY):
         steps.append(Close(0))
+    if not damage:
+        steps = _with_large_buffers(steps)
     return without_excluded(_on_open_connections(steps), excluded)
+
+
+def _with_large_buffers(steps: list[Step]) -> list[Step]:
+    """Make each connection ask for a buffer that holds the largest request, as a libqb client must."""
+    largest = max([len(step.data) for step in steps if isinstance(step, Send)], default=0)
+    result: list[Step] = []
+    for step in steps:
+        if isinstance(step, Connect) and step.max_msg_size < largest:
+            result.append(replace(step, max_msg_size=min(2 * largest, _MAX_MSG_SIZE)))
+        else:
+            result.append(step)
+    return result
 
 
 def _on_open_connections(steps: list[Step]) -> list[Step]:
@@ -233,6 +242,8 @@ def _on_open_connections(steps: list[Step]) -> list[Step]:
     for step in steps:
         if isinstance(step, Connect):
             opened.append(step.connection)
+        elif isinstance(step, Close) and step.connection not in opened:
+            continue
         elif not isinstance(step, Handshake) and opened and step.connection not in opened:
             result.append(replace(step, connection=opened[0]))
             continue
@@ -264,7 +275,7 @@ def _connects(services: list[ServiceMessages], buffer_size: int, damage: bool) -
     sizes = [buffer_size]
     if damage:
         sizes += [buffer_size, buffer_size, 1, _MAX_MSG_SIZE]
-    return st.builds(Connect, _connection_numbers, st.sampled_from(services), st.sampled_from(sizes))
+    return st.builds(Connect, CONNECTION_NUMBERS, st.sampled_from(services), st.sampled_from(sizes))
 
 
 def _handshakes(services: list[str]) -> st.SearchStrategy[Handshake]:
@@ -283,37 +294,10 @@ def _requests_small_buffers(handshake: bytes) -> bool:
     return int.from_bytes(requested, sys.byteorder) <= _MAX_MSG_SIZE
 
 
-def _valid_requests(services: list[ServiceMessages]) -> st.SearchStrategy[Frame]:
-    """Generate valid requests. If the services have known values, half of the requests contain one."""
-    requests = frames_among(layouts(services=services, kinds=[Kind.REQUEST]))
-    with_known_values = []
-    for service in services:
-        for field, values in service.fuzz_hints.known_values.items():
-            with_known_values.append(_requests_with_known_values(service, field, values))
-    if not with_known_values:
-        return requests
-    return weighted((1, requests), (1, st.one_of(with_known_values)))
-
-
-def _requests_with_known_values(
-    service: ServiceMessages, field: str, values: Sequence[Any]
-) -> st.SearchStrategy[Frame]:
-    if isinstance(values, str | bytes) or not values:
-        raise ValueError(f"known_values[{field!r}] must be a non-empty list of values, got {values!r}")
-    strategies = []
-    for _, layout in layouts(services=service, kinds=[Kind.REQUEST]):
-        if field in layout.fields:
-            fields = fields_with(layout, {field: st.sampled_from(values)})
-            strategies.append(st.builds(Frame, st.just(service), st.just(str(layout)), fields))
-    if not strategies:
-        raise ValueError(f"no request of {service.name!r} has a field named {field!r} (in known_values)")
-    return st.one_of(strategies)
-
-
 @st.composite
 def _sends(draw: st.DrawFn, messages: st.SearchStrategy[Frame | AlmostValid | bytes], damage: bool) -> Send:
     message = draw(messages)
-    send = Send(draw(_connection_numbers), Encoded.of(message), about=describe(message))
+    send = Send(draw(CONNECTION_NUMBERS), Encoded.of(message), about=describe(message))
     if not damage:
         return send
     posts, bells = draw(st.sampled_from([(1, 1), (1, 1), (1, 1), (2, 1), (1, 0), (0, 1), (3, 3)]))
@@ -324,11 +308,11 @@ def _sends(draw: st.DrawFn, messages: st.SearchStrategy[Frame | AlmostValid | by
 def _corruptions() -> st.SearchStrategy[Step]:
     file_sizes = st.sampled_from([0, 1, 4096, 8192, 12288])
     strategies: list[st.SearchStrategy[Step]] = [
-        st.builds(Bell, _connection_numbers, st.integers(1, 300)),
-        st.builds(Post, _connection_numbers, _ways, st.integers(1, 60)),
-        st.builds(Poke, _connection_numbers, _ways, st.sampled_from([*HEADER_WORDS, "sent"]), _words),
-        st.builds(PokeData, _connection_numbers, _ways, st.integers(0, 3071), _words),
-        st.builds(Truncate, _connection_numbers, _ways, st.sampled_from(["header", "data"]), file_sizes),
-        st.builds(Close, _connection_numbers),
+        st.builds(Bell, CONNECTION_NUMBERS, st.integers(1, 300)),
+        st.builds(Post, CONNECTION_NUMBERS, _ways, st.integers(1, 60)),
+        st.builds(Poke, CONNECTION_NUMBERS, _ways, st.sampled_from([*HEADER_WORDS, "sent"]), _words),
+        st.builds(PokeData, CONNECTION_NUMBERS, _ways, st.integers(0, 3071), _words),
+        st.builds(Truncate, CONNECTION_NUMBERS, _ways, st.sampled_from(["header", "data"]), file_sizes),
+        st.builds(Close, CONNECTION_NUMBERS),
     ]
     return st.one_of(strategies)

@@ -15,9 +15,10 @@ from hypothesis import strategies as st
 
 from ..types import RingId
 from ..wire import Kind, Layout
+from .combinators import as_tuples
 from .messages import layouts, one_layout
 from .services import select_names
-from .values import as_tuples, named_fields, values_of
+from .values import named_fields, values_of
 
 _DEVICE_NAMES: Final = st.sampled_from(["device", "other", "x" * 254])
 

@@ -5,6 +5,9 @@ server differs from a correct one. A script can replace or truncate the connecti
 file paths in that response. After the handshake, the server applies one of the script's actions to each
 request, and behaves correctly when there are no actions left. A counterexample therefore shrinks to the one
 action that matters.
+
+A client only reaches its own logic if the conversation makes sense. Most scripts therefore start from a
+healthy server, and list a few faults; see the `faults` module.
 """
 
 from __future__ import annotations
@@ -21,15 +24,28 @@ from hypothesis import strategies as st
 from ..types import TransportName
 from ..wire import Kind, Layout, ServiceMessages
 from ..wire.setup import CONNECTION_RESPONSE
+from .actions import Act as Act
+from .actions import Action as Action
+from .actions import Damage as Damage
+from .actions import Fault
+from .actions import Reply as Reply
+from .actions import Say as Say
+from .actions import SendEvent as SendEvent
+from .c_libraries import trusts_lengths
+from .combinators import as_tuples, independent, weighted
+from .faults import fault_lists
 from .messages import AlmostValid, Frame, almost_valid, arbitrary, frames_among, frames_of, layouts
 from .mutations import Lie
 from .printing import Printed
-from .rings import ControlLie, RingLie, control_lies, ring_cuts, ring_lies
+from .rings import control_lies, ring_cuts, ring_lies
 from .services import Services, is_built_in, resolve_services, select_names
 from .steps import WAYS
-from .values import as_tuples, weighted
+from .values import FEW_ITEMS, MAX_ITEMS
 
 _MAX_ACTIONS: Final = 6
+
+_CLUSTER_SIZES: Final = [3] * 60 + [1, 2, 2, 4, 5, 8, 9, 16, 17, 17, 32, 33, 33, 65]
+"""Large clusters are rare, because they take longer to simulate."""
 
 
 class Path(enum.Enum):
@@ -52,70 +68,6 @@ class Path(enum.Enum):
     __repr__ = enum.Enum.__str__
 
 
-class Act(enum.Enum):
-    """How a server handles one request."""
-
-    ANSWER = "answer"
-    """Send a success response in which all other fields are zero. This is the default."""
-    LATE = "late"
-    """Delay the response until the next request arrives."""
-    NEVER = "never"
-    """Do not respond."""
-    TWICE = "twice"
-    """Respond twice."""
-    SWAP = "swap"
-    """Send a response of the wrong type."""
-    FLOOD = "flood"
-    """Send hundreds of events, then respond."""
-    CLOSE = "close"
-    """Disconnect without responding."""
-    ANSWER_AND_CLOSE = "answer and close"
-    """Respond, then disconnect immediately. The disconnect races with the client's next action."""
-    FLOW_CONTROL = "flow control"
-    """Set flow control to level 2, then respond."""
-    ANSWER_LAST = "answer last"
-    """Respond, then stop accepting requests, so that the next call fails. Queued events can still be read."""
-
-    __repr__ = enum.Enum.__str__
-
-
-@dataclass(frozen=True)
-class Say(Printed):
-    """Respond with this message, whatever the request is."""
-
-    message: Frame | AlmostValid | bytes
-
-
-@dataclass(frozen=True)
-class Reply(Printed):
-    """Send this message as the response to the next request of the matching type.
-
-    For example, a "getinfo response" is only sent for a `getinfo` request. For any other request, the server
-    leaves this action in the queue and uses a later one. We match the types because a response of the wrong
-    type could overflow the client's buffer.
-    """
-
-    message: Frame | AlmostValid
-
-
-@dataclass(frozen=True)
-class SendEvent(Printed):
-    """Send this message as an event, then respond normally."""
-
-    message: Frame | AlmostValid | bytes
-
-
-@dataclass(frozen=True)
-class Damage:
-    """Corrupt the memory that is shared with the client, then respond normally."""
-
-    way: str
-    lie: RingLie | ControlLie
-
-
-Action = Act | Say | Reply | SendEvent | Damage
-
-
 @dataclass(frozen=True)
 class ServerScript(Printed):
     """Describes how a hostile server deviates from the protocol."""
@@ -131,13 +83,24 @@ class ServerScript(Printed):
     """One action for each request, in order."""
     services: tuple[ServiceMessages, ...] = ()
     """The services to provide. An empty tuple means all of corosync's services."""
+    healthy: bool = False
+    """Whether normal responses are those of a healthy server, instead of success with all fields zero.
+
+    corosync's services respond as node 1 of a simulated cluster. A declared service responds with small
+    numbers, short names and short lists, and repeats the fields of the client's requests that have the same
+    name.
+    """
+    nodes: int = 3
+    """The size of the simulated cluster."""
+    faults: tuple[Fault, ...] = ()
+    """Deviations that are triggered by particular messages."""
 
 
 def server_scripts(
     transport: TransportName | None = None,
     *,
     services: Services = ("votequorum", "quorum"),
-    messages: Collection[str] = (),
+    messages: Collection[str | Frame] = (),
     damage: bool = True,
 ) -> st.SearchStrategy[ServerScript]:
     """Generate scripts for a hostile server, to pass to `fuzzing.check_client` or `fuzzing.hostile_server`.
@@ -145,12 +108,14 @@ def server_scripts(
     Args:
         transport: "shm" or "socket". By default, scripts are generated for both transports.
         services: Names of corosync's services, or `wire.ServiceMessages` objects.
-        messages: The responses and events that the client handles, such as "getinfo response". Listing
-            them helps the fuzzer find bugs faster. If the list has no responses, all responses are used, and
-            likewise for events.
+        messages: The messages that the client receives from a healthy server, from `ClientRun.sent`. They
+            replace `services`, and concentrate the faults on the calls that the client really makes. They
+            also enable errors that persist, so the client must eventually give up retrying. You can instead
+            list names, such as "getinfo response". If there are no responses among the names, all responses
+            are used, and likewise for events.
         damage: Whether to attack the transport too. If False, messages can still be invalid, but shared
             memory stays intact and each response has the expected type and length. Use False for a client
-            that is built on libqb, because it would otherwise crash inside libqb.
+            that is built on libqb or on corosync's C libraries, because it would otherwise crash inside them.
 
     Raises:
         ValueError: If the transport, a service or a message is unknown.
@@ -161,22 +126,45 @@ def server_scripts(
             [server_scripts(each, services=services, messages=messages, damage=damage) for each in transports]
         )
 
+    if isinstance(messages, str):
+        messages = [messages]
+    recorded = [message for message in messages if isinstance(message, Frame)]
     declarations = resolve_services(services)
+    if recorded:
+        used = resolve_services([frame.declaration or frame.service for frame in recorded])
+        custom = [service for service in declarations if not is_built_in(service)]
+        declarations = list(dict.fromkeys(used + custom))
     listening: tuple[ServiceMessages, ...] = ()
     if not all(is_built_in(service) for service in declarations):
         listening = tuple(declarations)
     scripts = functools.partial(st.builds, ServerScript, st.just(transport), services=st.just(listening))
-    responses, events = _responses_and_events(declarations, messages)
+
+    names = [message for message in messages if isinstance(message, str)]
+    responses = _selected(declarations, Kind.RESPONSE, names)
+    events = _selected(declarations, Kind.EVENT, names)
+    # With the socket transport, libqb writes a long response past the end of the client's buffer.
+    max_items = MAX_ITEMS if damage or transport == "shm" else FEW_ITEMS
+    faults = fault_lists(declarations, responses + events, recorded, max_items)
+    healthy = scripts(healthy=st.just(True), nodes=st.sampled_from(_CLUSTER_SIZES), faults=faults)
 
     if not damage:
-        actions = _intact_actions(responses, events)
+        if recorded:
+            return independent(healthy)
         errors = st.sampled_from([-errno.EACCES, -errno.EAGAIN, -errno.ENOMEM])
-        return weighted(
-            (15, scripts(actions=as_tuples(st.lists(actions, min_size=1, max_size=_MAX_ACTIONS)))),
+        actions = _intact_actions(
+            _frames([pair for pair in responses if not trusts_lengths(pair[0])], max_items),
+            _frames([pair for pair in events if not trusts_lengths(pair[0])], max_items),
+        )
+        action_lists = as_tuples(st.lists(actions, min_size=1, max_size=_MAX_ACTIONS))
+        mixed = weighted(
+            (30, healthy),
+            (9, scripts(actions=action_lists, healthy=st.just(True))),
             (1, scripts(response=_refusals(errors))),
         )
+        return independent(mixed)
 
-    actions = _damaging_actions(transport, responses, events, arbitrary(services=declarations))
+    garbage = arbitrary(services=declarations)
+    actions = _damaging_actions(transport, _frames(responses, max_items), _frames(events, max_items), garbage)
     paths = st.sampled_from(Path)
     bad_handshakes = st.one_of(
         scripts(response=handshake_responses()),
@@ -186,6 +174,7 @@ def server_scripts(
     return weighted(
         (1, scripts(actions=as_tuples(st.lists(actions, min_size=1, max_size=_MAX_ACTIONS)))),
         (1, bad_handshakes),
+        (1, healthy),
     )
 
 
@@ -201,24 +190,20 @@ def _refusals(errors: st.SearchStrategy[int]) -> st.SearchStrategy[Frame]:
     return frames_of("setup", CONNECTION_RESPONSE, **fields | {"error": errors})
 
 
-def _responses_and_events(
-    services: list[ServiceMessages], messages: Collection[str]
-) -> tuple[st.SearchStrategy[Frame] | None, st.SearchStrategy[Frame] | None]:
-    """Return one strategy for the selected responses, and one for the selected events.
+def _selected(
+    services: list[ServiceMessages], kind: Kind, names: list[str]
+) -> list[tuple[ServiceMessages, Layout]]:
+    """Return the messages of one kind that are in `names`, or all of that kind if `names` has none."""
+    from_server = layouts(services=services, kinds=[Kind.RESPONSE, Kind.EVENT])
+    select_names("message", names, [str(layout) for _, layout in from_server])
+    pairs = [pair for pair in from_server if pair[1].kind is kind]
+    return [pair for pair in pairs if str(pair[1]) in names] or pairs
 
-    Either strategy is None if the services have no messages of that kind.
-    """
-    responses = layouts(services=services, kinds=[Kind.RESPONSE])
-    events = layouts(services=services, kinds=[Kind.EVENT])
-    names = select_names("message", messages or None, [str(layout) for _, layout in responses + events])
 
-    def select(pairs: list[tuple[ServiceMessages, Layout]]) -> st.SearchStrategy[Frame] | None:
-        if not pairs:
-            return None
-        listed = [pair for pair in pairs if str(pair[1]) in names]
-        return frames_among(listed or pairs)
-
-    return select(responses), select(events)
+def _frames(pairs: list[tuple[ServiceMessages, Layout]], max_items: int) -> st.SearchStrategy[Frame] | None:
+    if not pairs:
+        return None
+    return frames_among(pairs, max_items)
 
 
 def _intact_actions(

@@ -8,21 +8,24 @@ shrunk counterexample shows what caused the failure:
 from __future__ import annotations
 
 import functools
+import itertools
 import struct
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
 import construct as c
 from hypothesis import strategies as st
 
-from ..wire import SERVICES, Kind, Layout, ServiceMessages, service_messages
+from ..wire import SERVICES, Kind, Layout, ServiceMessages, message_id, service_messages
 from ..wire.fields import MarName
 from ..wire.layout import REQUEST_HEADER
+from ..wire.parts import pieces
+from .boundaries import integers_between
 from .mutations import Lie, Site, mutation_sites
 from .printing import Printed
 from .services import Service, Services, is_built_in, resolve_services, select_names
-from .values import RANGES, fields_of, integers, named_fields
+from .values import MAX_ITEMS, RANGES, fields_of, fields_with, integers, named_fields
 
 MESSAGES: Final = {
     (service, str(layout)): layout for service, layouts in SERVICES.items() for layout in layouts
@@ -31,10 +34,12 @@ MESSAGES: Final = {
 
 _HEADER: Final = c.Struct(*REQUEST_HEADER)
 
-_MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5}
+_MAX_EDGES: Final = 32
+
+_MUTATION_WEIGHTS: Final = {Lie.COUNT: 5, Lie.TERMINATOR: 5, Lie.LENGTH: 3}
 """The relative weight of each kind of mutation. The default is 1.
 
-We mutate counts and terminators more often, because C programs often fail to check them.
+We mutate counts, terminators and lengths more often, because C programs often fail to check them.
 """
 
 
@@ -108,15 +113,33 @@ class AlmostValid(Printed):
         data = self.frame.data
         if self.lie is Lie.LENGTH:
             length = int(self.value)
-            header = _header(self.layout.id, length)
+            header = _header(message_id(data), length)
             return (header + data[len(header) :])[:length].ljust(length, b"\0")
-        for site in mutation_sites(self.layout, data):
-            if site.kind is self.lie and site.name == self.field:
-                return data[: site.start] + _pack(site, self.value) + data[site.start + site.size :]
-        raise ValueError(f"{self.lie} does not apply to the field {self.field!r} of {self.layout}")
+        return mutated(data, mutation_sites(self.layout, data), self.lie, self.field, self.value)
 
     def __bytes__(self) -> bytes:
         return self.data
+
+
+def describe(message: Frame | AlmostValid | bytes) -> str:
+    """Describe a message, for the `about` field of a `Send` step.
+
+    The fuzzer stores these descriptions in known.json, so their wording must not change.
+    """
+    match message:
+        case Frame():
+            return f"{message.service} {message.message}"
+        case AlmostValid():
+            return f"{describe(message.frame)} with a false {message.lie.value} ({message.field})"
+    return "arbitrary bytes"
+
+
+def mutated(data: bytes, sites: Iterable[Site], lie: Lie, field: str, value: int | bytes) -> bytes:
+    """Overwrite one of the sites of a message. Raises `ValueError` if there is no such site."""
+    for site in sites:
+        if site.kind is lie and site.name == field:
+            return data[: site.start] + _pack(site, value)[: site.size] + data[site.start + site.size :]
+    raise ValueError(f"{lie} does not apply to the field {field!r}")
 
 
 def layouts(
@@ -166,17 +189,21 @@ def valid(
     return frames_among(layouts(services=services, kinds=kinds, messages=messages))
 
 
-def frames_among(pairs: list[tuple[ServiceMessages, Layout]]) -> st.SearchStrategy[Frame]:
+def frames_among(
+    pairs: list[tuple[ServiceMessages, Layout]], max_items: int = MAX_ITEMS
+) -> st.SearchStrategy[Frame]:
     """Generate valid messages for any of these layouts."""
     # Build every strategy now, so that an unsupported field is reported before the test runs.
-    strategies = {layout: frames_of(service, layout) for service, layout in pairs}
+    strategies = {}
+    for service, layout in pairs:
+        strategies[layout] = as_frames(service, layout, fields_with(layout, {}, max_items))
     return one_layout(pairs).flatmap(lambda pair: strategies[pair[1]])
 
 
 def one_layout(
     pairs: list[tuple[ServiceMessages, Layout]],
 ) -> st.SearchStrategy[tuple[ServiceMessages, Layout]]:
-    """Choose one of the pairs that `layouts` returned.
+    """Choose one of the pairs that `layouts` returned. Messages with more structure come up more often.
 
     Raises:
         ValueError: If `pairs` is empty.
@@ -184,13 +211,30 @@ def one_layout(
     if not pairs:
         raise ValueError("no message matches the given services, kinds and names")
     # Draw an index, because `sampled_from` computes the repr of every element, which is slow for layouts.
-    return st.integers(0, len(pairs) - 1).map(lambda index: pairs[index])
+    return st.sampled_from(layout_indexes(pairs)).map(lambda index: pairs[index])
+
+
+def layout_indexes(pairs: list[tuple[ServiceMessages, Layout]]) -> list[int]:
+    """Return the indexes of `pairs`, each repeated according to the amount of structure in its layout."""
+    indexes = []
+    for index, (_, layout) in enumerate(pairs):
+        fields = named_fields(layout).values()
+        compound = sum(not isinstance(field, c.FormatField) for field in fields)
+        indexes += [index] * (2 + min(len(fields), 3) + min(compound, 2))
+    return indexes
 
 
 def frames_of(service: Service, layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStrategy[Frame]:
     """Generate valid messages for one layout. Keyword arguments are passed to `fields_of`."""
+    return as_frames(service, layout, fields_of(layout, **chosen))
+
+
+def as_frames(
+    service: Service, layout: Layout, fields: st.SearchStrategy[dict[str, Any]]
+) -> st.SearchStrategy[Frame]:
+    """Turn a strategy for a layout's fields into a strategy for messages."""
     message = str(layout)
-    return fields_of(layout, **chosen).map(lambda fields: Frame(service, message, fields))  # type: ignore[arg-type]
+    return fields.map(lambda values: Frame(service, message, values))  # type: ignore[arg-type]
 
 
 def almost_valid(frame: st.SearchStrategy[Frame] | Services | None = None) -> st.SearchStrategy[AlmostValid]:
@@ -222,14 +266,15 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
     kind = draw(st.sampled_from(kinds))
 
     if kind is Lie.LENGTH:
-        length = draw(st.integers(0, len(data) + 64))
+        length = draw(st.sampled_from(_wrong_lengths(frame.layout, data)))
         if length == len(data):
             length += 1
         return AlmostValid(frame, kind, "length", length)
     site = draw(st.sampled_from(sites[kind]))
     original = data[site.start : site.start + site.size]
-    values = _replacements(kind, site.size, site.format)
-    value = draw(values.filter(lambda value: _pack(site, value) != original))
+    value = draw(replacements(kind, site.size, site.format))
+    if _pack(site, value) == original:
+        value = _different(value)
     return AlmostValid(frame, kind, site.name, value)
 
 
@@ -252,7 +297,7 @@ def _with_header(
 ) -> bytes:
     _, layout = draw(pairs)
     body = draw(bodies)
-    return _header(layout.id, _HEADER.sizeof() + len(body)) + body
+    return _header(layout.id or 0, _HEADER.sizeof() + len(body)) + body
 
 
 def frames(
@@ -270,11 +315,12 @@ def frames(
 
 
 @functools.cache
-def _replacements(kind: Lie, size: int, integer_format: str) -> st.SearchStrategy[Any]:
+def replacements(kind: Lie, size: int, integer_format: str) -> st.SearchStrategy[Any]:
+    """Generate new values for a mutation site."""
     if kind is Lie.TERMINATOR and integer_format:
         # The length field of a `mar_name_t`.
         _, maximum = RANGES[integer_format[-1]]
-        return st.integers(MarName.LENGTH + 1, maximum)
+        return integers_between(MarName.LENGTH + 1, maximum)
     if kind is Lie.TERMINATOR:
         return st.integers(1, 255).map(lambda byte: bytes([byte]) * size)
     if integer_format:
@@ -283,11 +329,28 @@ def _replacements(kind: Lie, size: int, integer_format: str) -> st.SearchStrateg
     return st.binary(min_size=size, max_size=size) | st.just(b"\xff" * size)
 
 
+def _wrong_lengths(layout: Layout, data: bytes) -> list[int]:
+    """Return the lengths to truncate or extend a message to. Those near the edge of a field come up often."""
+    edges = {len(data)}
+    for piece in itertools.islice(pieces(layout.construct, data), _MAX_EDGES):
+        edges.add(piece.start)
+    near_edges = [max(edge + offset, 0) for edge in edges for offset in (-1, 0, 1, 8)]
+    spread = range(0, len(data) + 65, len(data) // len(near_edges) + 1)
+    return sorted([*near_edges, *spread])
+
+
+def _different(value: int | bytes) -> int | bytes:
+    # This is cheaper than a filter, which would be a new strategy for every message.
+    if isinstance(value, bytes):
+        return bytes([value[0] ^ 1]) + value[1:]
+    return value ^ 1
+
+
 def _pack(site: Site, value: int | bytes) -> bytes:
     if isinstance(value, bytes):
         return value
     return struct.pack(site.format, value)
 
 
-def _header(message_id: int, size: int) -> bytes:
-    return bytes(_HEADER.build({"id": message_id, "size": size}))
+def _header(id_: int, size: int) -> bytes:
+    return bytes(_HEADER.build({"id": id_, "size": size}))

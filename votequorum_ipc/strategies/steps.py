@@ -81,6 +81,11 @@ class Send(Printed):
     chunk_size: int | None = None
     about: str = "a request"
     """A human-readable description of `data`."""
+    reuse: tuple[str, ...] = ()
+    """Integer fields of the request to overwrite, such as a handle that the server has issued.
+
+    Each gets the value of the field with the same name in the latest successful response that has one.
+    """
 
 
 @dataclass(frozen=True)

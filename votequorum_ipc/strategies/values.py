@@ -1,24 +1,24 @@
 """Derive a strategy for a field's values from its `construct` definition.
 
-Integers cover the whole range of their type, with a bias towards the limits and small numbers. Strings are
-often as long as their field allows.
+Integers and lengths cover their whole range, with a bias towards the values in `boundaries`. hypothesis
+limits the amount of data in a case, so long lists and strings are built from a short pattern.
 """
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping
-from typing import Any, Final, TypeVar
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
 import construct as c
 from hypothesis import reject
 from hypothesis import strategies as st
 
 from ..wire import Layout
-from ..wire.fields import CharArray, CountedField, ListOf, MarName, Tupled, unnamed
+from ..wire.fields import CharArray, CountedField, CountOf, ListOf, MarName, Tupled, fixed_size, unnamed
+from .boundaries import integers_between, lengths
+from .combinators import weighted as weighted
 from .constructs import count_field, is_derived, is_prefixed_array
-
-T = TypeVar("T")
 
 RANGES: Final = {
     "b": (-(2**7), 2**7 - 1),
@@ -32,8 +32,16 @@ RANGES: Final = {
 }
 """The minimum and maximum for each integer code of the `struct` module."""
 
-MAX_ITEMS: Final = 40
-"""The maximum number of items or bytes to generate for a field of variable size."""
+MAX_ITEMS: Final = 1025
+"""The maximum number of items or bytes to generate for a field that declares no limit."""
+
+FEW_ITEMS: Final = 40
+"""The limit that replaces `MAX_ITEMS` where space is scarce, such as in the items of another list."""
+
+_MAX_FIELD_BYTES: Final = (1 << 16) + 1
+"""The maximum size of a field, even if it declares a larger limit."""
+
+_MAX_PATTERN: Final = 4
 
 _MAX_STRING_BYTES: Final = 300
 _MAX_PREFIXED_STRING_BYTES: Final = 126
@@ -43,8 +51,14 @@ The length must fit in even the smallest prefix, a signed byte, which holds at m
 some prefixes count their own size as part of the length.
 """
 
-_TRANSPARENT: Final = (c.Aligned, c.Default, c.Hex, c.Padded, c.Prefixed, c.Restreamed, c.Transformed)
+TRANSPARENT: Final = (c.Aligned, c.Default, c.Hex, c.Padded, c.Prefixed, c.Restreamed, c.Transformed)
 """Wrappers that accept the same values as the field they wrap."""
+
+_PATTERNS: Final = st.one_of(
+    st.binary(min_size=1, max_size=FEW_ITEMS),
+    # Strings that parsers, paths and printf() treat specially.
+    st.sampled_from([b"a", b"a", b"9", b"-1", b"%s%n", b"%s", b"a.", b"../", b" ", b"\n", b"\xff"]),
+)
 
 _registered: dict[object, st.SearchStrategy[Any]] = {}
 
@@ -85,7 +99,7 @@ def fields_of(layout: Layout, **chosen: st.SearchStrategy[Any]) -> st.SearchStra
 
 
 def fields_with(
-    layout: Layout, chosen: Mapping[str, st.SearchStrategy[Any]]
+    layout: Layout, chosen: Mapping[str, st.SearchStrategy[Any]], max_items: int = MAX_ITEMS
 ) -> st.SearchStrategy[dict[str, Any]]:
     """Like `fields_of`, but take the strategies as a mapping, so that a field can be named "layout"."""
     chosen = dict(chosen)
@@ -95,7 +109,52 @@ def fields_with(
     for name, default in layout.defaults.items():
         if name not in chosen:
             chosen[name] = weighted((3, st.just(default)), (1, values_of(fields[name])))
-    return _members(layout.construct, fields, chosen, str(layout))
+    return _members(layout.construct, fields, chosen, str(layout), max_items)
+
+
+def field_strategies(layout: Layout, max_items: int = MAX_ITEMS) -> dict[str, st.SearchStrategy[Any]]:
+    """Return a strategy for each field that can be changed on its own. Counts follow from their lists."""
+    if layout in _registered:
+        return {}
+    fields = named_fields(layout)
+    strategies = _member_strategies(layout.construct, fields, str(layout), max_items)
+    counts = _counted_fields(layout.construct)
+    return {name: strategy for name, strategy in strategies.items() if name not in counts}
+
+
+def is_registered(target: c.Construct | Layout) -> bool:
+    """Return whether the user has supplied the strategy for a field or a layout."""
+    return any(key in _registered for key in (target, *type(target).__mro__))
+
+
+def with_matching_counts(struct: c.Struct, values: dict[str, Any]) -> dict[str, Any]:
+    """Set each count in `values` to the length of its list. Lists that share a count are truncated."""
+    values = dict(values)
+    for count, lists in _counted_fields(struct).items():
+        length = min(len(values[name]) for name in lists)
+        for name in lists:
+            values[name] = values[name][:length]
+        if count in values:
+            values[count] = length
+    return values
+
+
+def numbered(field: c.Construct, value: Any, number: int) -> Any:
+    """Return a variant of `value` that differs for each number, or `value` if the field has no integer."""
+    field = unnamed(field)
+    if is_registered(field):
+        return value
+    if isinstance(field, c.FormatField) and field.fmtstr[-1] in RANGES:
+        minimum, maximum = RANGES[field.fmtstr[-1]]
+        return minimum + (value - minimum + number) % (maximum - minimum + 1)
+    if isinstance(field, Tupled):
+        first = next(member for member in field.subcon.subcons if member.name)
+        return field.record(numbered(first, value[0], number), *value[1:])
+    if isinstance(field, c.Struct):
+        for member in field.subcons:
+            if member.name in value and member.name not in _counted_fields(field):
+                return value | {member.name: numbered(member, value[member.name], number)}
+    return value
 
 
 def values_of(bare: c.Construct) -> st.SearchStrategy[Any]:
@@ -110,7 +169,7 @@ def values_of(bare: c.Construct) -> st.SearchStrategy[Any]:
     Raises:
         TypeError: If the field has any other type, and you haven't called `register_strategy` for it.
     """
-    return _values(bare, bare.name or "the field")
+    return _values(bare, bare.name or "the field", MAX_ITEMS)
 
 
 def texts(most_bytes: int) -> st.SearchStrategy[str]:
@@ -119,14 +178,19 @@ def texts(most_bytes: int) -> st.SearchStrategy[str]:
     Args:
         most_bytes: The maximum encoded length, not counting the terminator.
     """
-    longest = st.binary(min_size=1, max_size=4).map(lambda raw: (raw * most_bytes)[:most_bytes])
-    raw = st.binary(max_size=min(most_bytes, MAX_ITEMS)) | longest
+    raw = byte_strings(most_bytes)
     return raw.map(lambda value: value.replace(b"\0", b"x").decode("utf-8", "surrogateescape"))
+
+
+@functools.cache
+def byte_strings(max_size: int) -> st.SearchStrategy[bytes]:
+    """Generate byte strings of up to `max_size` bytes."""
+    return _byte_strings(lengths(max_size), _PATTERNS)
 
 
 def integers(code: str) -> st.SearchStrategy[int]:
     """Generate integers that fit the given `struct` format code."""
-    return _integers(*RANGES[code])
+    return integers_between(*RANGES[code])
 
 
 def named_fields(layout: Layout) -> dict[str, c.Construct]:
@@ -135,26 +199,7 @@ def named_fields(layout: Layout) -> dict[str, c.Construct]:
     return {name: declared[name] for name in layout.fields}
 
 
-def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]:
-    """Choose among `(weight, strategy)` pairs, shrinking towards the first.
-
-    `one_of` cannot do this, because it flattens nested alternatives and removes duplicates.
-    """
-    indexes = []
-    for index, (weight, _) in enumerate(choices):
-        indexes += [index] * weight
-    return st.sampled_from(indexes).flatmap(lambda index: choices[index][1])
-
-
-def as_tuples(lists: st.SearchStrategy[list[Any]]) -> st.SearchStrategy[tuple[Any, ...]]:
-    """Turn a strategy for lists into a strategy for tuples.
-
-    We avoid the obvious `lists.map(tuple)`, because hypothesis would then print the whole tuple on one line.
-    """
-    return lists.flatmap(lambda items: st.just(tuple(items)))
-
-
-def _values(field: c.Construct, path: str) -> st.SearchStrategy[Any]:
+def _values(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[Any]:
     field = unnamed(field)
     for key in (field, *type(field).__mro__):
         if key in _registered:
@@ -164,7 +209,7 @@ def _values(field: c.Construct, path: str) -> st.SearchStrategy[Any]:
         strategy = derive(field)
         if strategy is not None:
             return strategy
-    strategy = _containers(field, path)
+    strategy = _containers(field, path, max_items)
     if strategy is None:
         raise TypeError(
             f"cannot derive a strategy for {path} ({type(field).__name__}); "
@@ -198,7 +243,7 @@ def _enumerations(field: c.Construct) -> st.SearchStrategy[Any] | None:
         case c.Mapping():
             return st.sampled_from(list(field.encmapping))
         case c.FlagsEnum():
-            return _dictionaries(dict.fromkeys(field.flags, st.booleans()), {})
+            return _dictionaries(dict.fromkeys(field.flags, st.booleans()), None)
     if field is c.Flag:
         return st.booleans()
     return None
@@ -219,35 +264,42 @@ def _strings(field: c.Construct) -> st.SearchStrategy[Any] | None:
         case c.StringEncoded():
             return _encodable_text(field.encoding, _MAX_STRING_BYTES)
         case c.Bytes(length=int(length)):
-            # If we used `map`, hypothesis would print the value as a call that can't be pasted into a test.
-            patterns = st.binary(min_size=1, max_size=MAX_ITEMS)
-            return patterns.flatmap(lambda pattern: st.just((pattern * length)[:length]))
-    if field is c.GreedyBytes:
-        return st.binary(max_size=MAX_ITEMS)
+            return _byte_strings(st.just(length), _PATTERNS)
     return None
 
 
-def _containers(field: c.Construct, path: str) -> st.SearchStrategy[Any] | None:
+def _containers(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[Any] | None:
     match field:
         case Tupled():
-            members = [_values(member, path) for member in field.subcon.subcons if member.name]
+            members = [_values(member, path, max_items) for member in field.subcon.subcons if member.name]
             return st.builds(field.record, *members)
         case c.Struct():
             named = {member.name: member for member in field.subcons if member.name}
-            return _members(field, named, {}, path)
+            return _members(field, named, {}, path, max_items)
         case c.Sequence():
-            items = [st.none() if is_derived(item) else _values(item, path) for item in field.subcons]
+            items = [
+                st.none() if is_derived(item) else _values(item, path, max_items) for item in field.subcons
+            ]
             return st.tuples(*items).map(list)
         case c.Array(count=int(count)):
-            return _fixed_lists(_values(field.subcon, f"{path}[]"), count)
+            return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), st.just(count), list)
         case CountedField() | c.GreedyRange():
-            return _any_length(field, path)
-        case c.ExprAdapter():
-            return _adapted(field, _values(field.subcon, path))
+            return _any_length(field, path, max_items)
+    if field is c.GreedyBytes:
+        return byte_strings(max_items)
     if is_prefixed_array(field):
-        return _any_length(unnamed(field.subcons[1]), path)
-    if isinstance(field, _TRANSPARENT):
-        return _values(field.subcon, path)
+        count, array = field.subcons
+        return _any_length(unnamed(array), path, min(max_items, _max_count(count)))
+    return _wrappers(field, path, max_items)
+
+
+def _wrappers(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[Any] | None:
+    if isinstance(field, c.ExprAdapter):
+        return _adapted(field, _values(field.subcon, path, max_items))
+    if isinstance(field, c.Prefixed | c.Padded):
+        return _values(field.subcon, path, min(max_items, _capacity(field))).filter(_fits(field))
+    if isinstance(field, TRANSPARENT):
+        return _values(field.subcon, path, max_items)
     return None
 
 
@@ -256,38 +308,85 @@ def _members(
     fields: Mapping[str, c.Construct],
     chosen: Mapping[str, st.SearchStrategy[Any]],
     path: str,
+    max_items: int,
 ) -> st.SearchStrategy[dict[str, Any]]:
     """Generate a dictionary of values for a struct's fields. Each count matches the length of its list."""
+    others = {name: field for name, field in fields.items() if name not in chosen}
+    strategies = _member_strategies(struct, others, path, max_items) | dict(chosen)
+    in_order = {name: strategies[name] for name in fields if name in strategies}
+    return _dictionaries(in_order | strategies, struct)
+
+
+def _member_strategies(
+    struct: c.Struct, fields: Mapping[str, c.Construct], path: str, max_items: int
+) -> dict[str, st.SearchStrategy[Any]]:
+    members = {member.name: member for member in struct.subcons}
     strategies = {}
-    counted: dict[str, list[str]] = {}
     for name, field in fields.items():
         count = count_field(field, struct)
-        if count is not None:
-            counted.setdefault(count, []).append(name)
-
-        if name in chosen:
-            strategies[name] = chosen[name]
-        elif count is not None and unnamed(field) not in _registered:
-            strategies[name] = _any_length(unnamed(field), f"{path}.{name}")
+        if count is not None and unnamed(field) not in _registered:
+            limit = min(max_items, _max_count(members[count]))
+            strategies[name] = _any_length(unnamed(field), f"{path}.{name}", limit)
         elif not is_derived(field):
-            strategies[name] = _values(field, f"{path}.{name}")
+            strategies[name] = _values(field, f"{path}.{name}", max_items)
+    return strategies
 
-    return _dictionaries(strategies | dict(chosen), counted)
+
+@functools.cache
+def _counted_fields(struct: c.Struct) -> dict[str, list[str]]:
+    """Map the name of each count field to the names of the fields that it counts."""
+    counted: dict[str, list[str]] = {}
+    for member in struct.subcons:
+        if member.name and (count := count_field(member, struct)):
+            counted.setdefault(count, []).append(member.name)
+    return counted
+
+
+def _max_count(field: c.Construct) -> int:
+    """Return the largest value of a count field, or `FEW_ITEMS` if its type is unknown."""
+    while isinstance(field, c.Renamed | c.Rebuild | c.Default | CountOf):
+        field = field.subcon
+    if isinstance(field, c.FormatField) and field.fmtstr[-1] in RANGES:
+        return RANGES[field.fmtstr[-1]][1]
+    if field is c.VarInt:
+        return MAX_ITEMS
+    return FEW_ITEMS
+
+
+def _capacity(field: c.Prefixed | c.Padded) -> int:
+    """Return the maximum number of items in a wrapper that limits the size of its content."""
+    if isinstance(field, c.Prefixed):
+        size = _max_count(field.lengthfield)
+    else:
+        size = fixed_size(field) or FEW_ITEMS
+    content = unnamed(field.subcon)
+    if isinstance(content, c.GreedyRange):
+        return size // (fixed_size(content.subcon) or 1)
+    return size
+
+
+def _fits(field: c.Construct) -> Callable[[Any], bool]:
+    def fits(value: Any) -> bool:
+        try:
+            field.build(value)
+        except (c.PaddingError, c.FormatFieldError):
+            return False
+        except (c.ConstructError, KeyError, AttributeError):
+            pass  # The field depends on the rest of the message, so we can't tell.
+        return True
+
+    return fits
 
 
 @st.composite
 def _dictionaries(
-    draw: st.DrawFn, strategies: Mapping[str, st.SearchStrategy[Any]], counted: Mapping[str, list[str]]
+    draw: st.DrawFn, strategies: Mapping[str, st.SearchStrategy[Any]], struct: c.Struct | None
 ) -> dict[str, Any]:
     # `fixed_dictionaries` also varies the order of the keys, which would only produce duplicate messages.
     values = {name: draw(strategy) for name, strategy in strategies.items()}
-    for count, lists in counted.items():
-        length = min(len(values[name]) for name in lists)
-        for name in lists:
-            values[name] = values[name][:length]
-        if count in values:
-            values[count] = length
-    return values
+    if struct is None:
+        return values
+    return with_matching_counts(struct, values)
 
 
 @st.composite
@@ -311,46 +410,60 @@ def _adapted(draw: st.DrawFn, adapter: c.Adapter, raw_values: st.SearchStrategy[
     return value
 
 
-def _any_length(field: c.Construct, path: str) -> st.SearchStrategy[Any]:
-    max_size = MAX_ITEMS
+def _any_length(field: c.Construct, path: str, max_items: int) -> st.SearchStrategy[Any]:
     if isinstance(field, CountedField):
-        max_size = min(max_size, field.most)
+        max_items = min(field.most, _MAX_FIELD_BYTES // field.width)
     if isinstance(field, ListOf):
-        return st.lists(_values(field.subcon, f"{path}[]"), max_size=max_size).map(tuple)
+        return lists_of(field.subcon, max_items, path)
     if isinstance(field, CountedField | c.Bytes):
-        return st.binary(max_size=max_size)
-    return st.lists(_values(field.subcon, f"{path}[]"), max_size=max_size)
+        return byte_strings(max_items)
+    item_size = fixed_size(field.subcon) or _MAX_STRING_BYTES
+    max_items = min(max_items, max(FEW_ITEMS, _MAX_FIELD_BYTES // item_size))
+    return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), lengths(max_items), list)
 
 
-def _fixed_lists(items: st.SearchStrategy[Any], count: int) -> st.SearchStrategy[list[Any]]:
-    if count <= MAX_ITEMS:
-        return st.lists(items, min_size=count, max_size=count)
-    # hypothesis limits the amount of data in a case, so we fill long arrays by repeating a short list.
-    return st.lists(items, min_size=1, max_size=MAX_ITEMS).map(lambda pattern: (pattern * count)[:count])
+def lists_of(item: c.Construct, max_items: int, path: str = "") -> st.SearchStrategy[tuple[Any, ...]]:
+    """Generate the values of a `ListOf` field, with up to `max_items` items."""
+    return _lists(item, _values(item, f"{path}[]", FEW_ITEMS), lengths(max_items), tuple)
 
 
-def _encodable_text(encoding: str, max_bytes: int) -> st.SearchStrategy[str]:
-    def truncate(text: str) -> str:
-        return text.encode(encoding)[:max_bytes].decode(encoding, "ignore")
+@st.composite
+def _lists(
+    draw: st.DrawFn,
+    item: c.Construct,
+    items: st.SearchStrategy[Any],
+    sizes: st.SearchStrategy[int],
+    container: Callable[[list[Any]], Any],
+) -> Any:
+    size = draw(sizes)
+    if size <= _MAX_PATTERN:
+        return container([draw(items) for _ in range(size)])
+    pattern = draw(st.lists(items, min_size=1, max_size=_MAX_PATTERN))
+    # A program that merges duplicates only fills its table if the items differ.
+    step = draw(st.sampled_from([0, 1, 1]))
+    return container([numbered(item, pattern[index % len(pattern)], index * step) for index in range(size)])
 
+
+@st.composite
+def _byte_strings(
+    draw: st.DrawFn, sizes: st.SearchStrategy[int], patterns: st.SearchStrategy[bytes]
+) -> bytes:
+    size = draw(sizes)
+    if size == 0:
+        return b""
+    pattern = draw(patterns)
+    return (pattern * (size // len(pattern) + 1))[:size]
+
+
+@st.composite
+def _encodable_text(draw: st.DrawFn, encoding: str, max_bytes: int) -> str:
+    size = draw(lengths(max_bytes))
     characters = st.characters(codec=encoding, exclude_characters="\0")
-    longest = characters.map(lambda character: character * max_bytes)
-    return (st.text(characters, max_size=MAX_ITEMS) | longest).map(truncate)
+    pattern = draw(st.sampled_from(["a", "a", "9", "%s%n"]) | st.text(characters, min_size=1, max_size=8))
+    return (pattern * size).encode(encoding)[:size].decode(encoding, "ignore")
 
 
 def _sized_integers(bits: int, *, signed: bool) -> st.SearchStrategy[int]:
     if signed:
-        return _integers(-(1 << bits - 1), (1 << bits - 1) - 1)
-    return _integers(0, (1 << bits) - 1)
-
-
-@functools.cache
-def _integers(minimum: int, maximum: int) -> st.SearchStrategy[int]:
-    boundaries = {0, 1, 16, 24, 255, 256, 4096}
-    for limits in RANGES.values():
-        boundaries.update(limits)
-    in_range = [value for value in boundaries if minimum <= value <= maximum]
-    in_range.sort(key=lambda value: (abs(value), value < 0))
-    # C code often converts unsigned values to signed ones, so include the limits of both types.
-    limits_of_type = [minimum, maximum, maximum // 2, maximum // 2 + 1] * (len(in_range) // 2)
-    return st.integers(minimum, maximum) | st.sampled_from(in_range + limits_of_type)
+        return integers_between(-(1 << bits - 1), (1 << bits - 1) - 1)
+    return integers_between(0, (1 << bits) - 1)

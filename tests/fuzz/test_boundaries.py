@@ -1,0 +1,74 @@
+"""Check that the strategies reach the values and sequences that bugs need."""
+
+import struct
+
+import construct as c
+import pytest
+from hypothesis import Phase, given, seed, settings
+
+from votequorum_ipc import wire
+from votequorum_ipc.strategies import attacks, fuzz_settings, server_scripts, values_of
+from votequorum_ipc.strategies.cases import Send
+from votequorum_ipc.wire.fields import ListOf
+
+
+def sample(strategy, count):
+    cases = []
+
+    @seed(1)
+    @settings(fuzz_settings, max_examples=count, phases=[Phase.generate], database=None)
+    @given(strategy)
+    def collect(case):
+        cases.append(case)
+
+    collect()
+    return cases
+
+
+def sent(attack_cases):
+    return [step.data for steps in attack_cases for step in steps if isinstance(step, Send)]
+
+
+def test_lengths_favor_boundaries():
+    lists = sample(values_of(ListOf("n", c.Int8un, most=70)), 400)
+    assert {15, 16, 17, 31, 32, 33, 63, 64, 65, 69, 70} <= set(map(len, lists))
+
+
+def test_attacks_send_long_valid_lists():
+    shop = wire.ServiceMessages("shop")
+    shop.request("order", 1, "items" / c.PrefixedArray(c.Int32un, c.Int16un))
+    counts = []
+    for data in sent(sample(attacks(services=[shop], damage=False), 20)):
+        if len(data) >= 20 and 20 + 2 * struct.unpack_from("=I", data, 16)[0] == len(data):
+            counts.append((len(data) - 20) // 2)
+    assert max(counts) > 64
+
+
+@pytest.mark.parametrize(
+    "field",
+    [
+        c.PrefixedArray(c.Int8sb, c.Byte),
+        c.Prefixed(c.Byte, c.GreedyRange(c.Int32ub), includelength=True),
+        c.Padded(50, c.GreedyBytes),
+        c.Struct("n" / c.Byte, "items" / c.Byte[c.this.n]),
+    ],
+)
+def test_long_values_fit_their_field(field):
+    for value in sample(values_of(field), 60):
+        field.build(value)
+
+
+def test_scripts_are_not_near_copies():
+    """Each case costs a process, so hypothesis must not spend most cases on variants of the previous one."""
+    scripts = sample(server_scripts("shm", damage=False), 120)[60:]
+    faults = [repr(fault) for script in scripts for fault in script.faults]
+    assert len(set(faults)) > 0.6 * len(faults)
+
+
+def test_attacks_support_messages_without_id():
+    serial = wire.ServiceMessages("serial")
+    serial.request("ask", None, "n" / c.Int64un)
+    stop = serial.request("stop", None, c.Const(b"stop"))
+    requests = sent(sample(attacks(services=[serial], damage=False, exclude=[stop]), 10))
+    assert any(len(data) == 24 for data in requests)
+    assert not any(data[16:] == b"stop" for data in requests)

@@ -1,0 +1,39 @@
+"""Copy values from a server's responses into later requests; see `strategies.steps.Send.reuse`."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any
+
+import construct as c
+
+from ..errors import MessageError
+from ..wire import ServiceMessages, identify
+from ..wire.fields import unnamed
+
+
+class Handles:
+    """The latest value of each field in the successful responses of one service."""
+
+    def __init__(self, service: ServiceMessages) -> None:
+        self._service = service
+        self._values: dict[str, Any] = {}
+
+    def learn(self, response: bytes) -> None:
+        """Remember the fields of a response. Malformed responses are ignored."""
+        with contextlib.suppress(MessageError):
+            layout = identify(self._service, response, from_server=True)
+            fields = dict(zip(layout.fields, layout.decode(response), strict=True))
+            if fields.get("error") == self._service.fuzz_hints.success_code:
+                self._values.update(fields)
+
+    def inserted(self, request: bytes, names: tuple[str, ...]) -> bytes:
+        """Return the request with the latest values in the named fields, as far as that is possible."""
+        for name in self._values.keys() & names:
+            with contextlib.suppress(MessageError, ValueError, c.ConstructError):
+                layout = identify(self._service, request)
+                start = layout.offset(name)
+                [field] = [unnamed(field) for field in layout.construct.subcons if field.name == name]
+                raw = field.build(self._values[name])
+                request = (request[:start] + raw + request[start + len(raw) :])[: len(request)]
+        return request

@@ -1,0 +1,379 @@
+"""Serve a connection according to a script from `strategies.server_scripts`.
+
+We reuse the embedded daemon's handshake and transports. A `Responder` supplies the normal responses and
+events, and the script says where to deviate from them. Each connection follows the script's actions from the
+start, whereas its faults count the messages of all connections.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import math
+import os
+import select
+import shutil
+import socket
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from ..daemon.handshake import accepted, receive_request
+from ..daemon.server import TRANSPORTS
+from ..daemon.service import status
+from ..daemon.transport import ServerTransport
+from ..errors import CsError
+from ..ring.sockets import HANG_UP, send_all
+from ..strategies import AlmostValid, ControlLie, Frame, Happening, RingLie, ServerScript, handshakes
+from ..strategies.actions import CONNECTION, Act, Action, Changes, Damage, Emit, Reply, Say, SendEvent
+from ..strategies.services import Service
+from ..strategies.steps import WAYS
+from ..wire import Kind, Layout, service_messages
+from ..wire.layout import CS_OK
+from ..wire.setup import CONNECTION_RESPONSE
+from .outgoing import Outgoing
+from .processes import is_busy
+from .raw import SharedFiles
+from .responders import BARE_RESPONSE, Responder, zeros
+from .simulated import SimulatedNode, SimulatedResponder
+
+_MAX_IDLE_CHECKS: Final = 30
+"""How many times `IDLE_TIMEOUT` may expire before we disconnect a client, even if the client is busy.
+
+If the timeout expires while the client process is running or waiting for a CPU, we wait again. Without these
+extra waits, tests could fail on a heavily loaded machine.
+"""
+
+_RETRY_DELAY: Final = 0.005
+
+_FLOOD_SIZE: Final = 400
+
+
+class Session:
+    """The state that all connections to a server share."""
+
+    def __init__(self, script: ServerScript) -> None:
+        self.node = SimulatedNode(script.nodes, script.transport)
+        self.connections: list[ScriptedServer] = []
+        self.sent: list[Outgoing] = []
+        self.activity = 0
+        """Increases with each connection and request."""
+        self.delays = 0
+        """The number of responses that are being delayed. A client that waits for one is not idle."""
+        self._faults = script.faults
+        self._counts: collections.Counter[tuple[str, str]] = collections.Counter()
+
+    def effects(self, service: str, message: str) -> list[Any]:
+        """Count a message that is about to be sent, and return the effects of the faults that it triggers."""
+        number = self._counts[service, message]
+        self._counts[service, message] += 1
+        effects = []
+        for fault in self._faults:
+            if (fault.service, fault.message) != (service, message) or number < fault.skip:
+                continue
+            if fault.times is None or number < fault.skip + fault.times:
+                effects.append(fault.effect)
+        return effects
+
+    def send_events(self) -> None:
+        """Send the pending events of all connections. A request can cause events on any of them."""
+        for connection in self.connections:
+            connection.send_events()
+
+
+class ScriptedServer:
+    """Serves one connection according to a script.
+
+    Args:
+        script: The script to follow.
+        service: The service that the client has connected to.
+        sock: The accepted socket. `serve` closes it.
+        idle_timeout: Seconds to wait for each request.
+        session: The state to share with the server's other connections.
+    """
+
+    def __init__(
+        self,
+        script: ServerScript,
+        service: Service,
+        sock: socket.socket,
+        idle_timeout: float = math.inf,
+        session: Session | None = None,
+    ) -> None:
+        self._script = script
+        self._service = service_messages(service)
+        self._socket = sock
+        self._idle_timeout = idle_timeout
+        self._session = session or Session(script)
+        self._actions: list[Action] = list(script.actions)
+        self._delayed: list[Outgoing] = []
+        self._emits: list[Emit] = []
+        self._unsent_events: collections.deque[Outgoing] = collections.deque()
+        self._transport: ServerTransport
+        self._responder: Responder
+
+    async def serve(self) -> None:
+        """Serve the client until either end disconnects."""
+        with self._socket, contextlib.suppress(CsError, OSError), contextlib.ExitStack() as stack:
+            self._socket.setblocking(False)
+            client, size = await receive_request(self._socket)
+            self._session.activity += 1
+            effects = self._session.effects(self._service.name, CONNECTION)
+            if refusal := _changes(effects):
+                data = status(CONNECTION_RESPONSE, refusal["error"])
+                await send_all(self._socket, data, trio.lowlevel.wait_writable)
+                return
+
+            create_transport = TRANSPORTS[self._script.transport]
+            self._transport = create_transport(self._socket, self._service.name, client, size)
+            stack.callback(self._transport.close)
+            epoll = stack.enter_context(select.epoll())
+            self._transport.register(epoll)
+
+            if self._script.healthy and self._session.node.provides(self._service):
+                self._responder = SimulatedResponder(self._service, self._session.node, client, size)
+            else:
+                self._responder = Responder(self._service, plausible=self._script.healthy)
+            stack.callback(self._responder.close)
+
+            response = CONNECTION_RESPONSE.decode(accepted(self._transport))
+            self._files = SharedFiles(response)
+            directory = Path(response.request).parent
+            stack.callback(shutil.rmtree, directory, ignore_errors=True)
+            fields = response._asdict()
+            for way, kind in zip(WAYS, self._script.paths, strict=True):
+                fields[way] = _substitute_path(kind, fields[way], f"{directory}/{way}")
+            if Act.ANSWER_LAST in effects:
+                self._stop_receiving()
+                # The client has yet to add itself to the reference count, which must not reach 2.
+                self._files.overwrite("request", "ref_count", 0)
+            await self._send_connection_response(CONNECTION_RESPONSE.encode(**fields))
+
+            self._session.connections.append(self)
+            stack.callback(self._session.connections.remove, self)
+            self._emits += _of_type(Emit, effects)
+            while True:
+                self.send_events()
+                if not self._transport.settle(await self._handle_requests()):
+                    await self._wait(epoll, client.pid)
+
+    def send_events(self) -> None:
+        """Send the responder's events and the script's, as far as there is space for them."""
+        while self._responder.events:
+            event = self._responder.events.popleft()
+            effects = self._session.effects(self._service.name, str(event.layout))
+            self._unsent_events.append(event.changed(_changes(effects)))
+            self._emits += _of_type(Emit, effects)
+
+        for emit in list(self._emits):
+            if event_to_emit := self._responder.invent_event(emit.message, emit.changes):
+                self._unsent_events += [event_to_emit] * emit.count
+                self._emits.remove(emit)
+
+        with contextlib.suppress(CsError):
+            while self._unsent_events:
+                event = self._unsent_events[0]
+                if len(event.data) <= self._transport.max_msg_size and not self._notify(event):
+                    break
+                self._unsent_events.popleft()
+
+    async def _send_connection_response(self, data: bytes) -> None:
+        if self._script.response is not None:
+            data = bytes(self._script.response)
+        cut = self._script.cut
+        if cut is None:
+            # libqb clients expect the whole response in one read.
+            await send_all(self._socket, data, trio.lowlevel.wait_writable)
+            return
+        for part in (data[: cut // 2], data[cut // 2 : cut]):
+            await send_all(self._socket, part, trio.lowlevel.wait_writable)
+            await trio.lowlevel.checkpoint()
+        raise BrokenPipeError
+
+    async def _wait(self, epoll: select.epoll, client_pid: int) -> None:
+        """Wait for activity on the connection. Raise OSError if the client is idle or has disconnected."""
+        if self._unsent_events and self._idle_timeout < math.inf:
+            # The transport doesn't report when it has space again.
+            await trio.sleep(_RETRY_DELAY)
+            self.send_events()
+        activity = self._session.activity
+        idle_checks = 0
+        while idle_checks < _MAX_IDLE_CHECKS:
+            with trio.move_on_after(self._idle_timeout) as scope:
+                await trio.lowlevel.wait_readable(epoll)
+            # Check the client's state before polling. If we polled first, the client could send a request and
+            # block between the two checks, and we would wrongly conclude that it's idle.
+            is_idle = scope.cancelled_caught and not is_busy(client_pid)
+            events = dict(epoll.poll(0))
+            if events.get(self._socket.fileno(), 0) & HANG_UP:
+                raise BrokenPipeError
+            if events or not scope.cancelled_caught:
+                return
+            idle_checks += 1
+            if is_idle:
+                # The client may be waiting for one of our other connections, so let those run first.
+                await trio.sleep(_RETRY_DELAY)
+                if epoll.poll(0):
+                    return
+            if self._session.activity != activity or self._session.delays:
+                activity = self._session.activity
+                idle_checks = 0
+            elif is_idle:
+                break
+        raise TimeoutError
+
+    async def _handle_requests(self) -> int:
+        """Handle all queued requests, and return how many there were."""
+        count = 0
+        # Reading fails if the script has corrupted the request ring.
+        with contextlib.suppress(CsError):
+            while (request := self._transport.receive()) is not None:
+                count += 1
+                self._session.activity += 1
+                await self._handle(request)
+        return count
+
+    async def _handle(self, data: bytes) -> None:
+        request, expected = self._responder.identify(data)
+        effects = []
+        if expected is not None:
+            effects = self._session.effects(self._service.name, str(expected))
+        for seconds in _of_type(int | float, effects):
+            await self._delay(seconds)
+        for happening in _of_type(Happening, effects):
+            self._session.node.apply(happening)
+        correct = self._responder.respond(data, request, expected, _changes(effects))
+
+        # Send the events first, so that the client finds them whenever it looks after the call.
+        self._emits += _of_type(Emit, effects)
+        self._session.send_events()
+
+        acts = _of_type(Act, effects)
+        action = acts[0] if acts else self._next_action(expected)
+        with contextlib.suppress(CsError):
+            self._apply_side_effect(action)
+        if acts and action is Act.ANSWER_AND_CLOSE and self._script.transport == "shm":
+            # The response doesn't need the socket. Disconnecting first avoids a race with the client.
+            self._stop_receiving()
+            self._socket.shutdown(socket.SHUT_RDWR)
+
+        responses = self._delayed + self._responses(action, correct, expected)
+        self._delayed = correct if action is Act.LATE else []
+        for response in responses:
+            with contextlib.suppress(CsError):
+                if self._transport.respond(response.data):
+                    self._session.sent.append(response)
+
+        if action is Act.CLOSE or action is Act.ANSWER_AND_CLOSE:
+            raise BrokenPipeError
+
+    async def _delay(self, seconds: float) -> None:
+        self._session.delays += 1
+        await trio.sleep(seconds)
+        self._session.delays -= 1
+        self._session.activity += 1
+
+    def _next_action(self, expected: Layout | None) -> Action:
+        for index, action in enumerate(self._actions):
+            if not isinstance(action, Reply) or action.message.layout is expected:
+                return self._actions.pop(index)
+        return Act.ANSWER
+
+    def _apply_side_effect(self, action: Action) -> None:
+        match action:
+            case SendEvent():
+                self._notify(self._scripted(action.message, None))
+            case Damage(way, corruption):
+                self._corrupt(way, corruption)
+            case Act.FLOOD:
+                self._flood()
+            case Act.FLOW_CONTROL:
+                self._transport.set_flow_control(2)
+            case Act.ANSWER_LAST:
+                self._stop_receiving()
+
+    def _stop_receiving(self) -> None:
+        self._transport.stop_receiving()
+        # If the client doesn't notice and sends another request, disconnect it.
+        self._actions = [Act.CLOSE]
+
+    def _notify(self, event: Outgoing) -> bool:
+        if not self._transport.notify(event.data):
+            return False
+        self._session.sent.append(event)
+        return True
+
+    def _flood(self) -> None:
+        events = [layout for layout in self._service.layouts if layout.kind is Kind.EVENT]
+        if not events:
+            return
+        smallest = min(events, key=lambda layout: layout.least_size)
+        event = Outgoing(self._service, smallest, zeros(smallest, CS_OK))
+        for _ in range(_FLOOD_SIZE):
+            if not self._notify(event):
+                break
+
+    def _corrupt(self, way: str, corruption: RingLie | ControlLie) -> None:
+        if isinstance(corruption, ControlLie):
+            self._files.overwrite(corruption.way, corruption.field, corruption.value)
+        elif corruption.part == "length":
+            self._files.resize(way, str(corruption.where), corruption.value)
+        else:
+            self._files.overwrite(way, corruption.where, corruption.value)
+
+    def _responses(self, action: Action, correct: list[Outgoing], expected: Layout | None) -> list[Outgoing]:
+        """Return the messages to send in place of the correct response."""
+        match action:
+            case Say() | Reply():
+                return [self._scripted(action.message, expected)]
+            case Act.LATE | Act.NEVER | Act.CLOSE:
+                return []
+            case Act.TWICE:
+                return correct + correct
+            case Act.SWAP:
+                return [Outgoing(self._service, expected, BARE_RESPONSE)]
+        return correct
+
+    def _scripted(self, message: Frame | AlmostValid | bytes, expected: Layout | None) -> Outgoing:
+        if isinstance(message, bytes):
+            return Outgoing(self._service, expected, message)
+        frame = message.frame if isinstance(message, AlmostValid) else message
+        return Outgoing(
+            frame.declaration or service_messages(frame.service), frame.layout, message.data, frame.fields
+        )
+
+
+def _of_type(kind: Any, effects: Sequence[Any]) -> list[Any]:
+    return [effect for effect in effects if isinstance(effect, kind)]
+
+
+def _changes(effects: Sequence[Any]) -> Changes:
+    merged: Changes = {}
+    for changes in _of_type(dict, effects):
+        merged |= changes
+    return merged
+
+
+def _substitute_path(kind: handshakes.Path, original: str, substitute: str) -> str:
+    """Create the file that `kind` describes, and return the path to send in place of `original`."""
+    header = Path(f"{substitute}-header")
+    original_header = Path(f"{original}-header")
+    match kind:
+        case handshakes.Path.GOOD:
+            return original
+        case handshakes.Path.OUTSIDE:
+            return "/proc/self/fuzz"
+        case handshakes.Path.DIRECTORY:
+            header.mkdir()
+        case handshakes.Path.LINK:
+            header.symlink_to(original_header)
+        case handshakes.Path.PIPE:
+            os.mkfifo(header)
+        case handshakes.Path.SHORT:
+            header.write_bytes(bytes(100))
+        case handshakes.Path.LONG:
+            content = original_header.read_bytes() if original_header.exists() else b""
+            header.write_bytes(content + bytes(8192))
+    return substitute

@@ -1,0 +1,58 @@
+"""Ways to combine strategies that hypothesis lacks."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any, Final, TypeVar
+
+from hypothesis import strategies as st
+
+T = TypeVar("T")
+
+_NONCES: Final = st.binary(min_size=8, max_size=8)
+
+
+def weighted(*choices: tuple[int, st.SearchStrategy[T]]) -> st.SearchStrategy[T]:
+    """Choose among `(weight, strategy)` pairs, shrinking towards the first.
+
+    `one_of` cannot do this, because it flattens nested alternatives and removes duplicates.
+    """
+    indexes = []
+    for index, (weight, _) in enumerate(choices):
+        indexes += [index] * weight
+    return _chosen(st.sampled_from(indexes), [strategy for _, strategy in choices])
+
+
+@st.composite
+def _chosen(draw: st.DrawFn, indexes: st.SearchStrategy[int], strategies: list[st.SearchStrategy[T]]) -> T:
+    return draw(strategies[draw(indexes)])
+
+
+def shrinkable_lists(items: st.SearchStrategy[T], min_size: int, max_size: int) -> st.SearchStrategy[list[T]]:
+    """Generate lists from which hypothesis can delete any item. A list may be shorter than `min_size`."""
+    # hypothesis can only delete an item that was generated from a few choices, and even the simplest message
+    # takes more than that. So we let an item shrink to None first, which is small enough to delete.
+    optional_items = weighted((1, st.none()), (19, items))
+    lists = st.lists(optional_items, min_size=min_size, max_size=max_size)
+    return lists.map(lambda drawn: [item for item in drawn if item is not None])
+
+
+def as_tuples(lists: st.SearchStrategy[list[Any]]) -> st.SearchStrategy[tuple[Any, ...]]:
+    """Turn a strategy for lists into a strategy for tuples.
+
+    We avoid the obvious `lists.map(tuple)`, because hypothesis would then print the whole tuple on one line.
+    """
+    return lists.flatmap(lambda items: st.just(tuple(items)))
+
+
+@st.composite
+def independent(draw: st.DrawFn, cases: st.SearchStrategy[T]) -> T:
+    """Generate each case from scratch.
+
+    hypothesis follows each new case with about six copies that differ in one place. That pays off for cheap
+    tests, but it would waste most of the processes that we start. It doesn't copy a case in which a filter
+    has discarded a value, so we begin by discarding one.
+    """
+    attempts = itertools.count()
+    draw(_NONCES.filter(lambda _: next(attempts) > 0))
+    return draw(cases)

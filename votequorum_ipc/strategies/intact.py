@@ -1,0 +1,99 @@
+"""Generate the steps of a client that leaves the transport intact, and attacks only with its requests."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from hypothesis import strategies as st
+
+from .combinators import shrinkable_lists, weighted
+from .messages import describe
+from .printing import Encoded
+from .requests import Request
+from .steps import Connect, Send, Step
+
+CONNECTION_NUMBERS: Final = st.sampled_from([0, 0, 0, 1])
+RARELY: Final = st.sampled_from([False, False, False, True])
+
+# Starting the server costs as much as dozens of requests, so an attack should have that many.
+_MIN_MOVES: Final = 10
+_MAX_MOVES: Final = 40
+
+_MAX_FAVORITES: Final = 5
+_MAX_CLIENTS: Final = 33
+
+_burst_sizes = st.sampled_from([1] * 500 + [2] * 12 + [3] * 8 + [4, 5, 5, 9, 9, 17, 17, 33, 33, 65, 129, 257])
+_field_positions = st.sampled_from(range(4))
+
+
+@dataclass(frozen=True)
+class _Burst:
+    """A request that is sent one or more times. Repeating a request fills the server's tables."""
+
+    request: Request
+    connection: int
+    count: int = 1
+    varied: int = 0
+    """The position of the field that differs between the repetitions, if there is such a field."""
+    reconnects: bool = False
+    """Whether each repetition comes from a new client."""
+
+
+@st.composite
+def intact_steps(
+    draw: st.DrawFn,
+    requests: list[st.SearchStrategy[Request]],
+    indexes: list[int],
+    others: st.SearchStrategy[Step],
+    max_steps: int,
+) -> list[Step]:
+    """Generate the steps that follow the first `Connect`.
+
+    Args:
+        requests: A strategy for each type of request.
+        indexes: Indexes into `requests`, repeated according to their weight.
+        others: Steps to mix in occasionally.
+        max_steps: The maximum number of steps.
+    """
+    # Some bugs need the same few requests several times, or need another request to stay away. So each attack
+    # has its own favorites, as in "swarm testing".
+    any_index = st.sampled_from(indexes)
+    favorites = st.sampled_from(draw(st.lists(any_index, min_size=1, max_size=_MAX_FAVORITES)))
+    bursts = _bursts(requests, weighted((1, any_index), (2, favorites)))
+    moves: st.SearchStrategy[_Burst | Step] = weighted((8, bursts), (1, others))
+
+    steps: list[Step] = []
+    names: dict[object, str] = {}
+    for move in draw(shrinkable_lists(moves, min(max_steps // 2, _MIN_MOVES), min(max_steps, _MAX_MOVES))):
+        if isinstance(move, _Burst):
+            steps += _expanded(replace(move, request=move.request.after(names)))
+        else:
+            steps.append(move)
+    return steps[:max_steps]
+
+
+@st.composite
+def _bursts(
+    draw: st.DrawFn, requests: list[st.SearchStrategy[Request]], indexes: st.SearchStrategy[int]
+) -> _Burst:
+    burst = _Burst(draw(requests[draw(indexes)]), draw(CONNECTION_NUMBERS))
+    count = draw(_burst_sizes)
+    if count == 1:
+        return burst
+    reconnects = count <= _MAX_CLIENTS and draw(RARELY)
+    return replace(burst, count=count, varied=draw(_field_positions), reconnects=reconnects)
+
+
+def _expanded(burst: _Burst) -> list[Step]:
+    steps: list[Step] = []
+    for number in range(burst.count):
+        request = burst.request.variant(burst.varied, number)
+        connection = burst.connection
+        if burst.reconnects:
+            connection = 2 + number
+            service = request.frame.declaration or request.frame.service
+            steps.append(Connect(connection, service))  # type: ignore[arg-type]
+        about = describe(request.message)
+        steps.append(Send(connection, Encoded.of(request.message), about=about, reuse=request.reuse))
+    return steps

@@ -1,0 +1,175 @@
+"""Generate the requests of a client that is mostly right.
+
+A server only reaches its own logic if the requests make sense, alone and together. So most fields have
+plausible values, of which there are few enough that requests often agree. One field at a time gets an extreme
+value or a mutation. A request can also repeat the names in earlier requests, or a handle from a response.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import construct as c
+from hypothesis import strategies as st
+
+from ..errors import CsError
+from ..wire import Kind, Layout, ServiceMessages, cmap
+from ..wire.fields import CharArray, MarName, fixed_size
+from .c_libraries import cmap_values
+from .combinators import weighted
+from .messages import AlmostValid, Frame, almost_valid, as_frames, frames_of
+from .plausible import VARIANTS, NoPlausibleValue, plausible_value
+from .values import RANGES, field_strategies, fields_with, named_fields, numbered, with_matching_counts
+
+_NAME_VARIANTS: Final = [0] * 8 + [1, 1, 2, 3]
+"""Most requests use the same name, because a lookup must usually succeed to reach more code."""
+
+
+@dataclass(frozen=True)
+class Request:
+    """A message, and how it depends on earlier ones."""
+
+    message: Frame | AlmostValid
+    inherited: tuple[str, ...] = ()
+    """The fields that repeat the latest name in an earlier request."""
+    reuse: tuple[str, ...] = ()
+    """The fields that repeat a value from a response; see `Send.reuse`."""
+
+    @property
+    def frame(self) -> Frame:
+        if isinstance(self.message, AlmostValid):
+            return self.message.frame
+        return self.message
+
+    def after(self, names: dict[object, str]) -> Request:
+        """Fill in the inherited fields from `names`, and add this request's own names to it."""
+        fields = dict(self.frame.fields)
+        for name, field in named_fields(self.frame.layout).items():
+            if _is_name(field) and name in fields:
+                kind = (type(field), fixed_size(field), getattr(field, "encoding", None))
+                if name in self.inherited:
+                    fields[name] = names.get(kind, fields[name])
+                names[kind] = fields[name]
+        return self._with_fields(fields)
+
+    def variant(self, position: int, number: int) -> Request:
+        """Return the request with a different value for each number, in the field at `position`."""
+        fields = dict(self.frame.fields)
+        declared = named_fields(self.frame.layout)
+        if position >= len(fields) or number == 0:
+            return self
+        name = list(fields)[position]
+        if _is_name(declared[name]):
+            fields[name] = str(number) + fields[name][len(str(number)) :]
+        else:
+            fields[name] = numbered(declared[name], fields[name], number)
+        return self._with_fields(with_matching_counts(self.frame.layout.construct, fields))
+
+    def _with_fields(self, fields: dict[str, Any]) -> Request:
+        if fields == self.frame.fields:
+            return self
+        message: Frame | AlmostValid = replace(self.frame, fields=fields)
+        if isinstance(self.message, AlmostValid):
+            message = replace(self.message, frame=replace(self.frame, fields=fields))
+        try:
+            bytes(message)
+        except (CsError, ValueError):
+            return self  # The new values don't fit.
+        return replace(self, message=message)
+
+
+def requests_of(service: ServiceMessages, layout: Layout) -> st.SearchStrategy[Request]:
+    """Generate requests of one type."""
+    extreme = field_strategies(layout)
+    known = _known_values(service, layout)
+    arbitrary = frames_of(service, layout)
+    if not extreme:
+        # The request has no fields, or the user has supplied a strategy for all of them together.
+        if known:
+            arbitrary |= as_frames(service, layout, fields_with(layout, known))
+        return st.builds(Request, weighted((4, arbitrary), (1, almost_valid(arbitrary))))
+
+    declared = named_fields(layout)
+    ordinary = {name: _ordinary(declared[name], values) for name, values in extreme.items()}
+    for name, values in known.items():
+        ordinary[name] = weighted((1, ordinary.get(name, values)), (2, values))
+    names = [name for name in extreme if _is_name(declared[name])]
+    handles = [name for name in extreme if _is_handle(service, name, declared[name])]
+
+    def requests(changed: str | None) -> st.SearchStrategy[Request]:
+        chosen = dict(ordinary)
+        if changed is not None:
+            chosen[changed] = extreme[changed]
+        fields = fields_with(layout, chosen)
+        if layout is cmap.SET and changed != "type":
+            fields = st.builds(dict.__or__, fields, cmap_values("type", "value"))
+        frames = as_frames(service, layout, fields)
+        inherited = tuple(name for name in names if name != changed)
+        reuse = tuple(name for name in handles if name != changed)
+        return _requests(
+            weighted((3, frames), (1, almost_valid(frames))),
+            st.sampled_from([(), (), inherited]),
+            st.sampled_from([(), reuse, reuse]),
+        )
+
+    return weighted(
+        (12, requests(None)),
+        (7, weighted(*[(_structure(declared[name]), requests(name)) for name in extreme])),
+        (1, st.builds(Request, arbitrary | almost_valid(arbitrary))),
+    )
+
+
+def check_known_values(service: ServiceMessages) -> None:
+    """Raise `ValueError` if the `known_values` of a service's hints don't match its requests."""
+    requests = [layout for layout in service.layouts if layout.kind is Kind.REQUEST]
+    for field, values in service.fuzz_hints.known_values.items():
+        if isinstance(values, str | bytes) or not values:
+            raise ValueError(f"known_values[{field!r}] must be a non-empty list of values, got {values!r}")
+        if not any(field in layout.fields for layout in requests):
+            raise ValueError(f"no request of {service.name!r} has a field named {field!r} (in known_values)")
+
+
+@st.composite
+def _requests(
+    draw: st.DrawFn,
+    messages: st.SearchStrategy[Frame | AlmostValid],
+    inherited: st.SearchStrategy[tuple[str, ...]],
+    reuse: st.SearchStrategy[tuple[str, ...]],
+) -> Request:
+    return Request(draw(messages), draw(inherited), draw(reuse))
+
+
+def _known_values(service: ServiceMessages, layout: Layout) -> dict[str, st.SearchStrategy[Any]]:
+    known = {}
+    for field, values in service.fuzz_hints.known_values.items():
+        if field in layout.fields:
+            known[field] = st.sampled_from(values)
+    return known
+
+
+def _ordinary(field: c.Construct, fallback: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
+    variants: Sequence[int] = _NAME_VARIANTS if _is_name(field) else range(VARIANTS)
+    try:
+        values = st.sampled_from([plausible_value(field, variant) for variant in variants])
+    except NoPlausibleValue:
+        return fallback
+    if isinstance(field, c.Enum | c.Mapping | c.FlagsEnum):
+        return fallback  # All of their values are ordinary.
+    return values
+
+
+def _structure(field: c.Construct) -> int:
+    return 1 if isinstance(field, c.FormatField) else 2
+
+
+def _is_name(field: c.Construct) -> bool:
+    return isinstance(field, CharArray | MarName | c.StringEncoded)
+
+
+def _is_handle(service: ServiceMessages, name: str, field: c.Construct) -> bool:
+    """Return whether a request's field is an integer that a response also has."""
+    if not isinstance(field, c.FormatField) or field.fmtstr[-1] not in RANGES or name == "id":
+        return False
+    return any(layout.kind is Kind.RESPONSE and name in layout.fields for layout in service.layouts)
