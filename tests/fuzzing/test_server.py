@@ -8,7 +8,7 @@ import pytest
 
 from votequorum_ipc.fuzzing import answers, hostile_server
 from votequorum_ipc.fuzzing.calling import Refusal
-from votequorum_ipc.strategies.cases import Act, Call, Frame, Say, ServerScript
+from votequorum_ipc.strategies.cases import Call, Frame, Reply, ServerScript
 from votequorum_ipc.types import TransportName
 
 ASK = Call(0, "quorum", "getquorate")
@@ -16,9 +16,8 @@ ASK = Call(0, "quorum", "getquorate")
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 def test_the_script_restarts_for_each_client(transport: TransportName) -> None:
-    yes = Say(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
-    # The first action is for the `gettype` request that a handle sends when it is opened.
-    with hostile_server(ServerScript(transport, actions=(Act.ANSWER, yes))) as address:
+    yes = Reply(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
+    with hostile_server(ServerScript(transport, actions=(yes,))) as address:
         assert [answers(address, [ASK, ASK]) for _ in range(2)] == [[True, False]] * 2
 
 
