@@ -106,7 +106,7 @@ def _without_private_signature(
     _app: Any, what: str, _name: str, obj: Any, _options: object, _signature: str, _returns: str
 ) -> tuple[str, None] | None:
     """Hide the constructor of a class that users get from a factory function."""
-    if what == "class" and (obj.__init__.__doc__ or "").startswith("Not public"):
+    if what == "class" and (obj.__init__.__doc__ or "").startswith("For internal use"):
         return "", None
     return None
 
