@@ -107,25 +107,25 @@ def c_values(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> d
 
 
 @pytest.mark.parametrize("expression", EXPECTED)
-def test_a_value_is_that_of_the_c_headers(c_values: dict[str, int], expression: str) -> None:
+def test_value_matches_c_headers(c_values: dict[str, int], expression: str) -> None:
     assert EXPECTED[expression] == c_values[expression]
 
 
-def test_the_semaphore_of_a_ring_has_the_alignment_that_c_requires() -> None:
+def test_ring_semaphore_is_aligned() -> None:
     assert offset_of(RING_HEADER, "posted_sem") % 8 == 0
 
 
-def test_a_node_state_without_a_name_keeps_its_number() -> None:
+def test_unknown_node_state_keeps_value() -> None:
     state = NodeState(0)
     assert (state, state.name, state.value) == (0, "UNKNOWN_0", 0)
     assert NodeState(7) == NodeState(7)
 
 
-def test_newer_flags_are_kept() -> None:
+def test_unknown_info_flags_are_kept() -> None:
     assert InfoFlags(1 << 20 | 2).value == 1 << 20 | 2
 
 
-def test_a_ring_id_reads_as_corosync_prints_it() -> None:
+def test_ring_id_str_matches_corosync() -> None:
     assert str(RingId(1, 0xA4)) == "1.a4"
 
 
@@ -134,7 +134,7 @@ UNKNOWN_FLAGS = range(1 << 20, 1 << 32, (1 << 32) // 999)
 
 
 @pytest.mark.parametrize("flags", [InfoFlags, TrackFlags, TrackType])
-def test_flags_without_a_name_are_kept_in_the_value_and_nowhere_else(flags: type[OpenFlag]) -> None:
+def test_unknown_flags_are_not_cached(flags: type[OpenFlag]) -> None:
     remembered = len(flags._value2member_map_)
     for number in UNKNOWN_FLAGS:
         assert flags(number) == number
@@ -143,7 +143,8 @@ def test_flags_without_a_name_are_kept_in_the_value_and_nowhere_else(flags: type
     assert len(flags._value2member_map_) - remembered <= len(flags)
 
 
-async def test_a_client_that_sends_ever_new_track_flags_costs_the_embedded_daemon_no_memory() -> None:
+async def test_unknown_track_flags_do_not_leak() -> None:
+    """A client that keeps sending new flag values must not grow the embedded daemon's memory."""
     async with simulated_cluster(1) as cluster, await Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CURRENT)
         remembered = len(TrackFlags._value2member_map_)
@@ -156,11 +157,11 @@ async def test_a_client_that_sends_ever_new_track_flags_costs_the_embedded_daemo
 @pytest.mark.parametrize(
     "value", [NodeState(0), NodeState(99), NodeState.MEMBER, InfoFlags(2 | 1 << 20), TrackFlags(9)], ids=repr
 )
-def test_values_without_a_name_are_copied_and_pickled_like_others(value: NodeState | OpenFlag) -> None:
+def test_unknown_values_copy_and_pickle(value: NodeState | OpenFlag) -> None:
     """On unpickling, Python 3.11.2 looks a member up by its name."""
     copies = [copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))]
     assert [(type(twin), twin) for twin in copies] == [(type(value), value)] * 3
 
 
-def test_a_state_is_pickled_by_its_number() -> None:
+def test_node_state_is_pickled_by_value() -> None:
     assert NodeState(99).__reduce_ex__(4) == (NodeState, (99,))

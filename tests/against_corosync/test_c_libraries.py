@@ -22,8 +22,8 @@ from tests.conftest import StartDaemon
 from votequorum_ipc.cluster import ClusterConfig
 
 Transport = Literal["shm", "socket"]
-Answers = list[Any]
-Script = Callable[[], Answers]
+Results = list[Any]
+Script = Callable[[], Results]
 
 CURRENT, CHANGES, CHANGES_ONLY = 1, 2, 4
 TRY_AGAIN = 6
@@ -34,15 +34,15 @@ VOTED = 256 | 2
 DEVICE = Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=Device(votes=1))
 
 
-def in_host(host: Host, script: Script) -> Answers:
+def in_host(host: Host, script: Script) -> Results:
     """Run a script in the calling thread, inside the host's network namespace."""
     with host.namespace():
         return script()
 
 
-async def both(
+async def run_on_both(
     start_daemon: StartDaemon, host: Host, config: Config, transport: Transport, script: Script
-) -> tuple[Answers, Answers]:
+) -> tuple[Results, Results]:
     """Return a script's results from the embedded daemon and from a real daemon."""
     real = start_daemon(config)
     theirs = await trio.to_thread.run_sync(in_host, real.host, script)
@@ -51,7 +51,7 @@ async def both(
     return ours, theirs
 
 
-def taken(handle: CVotequorum | CQuorum, number: int) -> list[tuple[Any, ...]]:
+def wait_for_events(handle: CVotequorum | CQuorum, number: int) -> list[tuple[Any, ...]]:
     """Wait for exactly `number` events, and return them."""
     events: list[tuple[Any, ...]] = []
 
@@ -63,7 +63,7 @@ def taken(handle: CVotequorum | CQuorum, number: int) -> list[tuple[Any, ...]]:
     return [_without_sequence(event) for event in events]
 
 
-def until_expected(vq: CVotequorum, expected_votes: int) -> Answers:
+def until_expected(vq: CVotequorum, expected_votes: int) -> Results:
     """Wait until the whole cluster has the new expected votes. Return getinfo and the events."""
     events: list[tuple[Any, ...]] = []
 
@@ -89,11 +89,11 @@ def _without_sequence(event: tuple[Any, ...]) -> tuple[Any, ...]:
     return (kind, *values)
 
 
-def votes_and_tracking() -> Answers:
+def votes_and_tracking() -> Results:
     with CVotequorum() as vq:
-        answers: Answers = [vq.getinfo(), vq.getinfo(1), vq.getinfo(9)[0]]
-        answers += [vq.trackstop(), vq.trackstart(7, CHANGES), taken(vq, 2)]
-        answers += [vq.trackstart(8, CURRENT), taken(vq, 2)]
+        answers: Results = [vq.getinfo(), vq.getinfo(1), vq.getinfo(9)[0]]
+        answers += [vq.trackstop(), vq.trackstart(7, CHANGES), wait_for_events(vq, 2)]
+        answers += [vq.trackstart(8, CURRENT), wait_for_events(vq, 2)]
         answers += [vq.setvotes(1, 3), until_expected(vq, 3)]
         answers += [vq.setvotes(9, 1), vq.setvotes(1, 0), vq.setexpected(1)]
         answers += [vq.setexpected(5), until_expected(vq, 5)]
@@ -102,9 +102,9 @@ def votes_and_tracking() -> Answers:
         return answers
 
 
-def a_device() -> Answers:
+def device_calls() -> Results:
     with CVotequorum() as vq:
-        answers: Answers = [vq.qdevice_unregister(b"D"), vq.qdevice_poll(b"D", 1, (1, 1))]
+        answers: Results = [vq.qdevice_unregister(b"D"), vq.qdevice_poll(b"D", 1, (1, 1))]
         answers += [vq.qdevice_master_wins(b"D", 1), vq.qdevice_update(b"D", b"E")]
         answers += [vq.qdevice_register(b"D"), vq.qdevice_register(b"D"), vq.qdevice_register(b"E")]
         vq.trackstart(3, CURRENT)
@@ -128,13 +128,13 @@ def settled(vq: CVotequorum, condition: Callable[[dict[str, Any]], object]) -> o
     return vq.getinfo()
 
 
-def quorum_models() -> Answers:
-    answers: Answers = []
+def quorum_models() -> Results:
+    answers: Results = []
     for model in (0, 1):
         with CQuorum(model) as quorum:
             answers += [quorum.quorum_type, quorum.getquorate()]
-            answers += [quorum.trackstart(CHANGES), taken(quorum, 1 + model)]
-            answers += [quorum.trackstart(CURRENT), taken(quorum, 1 + model)]
+            answers += [quorum.trackstart(CHANGES), wait_for_events(quorum, 1 + model)]
+            answers += [quorum.trackstart(CURRENT), wait_for_events(quorum, 1 + model)]
             answers += [
                 quorum.trackstop(),
                 quorum.trackstop(),
@@ -144,9 +144,9 @@ def quorum_models() -> Answers:
     return answers
 
 
-def keys() -> Answers:
+def keys() -> Results:
     with CMap() as cmap:
-        answers: Answers = []
+        answers: Results = []
         for prefix in (
             "quorum.",
             "nodelist.",
@@ -163,7 +163,7 @@ def keys() -> Answers:
 SCRIPTS = [
     pytest.param(Config(), votes_and_tracking, id="votes"),
     pytest.param(Config(quorum={"two_node": 1, "expected_votes": 2}), votes_and_tracking, id="two_node"),
-    pytest.param(DEVICE, a_device, id="device"),
+    pytest.param(DEVICE, device_calls, id="device"),
     pytest.param(Config(), quorum_models, id="quorum"),
     pytest.param(Config(), keys, id="keys"),
     pytest.param(DEVICE, keys, id="keys_with_device"),
@@ -172,14 +172,14 @@ SCRIPTS = [
 
 @each_transport
 @pytest.mark.parametrize(("config", "script"), SCRIPTS)
-async def test_the_same_calls_get_the_same_answers(
+async def test_c_calls_match_corosync(
     start_daemon: StartDaemon, host: Host, config: Config, script: Script, transport: Transport
 ) -> None:
-    ours, theirs = await both(start_daemon, host, config, transport, script)
+    ours, theirs = await run_on_both(start_daemon, host, config, transport, script)
     assert ours == theirs
 
 
-def connected(number: int) -> Answers:
+def connected(number: int) -> Results:
     """Check that `number` handles per service can be used concurrently."""
     handles = [make() for _ in range(number) for make in (CVotequorum, CQuorum, CMap)]
     answers = [handle.error for handle in handles]
@@ -188,15 +188,15 @@ def connected(number: int) -> Answers:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_many_c_clients_are_served_at_once(host: Host, transport: Transport) -> None:
+async def test_concurrent_c_clients(host: Host, transport: Transport) -> None:
     async with served(ClusterConfig.of(3), transport):
         assert set(await trio.to_thread.run_sync(in_host, host, lambda: connected(10))) == {CS_OK}
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_c_clients_follow_a_cut_in_the_order_of_a_real_cluster(
-    host: Host, transport: Transport
-) -> None:
+async def test_partition_event_order(host: Host, transport: Transport) -> None:
+    """C clients receive the events of a partition in the same order as from a real cluster."""
+
     def start() -> tuple[CVotequorum, CQuorum]:
         with host.namespace():
             handles = CVotequorum(), CQuorum()
@@ -205,7 +205,7 @@ async def test_c_clients_follow_a_cut_in_the_order_of_a_real_cluster(
             handle.take()
         return handles
 
-    def finish() -> Answers:
+    def finish() -> Results:
         with host.namespace():
             return [[_without_sequence(event) for event in handle.take()] for handle in handles]
 
@@ -219,7 +219,7 @@ async def test_c_clients_follow_a_cut_in_the_order_of_a_real_cluster(
         await trio.to_thread.run_sync(lambda: [handle.finalize() for handle in handles])
 
 
-async def test_a_c_client_notices_that_its_node_is_gone(host: Host) -> None:
+async def test_c_call_fails_after_node_kill(host: Host) -> None:
     def start() -> CVotequorum:
         with host.namespace():
             return CVotequorum()

@@ -62,15 +62,13 @@ def both_of_many_votes(many_votes_daemon: Daemon) -> AsyncFixture:
 
 @pytest.mark.parametrize("nodeid", [0, 1])
 @all_backends()
-async def test_getinfo_gives_what_the_c_library_gives(
-    both: tuple[Votequorum, CVotequorum], nodeid: int
-) -> None:
+async def test_getinfo_matches_libvotequorum(both: tuple[Votequorum, CVotequorum], nodeid: int) -> None:
     ours, theirs = both
     assert (CS_OK, as_c(await ours.getinfo(nodeid))) == theirs.getinfo(nodeid)
 
 
 @all_backends()
-async def test_getinfo_of_an_unknown_node_does_not_exist(both: tuple[Votequorum, CVotequorum]) -> None:
+async def test_getinfo_unknown_node(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, theirs = both
     with pytest.raises(NotExist, match="4294967295"):
         await ours.getinfo(0xFFFFFFFF)
@@ -118,16 +116,14 @@ REFUSED: dict[str, tuple[Callable[[Votequorum], Any], Callable[[CVotequorum], in
 
 @pytest.mark.parametrize("name", REFUSED)
 @all_backends()
-async def test_a_refused_call_has_the_c_librarys_code(
-    both: tuple[Votequorum, CVotequorum], name: str
-) -> None:
+async def test_error_codes_match_libvotequorum(both: tuple[Votequorum, CVotequorum], name: str) -> None:
     ours, theirs = both
     our_call, their_call, code = REFUSED[name]
     assert (await code_of(our_call(ours)), their_call(theirs)) == (code, code)
 
 
 @all_backends()
-async def test_setexpected_and_setvotes_change_what_the_c_library_sees(
+async def test_vote_changes_visible_to_c_client(
     both: tuple[Votequorum, CVotequorum],
 ) -> None:
     ours, theirs = both
@@ -140,7 +136,7 @@ async def test_setexpected_and_setvotes_change_what_the_c_library_sees(
 
 
 @all_backends()
-async def test_extra_info_is_unknown_up_to_3_1_10(both: tuple[Votequorum, CVotequorum]) -> None:
+async def test_extra_info_unsupported_up_to_3_1_10(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, _ = both
     if knows_extra_info():
         pytest.skip("this corosync knows the calls")
@@ -153,9 +149,7 @@ async def test_extra_info_is_unknown_up_to_3_1_10(both: tuple[Votequorum, CVoteq
 
 @pytest.mark.parametrize("data", [b"12345", b"\0" * 8, bytes(range(256)) * 16, b""], ids=len)
 @all_backends()
-async def test_a_newer_daemon_returns_the_extra_info_that_was_set(
-    both: tuple[Votequorum, CVotequorum], data: bytes
-) -> None:
+async def test_extra_info_round_trip(both: tuple[Votequorum, CVotequorum], data: bytes) -> None:
     ours, _ = both
     if not knows_extra_info():
         pytest.skip("this corosync does not know the calls")
@@ -166,7 +160,7 @@ async def test_a_newer_daemon_returns_the_extra_info_that_was_set(
 
 @pytest.mark.parametrize("flags", list(TrackFlags))
 @all_backends()
-async def test_trackstart_sends_the_events_that_the_c_library_gets(
+async def test_events_match_libvotequorum(
     both_of_many_votes: tuple[Votequorum, CVotequorum], flags: TrackFlags
 ) -> None:
     ours, theirs = both_of_many_votes
@@ -199,9 +193,10 @@ def _as_c_event(event: Any) -> tuple[Any, ...]:
 
 
 @all_backends()
-async def test_a_second_trackstart_exists_and_sends_the_state_again(
+async def test_second_trackstart_resends_state(
     both: tuple[Votequorum, CVotequorum],
 ) -> None:
+    """The call fails with CS_ERR_EXIST, but the daemon still sends the current state."""
     ours, theirs = both
     await ours.trackstart()
     assert theirs.trackstart() == CS_OK
@@ -212,7 +207,7 @@ async def test_a_second_trackstart_exists_and_sends_the_state_again(
 
 
 @all_backends()
-async def test_after_trackstop_no_event_comes(both: tuple[Votequorum, CVotequorum]) -> None:
+async def test_no_events_after_trackstop(both: tuple[Votequorum, CVotequorum]) -> None:
     ours, theirs = both
     await ours.trackstart(flags=TrackFlags.CHANGES_ONLY)
     await ours.trackstop()
@@ -224,7 +219,7 @@ async def test_after_trackstop_no_event_comes(both: tuple[Votequorum, CVotequoru
 
 @pytest.mark.parametrize("model", [0, 1])
 @all_backends()
-async def test_the_quorum_service_gives_what_the_c_library_gives(daemon: Daemon, model: Any) -> None:
+async def test_quorum_calls_match_libquorum(daemon: Daemon, model: Any) -> None:
     with CQuorum(model=model) as theirs:
         async with await Quorum.initialize(model=model) as ours:
             assert ours.quorum_type == theirs.quorum_type == QuorumType.SET
@@ -240,14 +235,14 @@ async def test_the_quorum_service_gives_what_the_c_library_gives(daemon: Daemon,
 
 
 @all_backends()
-async def test_an_unknown_model_is_an_invalid_parameter() -> None:
+async def test_unknown_quorum_model_is_rejected() -> None:
     with pytest.raises(InvalidParam, match="model must be 0 or 1"):
         await Quorum.initialize(model=2)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("name", ["", "n" * 255, "ä" * 128, "with\0nul"])
 @all_backends()
-async def test_a_devices_name_is_checked_before_anything_is_sent(
+async def test_invalid_device_name_is_not_sent(
     both: tuple[Votequorum, CVotequorum], name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ours, _ = both
@@ -268,7 +263,7 @@ async def test_a_devices_name_is_checked_before_anything_is_sent(
             await call
 
 
-async def test_extra_info_is_measured_in_bytes(shm_daemon):
+async def test_extra_info_limit_counts_bytes(shm_daemon):
     async with Votequorum.initialize() as vq:
         with pytest.raises(InvalidParam, match="at most 4096 bytes, got 4100"):
             await vq.qdevice_set_extra_info(memoryview(bytes(4100)).cast("I"))
@@ -276,9 +271,8 @@ async def test_extra_info_is_measured_in_bytes(shm_daemon):
 
 @pytest.mark.parametrize("name", ["d", LONGEST, "Gerät"])
 @all_backends()
-async def test_a_devices_name_may_have_1_to_254_bytes(
-    both: tuple[Votequorum, CVotequorum], name: str
-) -> None:
+async def test_valid_device_name_is_accepted(both: tuple[Votequorum, CVotequorum], name: str) -> None:
+    """A device name may have 1 to 254 bytes."""
     ours, theirs = both
     await ours.qdevice_register(name)
     assert (await ours.getinfo()).qdevice_name == name
@@ -287,9 +281,7 @@ async def test_a_devices_name_may_have_1_to_254_bytes(
 
 @pytest.mark.parametrize("number", [-1, 1 << 32])
 @all_backends()
-async def test_a_number_that_no_field_holds_is_an_invalid_parameter(
-    both: tuple[Votequorum, CVotequorum], number: int
-) -> None:
+async def test_out_of_range_argument_is_rejected(both: tuple[Votequorum, CVotequorum], number: int) -> None:
     ours, _ = both
     with pytest.raises(InvalidParam, match=rf"nodeid.*{number}"):
         await ours.getinfo(number)
@@ -299,7 +291,7 @@ async def test_a_number_that_no_field_holds_is_an_invalid_parameter(
 
 
 @all_backends()
-async def test_every_call_of_a_finalized_handle_is_a_bad_handle(daemon: Daemon) -> None:
+async def test_finalized_handle_raises_bad_handle(daemon: Daemon) -> None:
     votequorum = await Votequorum.initialize()
     await votequorum.finalize()
     for call in (
@@ -317,7 +309,7 @@ async def test_every_call_of_a_finalized_handle_is_a_bad_handle(daemon: Daemon) 
 
 
 @all_backends()
-async def test_cmap_reads_and_lists_what_the_c_library_does(daemon: Daemon) -> None:
+async def test_cmap_matches_libcmap(daemon: Daemon) -> None:
     with CMap() as theirs:
         async with await Cmap.initialize() as ours:
             for prefix in ("", "nodelist.", "runtime.votequorum.", "no such prefix"):
@@ -334,7 +326,8 @@ async def test_cmap_reads_and_lists_what_the_c_library_does(daemon: Daemon) -> N
 
 
 @all_backends()
-async def test_cmap_reads_a_value_longer_than_its_first_buffer(daemon: Daemon) -> None:
+async def test_cmap_get_long_value(daemon: Daemon) -> None:
+    """The value is longer than the buffer of the first request."""
     value = "v" * 4000
     with CMap() as theirs:
         assert theirs.set("test.long", value) == CS_OK
@@ -343,9 +336,8 @@ async def test_cmap_reads_a_value_longer_than_its_first_buffer(daemon: Daemon) -
 
 
 @all_backends()
-async def test_cmap_reads_a_value_that_grows_between_the_requests_for_its_length_and_its_content(
-    daemon: Daemon, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_cmap_get_retries_growing_value(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The value grows between the request for its length and the request for its content."""
     values = ["v" * length for length in range(300, 1000, 100)]
     with CMap() as theirs:
         async with await Cmap.initialize() as ours:
@@ -370,7 +362,7 @@ async def test_cmap_reads_a_value_that_grows_between_the_requests_for_its_length
 
 
 @all_backends()
-async def test_cmap_reads_and_reports_values_of_the_maximum_length(daemon: Daemon) -> None:
+async def test_cmap_maximum_value_length(daemon: Daemon) -> None:
     longest = "v" * (16 * 1024 - 1)
     with CMap() as theirs:
         async with await Cmap.initialize() as ours:
@@ -384,7 +376,7 @@ async def test_cmap_reads_and_reports_values_of_the_maximum_length(daemon: Daemo
 
 
 @all_backends()
-async def test_cfg_knows_this_node_and_its_address(daemon: Daemon) -> None:
+async def test_cfg_local_node_and_address(daemon: Daemon) -> None:
     async with await Cfg.initialize() as cfg:
         assert await cfg.local_get() == 1
         assert [str(address) for address in await cfg.get_node_addrs(0)] == ["127.0.0.1"]

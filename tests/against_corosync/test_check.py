@@ -42,7 +42,7 @@ def vqsim_available() -> None:
 
 
 @pytest.mark.parametrize("name", CONFIGS)
-def test_corosyncs_own_code_confirms_the_stories(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_vqsim_confirms_counterexamples(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     config, device, faults = CONFIGS[name]
     report = check(config, device=device, bounds=Bounds(faults=faults))
     told = [(one.name, story) for one in report.bad for story in one.stories]
@@ -62,13 +62,14 @@ def test_corosyncs_own_code_confirms_the_stories(name: str, capsys: pytest.Captu
         (["10", "10", "10"], False, "disagrees with the model: expected quorate nodes {1 2}, got {1}"),
     ],
 )
-def test_only_an_end_that_chance_does_not_explain_is_a_disagreement(
+def test_only_consistent_mismatch_disagrees(
     ends: list[str],
     agrees: bool,
     said: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
+    """vqsim results that vary between runs are inconclusive, and do not contradict the model."""
     answers = (f"0:1: q={one} \n0:2: q={two} \n" for one, two in ends)
     monkeypatch.setattr("votequorum_ipc.cli.check.counterexamples.run_vqsim", lambda *_: next(answers))
     config = ClusterConfig.of(2, two_node=True)
@@ -77,7 +78,7 @@ def test_only_an_end_that_chance_does_not_explain_is_a_disagreement(
     assert said in capsys.readouterr().out
 
 
-def test_a_vqsim_that_ends_at_once_confirms_nothing_and_says_why(
+def test_vqsim_failure_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     program = tmp_path / "corosync-vqsim"

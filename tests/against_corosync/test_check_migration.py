@@ -294,7 +294,7 @@ QUICK = "udpu address of one node"
 @pytest.mark.parametrize(
     "name", [name if name == QUICK else pytest.param(name, marks=pytest.mark.thorough) for name in SCENARIOS]
 )
-def test_a_real_cluster_follows_the_plan(name, operator):
+def test_real_cluster_follows_plan(name, operator):
     old, new, actions = SCENARIOS[name]
     plan = plan_migration(*(parse_corosync_conf(file.render("/state")) for file in (old, new)))
     assert plan.not_checked == ()
@@ -317,7 +317,7 @@ def test_a_real_cluster_follows_the_plan(name, operator):
 
 
 @pytest.mark.thorough
-def test_a_reload_alone_does_not_change_the_port(operator):
+def test_reload_does_not_change_port(operator):
     operator.start_all(KNET)
     operator.settle()
     operator.reload(File(links={0: (A, 5500)}))

@@ -155,7 +155,7 @@ def moves(before: StoryStep, after: StoryStep) -> bool:
     return split and any(sum(bool(side & group) for side in old) > 1 for group in new)
 
 
-def test_a_split_brain_that_the_check_finds_is_real(case: Case, stage: Stage) -> None:
+def test_split_brain_reproduces(case: Case, stage: Stage) -> None:
     report = check(case.config, device=case.device, bounds=Bounds(faults=case.faults))
     (verdict,) = [one for one in report.verdicts if one.name == "split brain"]
     first, *steps = collapse_starts(verdict.stories[0])

@@ -1,7 +1,7 @@
 """The embedded daemon responds like corosync to cmap writes, cmap statistics and all cfg calls.
 
-Each scenario (a `Story`) is a list of calls. We run it against a single-node corosync cluster and against the
-embedded daemon, and compare all results, errors and events in order.
+A `Scenario` is a list of calls. We run it against a single-node corosync cluster and against the simulator,
+and compare all results, errors and events in order.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from votequorum_ipc.types import ShutdownFlags, ValueType
 from votequorum_ipc.wire import cmap as wire
 
 ALL = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE
-Story = list[Callable[["Session"], Awaitable[Any]]]
+Scenario = list[Callable[["Session"], Awaitable[Any]]]
 
 
 @dataclass
@@ -62,7 +62,7 @@ class Session:
         return info.node_expected_votes, info.quorum, info.total_votes
 
 
-async def play(story: Story) -> list[Any]:
+async def play(story: Scenario) -> list[Any]:
     """The outcome of each step, and the events that came with it."""
     async with contextlib.AsyncExitStack() as stack:
         session = Session(
@@ -87,7 +87,7 @@ def write(key: str, value: Any, kind: ValueType) -> Callable[[Session], Awaitabl
     return lambda s: s.cmap.set(key, value, kind)
 
 
-WRITES: Story = [
+WRITES: Scenario = [
     lambda s: s.cmap.track_add("example.", ALL | TrackType.PREFIX),
     lambda s: s.cmap.track_add("example.one", TrackType.MODIFY),
     lambda s: s.cmap.track_add("", ALL | TrackType.PREFIX),
@@ -196,13 +196,13 @@ def attempt(call: str, name: str) -> Callable[[Session], Awaitable[Any]]:
     return step
 
 
-REFUSALS: Story = [
+REFUSALS: Scenario = [
     attempt(call, name)
     for name in (*READ_ONLY_NAMES, *WRITABLE_NAMES)
     for call in ("set", "adjust_int", "delete")
 ]
 
-VOTES: Story = [
+VOTES: Scenario = [
     step
     for change in (
         write("quorum.expected_votes", 5, ValueType.UINT32),
@@ -226,7 +226,7 @@ VOTES: Story = [
     )
 ]
 
-STATISTICS: Story = [
+STATISTICS: Scenario = [
     lambda s: s.stats.get("quorum.provider"),
     lambda s: s.stats.set("stats.srp.mcast_tx", 0, ValueType.UINT64),
     lambda s: s.stats.inc("stats.srp.mcast_tx"),
@@ -260,7 +260,7 @@ async def typed_names(session: Session) -> list[tuple[str, ValueType]]:
     return sorted(found)
 
 
-CFG: Story = [
+CFG: Scenario = [
     lambda s: s.cfg.local_get(),
     lambda s: s.cfg.ring_status_get(),
     lambda s: s.cfg.ring_reenable(),
@@ -337,7 +337,7 @@ async def overlapping_shutdowns(session: Session) -> Any:
     return found
 
 
-STORIES: dict[str, Story] = {
+SCENARIOS: dict[str, Scenario] = {
     "keys are written": WRITES,
     "keys are refused": REFUSALS,
     "votequorum reads what is written": VOTES,
@@ -347,13 +347,13 @@ STORIES: dict[str, Story] = {
 
 
 @each_transport
-@pytest.mark.parametrize("name", STORIES)
-async def test_a_story_has_the_same_outcome_as_in_corosync(
+@pytest.mark.parametrize("name", SCENARIOS)
+async def test_scenario_matches_corosync(
     start_daemon: StartDaemon, host: Host, name: str, transport: Literal["shm", "socket"]
 ) -> None:
-    story = STORIES[name]
+    story = SCENARIOS[name]
     config = Config(nodes=(Node(1),), transport=transport, knet=True)
-    async with timekeeping(config):
+    async with served_in_real_time(config):
         ours = await play(story)
     with start_daemon(config).namespace():
         theirs = await play(story)
@@ -383,7 +383,7 @@ async def statistic_changes():
 async def test_statistic_changes(start_daemon, host):
     """corosync only knows a statistic's latest value, and sends it in both halves of a notification."""
     config = Config(nodes=(Node(1),))
-    async with timekeeping(config):
+    async with served_in_real_time(config):
         ours = await statistic_changes()
     with start_daemon(config).namespace():
         theirs = await statistic_changes()
@@ -396,7 +396,7 @@ async def test_statistic_changes(start_daemon, host):
 
 
 @contextlib.asynccontextmanager
-async def timekeeping(config: Config) -> AsyncIterator[None]:
+async def served_in_real_time(config: Config) -> AsyncIterator[None]:
     """Run the embedded daemon in real time."""
     async with (
         served(as_model(config), config.transport, up=[1]) as simulation,

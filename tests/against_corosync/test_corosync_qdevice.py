@@ -36,7 +36,7 @@ def node(start_daemon: StartDaemon) -> Iterator[Daemon]:
     daemon.run(["mkdir", "/run/corosync-qdevice", "/run/corosync-qnetd"], check=True)
     qnetd = daemon.host.start(["corosync-qnetd", "-f", "-s", "off"], daemon.directory / "qnetd.log")
     yield daemon
-    end(qnetd)
+    terminate(qnetd)
 
 
 def start(daemon: Daemon, argv: list[str]) -> Process:
@@ -44,7 +44,7 @@ def start(daemon: Daemon, argv: list[str]) -> Process:
     return daemon.host.start(["env", f"--chdir={ROOT}", *argv], log)
 
 
-def end(process: Process) -> None:
+def terminate(process: Process) -> None:
     process.signal(signal.SIGTERM)
     process.wait()
 
@@ -58,7 +58,7 @@ QUORATE = "Quorate:          Yes"
 """corosync counts a device's vote a moment before it decides."""
 
 
-def shown(daemon: Daemon, text: str) -> str:
+def wait_for_output(daemon: Daemon, text: str) -> str:
     def look() -> str:
         output = quorumtool(daemon)
         # The program makes several calls, so one run can mix the states before and after a change.
@@ -67,47 +67,47 @@ def shown(daemon: Daemon, text: str) -> str:
     return eventually(look, otherwise=lambda: f"{text!r} in {quorumtool(daemon)}")
 
 
-def test_the_lines_are_those_of_corosyncs_own_device(node: Daemon) -> None:
+def test_quorumtool_matches_when_voting(node: Daemon) -> None:
     without = quorumtool(node)
     theirs = start(node, ["corosync-qdevice", "-f"])
-    voting = shown(node, QUORATE)
-    end(theirs)
-    assert shown(node, "Activity blocked") == without
+    voting = wait_for_output(node, QUORATE)
+    terminate(theirs)
+    assert wait_for_output(node, "Activity blocked") == without
     ours = start(node, [*OURS, "--exec", "true"])
-    assert shown(node, QUORATE) == voting
+    assert wait_for_output(node, QUORATE) == voting
     assert "Qdevice" in voting
-    end(ours)
-    assert shown(node, "Activity blocked") == without
+    terminate(ours)
+    assert wait_for_output(node, "Activity blocked") == without
 
 
-def test_a_failure_is_shown_as_for_corosyncs_own_device(node: Daemon) -> None:
+def test_quorumtool_matches_when_not_voting(node: Daemon) -> None:
     """A device without its arbitrator, and a device whose command fails."""
     node.run(["sh", "-c", "exec ip link set lo down"], check=True)
     theirs = start(node, ["corosync-qdevice", "-f"])
-    alone = shown(node, " A,NV,NMW")
-    end(theirs)
+    alone = wait_for_output(node, " A,NV,NMW")
+    terminate(theirs)
     ours = start(node, [*OURS, "--exec", "false"])
-    assert shown(node, " A,NV,NMW") == alone
+    assert wait_for_output(node, " A,NV,NMW") == alone
     assert "Qdevice (votes 1)" in alone
-    end(ours)
+    terminate(ours)
 
 
-def test_a_node_accepts_only_one_of_them(node: Daemon) -> None:
+def test_second_device_name_is_refused(node: Daemon) -> None:
     theirs = start(node, ["corosync-qdevice", "-f"])
-    shown(node, "NMW")
+    wait_for_output(node, "NMW")
     other = [*OURS, "--exec", "true"]
     other[other.index("Qdevice")] = "ours"
     ours = start(node, other)
     ours.wait()
     log = (node.directory / "device.log").read_text()
     assert f"cannot register quorum device 'ours': corosync-qdevice (pid {theirs.pid}) is serving" in log
-    end(theirs)
+    terminate(theirs)
 
 
 async def test_refused_beside_corosync_qdevice(node: Daemon) -> None:
     """votequorum accepts the same name twice, so our polls would override qnetd's vote."""
     theirs = start(node, ["corosync-qdevice", "-f"])
-    shown(node, QUORATE)
+    wait_for_output(node, QUORATE)
     with node.namespace(), trio.fail_after(DEADLINE):
         async with Votequorum.initialize() as votequorum, Cmap.initialize() as cmap:
             with pytest.raises(Exist, match=r"corosync-qdevice .* is serving this node"):
@@ -125,7 +125,7 @@ async def test_refused_beside_corosync_qdevice(node: Daemon) -> None:
             with pytest.raises(Exist, match=r"corosync-qdevice .* is serving this node"):
                 await QuorumDevice("Qdevice").__aenter__()
     theirs.signal(signal.SIGCONT)
-    end(theirs)
+    terminate(theirs)
 
 
 async def test_takeover_with_model_net(node: Daemon) -> None:

@@ -170,9 +170,10 @@ async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
     ],
     ids=["plain", "two_node", "tie_breaker", "last_man_standing", "device"],
 )
-async def test_one_node_looks_the_same_to_every_tool_before_and_after_changes(
+async def test_single_node_output_matches(
     start_daemon: StartDaemon, host: Host, config: Config, transport: Transport
 ) -> None:
+    """The output is compared before and after each change to the votes."""
     config = replace(config, transport=transport, knet=True)
     real = start_daemon(config)
     # The other node of the pair has never been up, so the model does not start it either.
@@ -184,7 +185,7 @@ async def test_one_node_looks_the_same_to_every_tool_before_and_after_changes(
 
 
 @each_transport
-async def test_corosyncs_own_programs_write_keys_and_reload_a_file(
+async def test_cmap_writes_and_reload_match(
     start_daemon: StartDaemon, host: Host, transport: Transport
 ) -> None:
     config = Config(transport=transport)
@@ -194,7 +195,7 @@ async def test_corosyncs_own_programs_write_keys_and_reload_a_file(
 
 
 @each_transport
-async def test_cfgtool_shuts_a_node_down(start_daemon: StartDaemon, host: Host, transport: Transport) -> None:
+async def test_cfgtool_shuts_down_node(start_daemon: StartDaemon, host: Host, transport: Transport) -> None:
     config = Config(transport=transport)
     real = start_daemon(config)
     async with served(as_model(config), transport) as simulation:
@@ -204,7 +205,7 @@ async def test_cfgtool_shuts_a_node_down(start_daemon: StartDaemon, host: Host, 
 
 
 @each_transport
-async def test_a_quorum_device_looks_the_same_from_registration_to_unregistration(
+async def test_qdevice_lifecycle_output_matches(
     start_daemon: StartDaemon, host: Host, transport: Transport
 ) -> None:
     config = Config(device=Device(votes=1), transport=transport)
@@ -236,7 +237,7 @@ async def test_a_quorum_device_looks_the_same_from_registration_to_unregistratio
 
 
 @each_transport
-async def test_three_nodes_look_the_same_together_cut_and_healed(
+async def test_partition_and_heal_output_matches(
     start_cluster: StartCluster, host: Host, transport: Transport
 ) -> None:
     real = start_cluster(Config(nodes=(Node(1), Node(2), Node(3, votes=2)), transport=transport, knet=True))
@@ -301,7 +302,8 @@ class _Monitor:
         self._process.wait(DEADLINE)
 
 
-async def test_notifyd_reports_nodes_links_quorum_and_clients(host: Host) -> None:
+async def test_notifyd_reports_changes(host: Host) -> None:
+    """corosync-notifyd reports nodes, links, quorum and client connections."""
     if shutil.which("corosync-notifyd") is None:
         skip_unavailable("corosync-notifyd is not installed")
     config = as_model(Config(nodes=(Node(1), Node(2), Node(3))))
@@ -335,7 +337,7 @@ async def test_notifyd_reports_nodes_links_quorum_and_clients(host: Host) -> Non
         process.terminate()
 
 
-async def test_cmapctl_shows_changes_as_they_happen(host: Host) -> None:
+async def test_cmapctl_tracks_changes(host: Host) -> None:
     config = as_model(Config(nodes=(Node(1), Node(2), Node(3))))
     command = host.command(["stdbuf", "-oL", CMAPCTL, "-t", "runtime.members.3.status"])
     start = partial(trio.run_process, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -365,9 +367,10 @@ async def test_cmapctl_shows_changes_as_they_happen(host: Host) -> None:
     ids=["nobody", "uid", "gid", "others"],
 )
 @pytest.mark.real_root
-async def test_other_users_are_accepted_if_the_configuration_lists_them(
+async def test_access_rule_for_other_users(
     host: Host, transport: Transport, access: AccessRule, allowed: bool
 ) -> None:
+    """Another user may connect only if the configuration lists its uid or gid."""
     async with served(as_model(Config()), transport, access=access):
         seen = await printed(host, [QUORUMTOOL], uid=65534, gid=65533)
         assert (seen.status == 0) is allowed

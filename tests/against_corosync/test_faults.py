@@ -104,7 +104,8 @@ async def tracking(subject, node):
     return quorum
 
 
-async def test_a_hung_daemon_is_silent_and_dropped_until_it_resumes(open_subject):
+async def test_paused_daemon_hangs_and_rejoins(open_subject):
+    """A paused daemon does not respond, and its peers drop it until it resumes."""
     async with (
         open_subject(THREE) as subject,
         await subject.open(Votequorum, 1) as hung,
@@ -129,7 +130,7 @@ async def test_a_hung_daemon_is_silent_and_dropped_until_it_resumes(open_subject
     assert completed == [1]
 
 
-async def test_a_partitioned_node_reports_quorum_until_its_timeouts_expire(open_subject):
+async def test_isolated_node_quorate_until_timeout(open_subject):
     async with open_subject(THREE) as subject, await tracking(subject, 1) as isolated:
         async with await subject.open(Cmap, 1) as cmap:
             token = await cmap.get("runtime.config.totem.token") / 1000
@@ -161,7 +162,8 @@ async def hold_membership_change(subject, votequorum):
 WITH_DEVICE = Config(nodes=(Node(1), Node(2)), device=Device(votes=1, timeout=600_000, sync_timeout=600_000))
 
 
-async def test_a_new_connection_gets_the_previous_decision_during_a_membership_change(open_subject):
+async def test_new_client_gets_old_quorum_in_sync(open_subject):
+    """During a membership change, a new connection gets the previous decision; an old one blocks."""
     async with (
         open_subject(WITH_DEVICE) as subject,
         await subject.open(Votequorum, 1) as votequorum,
@@ -178,7 +180,7 @@ async def test_a_new_connection_gets_the_previous_decision_during_a_membership_c
         assert not await old_client.getquorate()
 
 
-async def test_a_busy_daemon_rejects_a_request_with_the_same_bytes(start_cluster, host):
+async def test_busy_response_matches_corosync(start_cluster, host):
     join = cpg.JOIN.encode(group_name="group", pid=1, flags=0)
     real = Real(start_cluster(WITH_DEVICE))
     async with await real.open(Votequorum, 1) as votequorum:
@@ -194,7 +196,8 @@ async def test_a_busy_daemon_rejects_a_request_with_the_same_bytes(start_cluster
     assert memoryview(response).cast("i")[4] == CsErrorCode.TRY_AGAIN
 
 
-async def test_a_busy_daemon_rejects_connections_like_one_that_is_starting(host, tmp_path):
+async def test_busy_daemon_refuses_connection(host, tmp_path):
+    """The error is the same as from a real daemon that is still starting."""
     if shutil.which("tc") is None:
         pytest.skip("tc is not installed")
     # A queue without capacity drops the token, so corosync never completes its first membership.
@@ -217,7 +220,7 @@ async def test_a_busy_daemon_rejects_connections_like_one_that_is_starting(host,
 
 
 @pytest.mark.real_root
-async def test_a_denied_client_sees_what_an_unlisted_user_sees(start_daemon, host):
+async def test_denied_access_matches_corosync(start_daemon, host):
     command = ["corosync-cmapctl", "-g", "totem.version"]
     expected = await printed(start_daemon(Config()).host, command, uid=65534, gid=65534)
     assert "CS_ERR_ACCESS" in expected.err
@@ -242,7 +245,7 @@ TOTEM_SECTIONS = {
 
 
 @pytest.mark.parametrize("totem", TOTEM_SECTIONS.values(), ids=TOTEM_SECTIONS)
-async def test_the_runtime_totem_keys_match(start_daemon, tmp_path, totem):
+async def test_runtime_totem_keys_match(start_daemon, tmp_path, totem):
     nodes = tuple(Node(nodeid, address=f"127.0.0.{nodeid}") for nodeid in (1, 2, 3, 4))
     config = Config(nodes=nodes, knet=True, totem=totem)
 
@@ -261,7 +264,7 @@ async def test_the_runtime_totem_keys_match(start_daemon, tmp_path, totem):
     assert simulated == expected
 
 
-async def test_the_runtime_totem_keys_follow_changes_by_clients(start_daemon, tmp_path):
+async def test_runtime_totem_keys_follow_writes(start_daemon, tmp_path):
     nodes = tuple(Node(nodeid, address=f"127.0.0.{nodeid}") for nodeid in (1, 2, 3))
     config = Config(nodes=nodes, knet=True, totem={"token": 4000})
 
@@ -295,7 +298,7 @@ async def test_the_runtime_totem_keys_follow_changes_by_clients(start_daemon, tm
     assert simulated == expected
 
 
-async def test_heartbeats_are_counted_in_the_totals(open_subject):
+async def test_heartbeats_count_in_link_totals(open_subject):
     async with (
         open_subject(Config(nodes=(Node(1), Node(2)), knet=True)) as subject,
         await subject.open(Cmap, 1, map="stats") as stats,

@@ -164,26 +164,26 @@ def only_handle(started: Any) -> dict[str, int]:
     return {"iteration_handle": started["iteration_handle"]}
 
 
-STORIES = {each.__name__: each for each in (members_come_and_go, fragments, iterations)}
+SCENARIOS = {each.__name__: each for each in (members_come_and_go, fragments, iterations)}
 
 
 @each_transport
-@pytest.mark.parametrize("name", STORIES)
-async def test_a_story_has_the_same_outcome_as_in_corosync(
+@pytest.mark.parametrize("name", SCENARIOS)
+async def test_cpg_scenario_matches_corosync(
     start_daemon: StartDaemon, host: Host, name: str, transport: Transport
 ) -> None:
     config = Config(nodes=(Node(1),), transport=transport)
     with trio.fail_after(DEADLINE):
         async with served(as_model(config), transport, up=[1]):
-            ours = await STORIES[name]()
+            ours = await SCENARIOS[name]()
         with start_daemon(config).namespace():
-            theirs = await STORIES[name]()
+            theirs = await SCENARIOS[name]()
     for number, pair in enumerate(zip(theirs, ours, strict=True)):
         assert pair[0] == pair[1], f"step {number}"
 
 
 @each_transport
-async def test_cpgtool_prints_the_same_as_for_corosync(
+async def test_cpgtool_output_matches_corosync(
     start_daemon: StartDaemon, host: Host, transport: Transport
 ) -> None:
     config = Config(nodes=(Node(1),), transport=transport)
@@ -209,9 +209,7 @@ async def test_cpgtool_prints_the_same_as_for_corosync(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_a_member_that_uses_the_c_library_notices_no_difference(
-    host: Host, transport: Transport
-) -> None:
+async def test_libcpg_client_on_embedded_daemon(host: Host, transport: Transport) -> None:
     message = bytes(range(256)) * (3 << 12)
 
     def in_c() -> list[Any]:

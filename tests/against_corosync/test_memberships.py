@@ -69,7 +69,7 @@ def states(events: list[object]) -> dict[int, NodeState]:
     return dict(last.nodes)
 
 
-class Told:
+class EventLog:
     """What one node's events have reported since `trackstart`."""
 
     def __init__(self) -> None:
@@ -93,7 +93,7 @@ class Told:
         return event
 
 
-async def until_told(told: dict[int, Told], nodeids: tuple[int, ...]) -> RingId:
+async def until_membership(told: dict[int, EventLog], nodeids: tuple[int, ...]) -> RingId:
     """Wait until these nodes report a membership that consists of exactly these nodes.
 
     A busy cluster may form other memberships first.
@@ -109,17 +109,17 @@ async def until_told(told: dict[int, Told], nodeids: tuple[int, ...]) -> RingId:
     return membership[0]
 
 
-async def test_a_partition_and_its_healing_arrive_on_every_node(cluster3: Cluster) -> None:
+async def test_partition_and_heal_notify_all_nodes(cluster3: Cluster) -> None:
     async with on_every_node(cluster3) as handles, trio.open_nursery() as nursery:
-        told = {nodeid: Told() for nodeid in ALL}
+        told = {nodeid: EventLog() for nodeid in ALL}
         for nodeid, handle in handles.items():
             await handle.trackstart(context=nodeid)
             nursery.start_soon(told[nodeid].listen, handle)
-        whole = await until_told(told, ALL)
+        whole = await until_membership(told, ALL)
 
         cluster3.partition([1], [2, 3])
-        alone = await until_told(told, (1,))
-        together = await until_told(told, (2, 3))
+        alone = await until_membership(told, (1,))
+        together = await until_membership(told, (2, 3))
         assert alone != together
         assert min(alone.seq, together.seq) > whole.seq
         member, dead = NodeState.MEMBER, NodeState.DEAD
@@ -129,7 +129,7 @@ async def test_a_partition_and_its_healing_arrive_on_every_node(cluster3: Cluste
         assert [told[nodeid].quorum().quorate for nodeid in ALL] == [False, True, True]
 
         cluster3.heal()
-        healed = await until_told(told, ALL)
+        healed = await until_membership(told, ALL)
         assert healed.seq > max(alone.seq, together.seq)
         for nodeid in ALL:
             assert dict(told[nodeid].quorum().nodes) == dict.fromkeys(ALL, member)
@@ -143,7 +143,7 @@ async def test_a_partition_and_its_healing_arrive_on_every_node(cluster3: Cluste
         nursery.cancel_scope.cancel()
 
 
-async def test_the_quorum_service_reports_who_left_and_who_joined(cluster3: Cluster) -> None:
+async def test_quorum_reports_left_and_joined(cluster3: Cluster) -> None:
     with cluster3[1].namespace():
         quorum = await Quorum.initialize()
     async with quorum:
@@ -181,7 +181,7 @@ def cluster_with_device(start_cluster: StartCluster) -> Cluster:
     return start_cluster(Config(nodes=three_nodes(), device=device))
 
 
-async def test_only_the_current_ring_id_is_accepted_by_poll(cluster_with_device: Cluster) -> None:
+async def test_poll_requires_current_ring_id(cluster_with_device: Cluster) -> None:
     cluster = cluster_with_device
     async with on_every_node(cluster) as handles:
         handle = handles[1]
@@ -205,7 +205,7 @@ async def test_only_the_current_ring_id_is_accepted_by_poll(cluster_with_device:
         await handle.qdevice_unregister("device")
 
 
-async def test_a_devices_vote_counts_while_it_polls_and_is_lost_when_it_stops(
+async def test_device_vote_expires_without_polls(
     cluster_with_device: Cluster,
 ) -> None:
     async with on_every_node(cluster_with_device) as handles:
@@ -245,7 +245,7 @@ async def _until_flags(handle: Votequorum, flags: InfoFlags, name: str) -> None:
             await trio.sleep(0.005)
 
 
-async def test_the_device_keeps_its_node_quorate_when_the_others_are_cut_off(
+async def test_device_keeps_isolated_node_quorate(
     start_cluster: StartCluster,
 ) -> None:
     cluster = start_cluster(Config(nodes=three_nodes(), device=Device(votes=2, sync_timeout=4000)))
@@ -276,7 +276,8 @@ def _quorate(cluster: Cluster) -> list[int]:
     return [nodeid for nodeid, status in statuses.items() if status is not None and status.quorate]
 
 
-async def test_100_tasks_share_one_connection_and_each_gets_its_own_answers(cluster3: Cluster) -> None:
+async def test_concurrent_tasks_share_connection(cluster3: Cluster) -> None:
+    """Each of 100 tasks receives the responses to its own requests."""
     with cluster3[1].namespace():
         handle = await Votequorum.initialize()
     wrong: list[tuple[int, int]] = []

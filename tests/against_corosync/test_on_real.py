@@ -30,7 +30,7 @@ def as_observed(ring: Ring) -> Ring:
     return ring
 
 
-def unheard(ring: Ring) -> Ring:
+def without_order(ring: Ring) -> Ring:
     """Return the ring without its message order, so that the model chooses the order."""
     return ring._replace(speakers=())
 
@@ -45,26 +45,26 @@ def follow(played: Played, change: Change) -> list[Said]:
     return said
 
 
-@pytest.mark.parametrize("change", [as_observed, unheard])
+@pytest.mark.parametrize("change", [as_observed, without_order])
 @pytest.mark.parametrize("played", RECORDED)
-def test_the_model_reports_what_real_nodes_reported(played: Played, change: Change) -> None:
+def test_model_matches_recording(played: Played, change: Change) -> None:
     assert follow(played, change) == played.said
 
 
-def usual(members: tuple[int, ...]) -> tuple[int, ...]:
+def default_order(members: tuple[int, ...]) -> tuple[int, ...]:
     """Return the model's default message order."""
     first = usually_speaks_first(members)
     return members[first:] + members[:first]
 
 
-def test_members_of_recorded_rings_speak_in_the_usual_order() -> None:
+def test_message_order_in_recorded_rings() -> None:
     rings = {ring for played in RECORDED for step in played.rings for ring in step}
     assert {len(ring.members) for ring in rings} == {1, 2, 3}
-    assert [ring for ring in rings if ring.speakers != usual(ring.members)] == []
+    assert [ring for ring in rings if ring.speakers != default_order(ring.members)] == []
 
 
 @pytest.mark.thorough
-def test_members_of_a_ring_of_five_speak_in_the_usual_order(start_cluster: StartCluster) -> None:
+def test_message_order_in_five_node_ring(start_cluster: StartCluster) -> None:
     """Excluded from `make test`, because on a busy machine a different node may send first."""
     nodeids = (1, 2, 3, 4, 5)
     real = start_cluster(Config(nodes=tuple(map(Node, nodeids)), debug=True))
@@ -77,7 +77,7 @@ def test_members_of_a_ring_of_five_speak_in_the_usual_order(start_cluster: Start
     orders = eventually(lambda: (found := heard())[4:] and found, otherwise=real.describe)
     # A node that starts late may have missed the first messages from the others.
     [(order, _)] = collections.Counter(orders).most_common(1)
-    assert order == usual(nodeids)
+    assert order == default_order(nodeids)
 
 
 LOG = """\
@@ -97,11 +97,11 @@ debug   [VOTEQ ] got nodeinfo message from cluster node 1
 """
 
 
-def test_a_log_has_the_completed_rings_and_who_spoke_first() -> None:
+def test_rings_in_parses_completed_rings() -> None:
     (ring,) = rings_in(LOG)
     assert ring == Ring(0x12, (1, 2), (2, 1))
 
 
-def test_rings_of_several_nodes_are_sorted_and_listed_once() -> None:
+def test_rings_are_sorted_and_deduplicated() -> None:
     later = LOG + "notice  [QUORUM] Members[3]: 1 2 3\n"
     assert in_order([later, LOG]) == [Ring(0x12, (1, 2), (2, 1)), Ring(0x1E, (1, 2, 3), (1,))]

@@ -53,7 +53,7 @@ def handshake(daemon: Daemon, request: bytes, service: str = "votequorum") -> tu
     return connection, CONNECTION_RESPONSE.decode(answer) if answer else None
 
 
-class Bare:
+class RawConnection:
     """A shared-memory connection on which the test performs every step explicitly."""
 
     def __init__(self, daemon: Daemon, service: str = "votequorum") -> None:
@@ -114,7 +114,7 @@ def opened(daemon: Daemon) -> Iterator[tuple[CVotequorum, Path]]:
 
 
 @pytest.mark.parametrize("asked", [0, 1, 4096, 8192, 12328, 100_000])
-def test_the_daemon_grants_the_message_size_that_is_asked_for(shm_daemon: Daemon, asked: int) -> None:
+def test_requested_max_msg_size_is_granted(shm_daemon: Daemon, asked: int) -> None:
     connection, response = handshake(shm_daemon, CONNECTION_REQUEST.encode(max_msg_size=asked))
     with connection:
         assert (response.error, response.max_msg_size) == (0, asked)
@@ -123,7 +123,7 @@ def test_the_daemon_grants_the_message_size_that_is_asked_for(shm_daemon: Daemon
         assert Path(f"{response.request}-data").stat().st_size == expected
 
 
-def test_the_size_in_the_connection_request_is_ignored(shm_daemon: Daemon) -> None:
+def test_handshake_size_field_is_ignored(shm_daemon: Daemon) -> None:
     request = bytearray(CONNECTION_REQUEST.encode(max_msg_size=8192))
     struct.pack_into("=i", request, SIZE.size - 4, 99)
     connection, response = handshake(shm_daemon, bytes(request))
@@ -131,7 +131,7 @@ def test_the_size_in_the_connection_request_is_ignored(shm_daemon: Daemon) -> No
         assert response.error == 0
 
 
-def test_a_first_message_with_another_id_closes_the_socket(shm_daemon: Daemon) -> None:
+def test_wrong_handshake_id_closes_socket(shm_daemon: Daemon) -> None:
     request = bytearray(CONNECTION_REQUEST.encode(max_msg_size=8192))
     ID.pack_into(request, 0, 0)
     connection, response = handshake(shm_daemon, bytes(request))
@@ -139,7 +139,7 @@ def test_a_first_message_with_another_id_closes_the_socket(shm_daemon: Daemon) -
         assert response is None
 
 
-def test_files_are_for_the_client_only_and_the_directory_names_both_processes(shm_daemon: Daemon) -> None:
+def test_connection_directory_name_and_modes(shm_daemon: Daemon) -> None:
     with opened(shm_daemon) as (_, directory):
         assert directory.name.startswith(f"qb-{shm_daemon.pid}-")
         assert directory.stat().st_mode & 0o7777 == 0o770
@@ -149,9 +149,10 @@ def test_files_are_for_the_client_only_and_the_directory_names_both_processes(sh
 # --- rings and their doorbell ---
 
 
-def test_a_c_client_truncates_the_header_files_without_flow_control(shm_daemon: Daemon) -> None:
+def test_c_client_truncates_ring_headers(shm_daemon: Daemon) -> None:
+    """Only the request ring's header, which holds the flow control word, keeps its size."""
     whole = int(RING_HEADER.sizeof())
-    with Bare(shm_daemon) as bare:
+    with RawConnection(shm_daemon) as bare:
         paths = [Path(ring.paths[0]) for ring in (bare.request, bare.response, bare.event)]
         assert [path.stat().st_size for path in paths] == [whole, whole, whole]
     eventually(lambda: not shm_daemon.connections(), otherwise="the connection has ended")
@@ -161,8 +162,8 @@ def test_a_c_client_truncates_the_header_files_without_flow_control(shm_daemon: 
         assert sizes == {"request": whole, "response": cut, "event": cut}
 
 
-def test_a_response_comes_without_a_byte_and_an_event_with_one(shm_daemon: Daemon) -> None:
-    with Bare(shm_daemon) as bare:
+def test_only_events_ring_doorbell(shm_daemon: Daemon) -> None:
+    with RawConnection(shm_daemon) as bare:
         bare.socket.setblocking(False)
         bare.send(GETINFO)
         bare.answer()
@@ -175,9 +176,9 @@ def test_a_response_comes_without_a_byte_and_an_event_with_one(shm_daemon: Daemo
         assert len(bare.socket.recv(100)) == 2
 
 
-def test_a_request_without_its_byte_stops_the_whole_daemon(start_daemon: StartDaemon) -> None:
+def test_missing_doorbell_blocks_daemon(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
-    with Bare(daemon) as bare, Bare(daemon) as other:
+    with RawConnection(daemon) as bare, RawConnection(daemon) as other:
         bare.send(GETINFO, doorbell=False)
         bare.send(GETINFO)
         bare.answer()
@@ -190,8 +191,8 @@ def test_a_request_without_its_byte_stops_the_whole_daemon(start_daemon: StartDa
         assert reply_error(other.answer()) == CS_OK
 
 
-def test_a_byte_without_a_request_is_ignored(shm_daemon: Daemon) -> None:
-    with Bare(shm_daemon) as bare:
+def test_spurious_doorbell_is_ignored(shm_daemon: Daemon) -> None:
+    with RawConnection(shm_daemon) as bare:
         bare.ring_doorbell()
         bare.send(GETINFO)
         assert reply_error(bare.answer()) == CS_OK
@@ -199,8 +200,8 @@ def test_a_byte_without_a_request_is_ignored(shm_daemon: Daemon) -> None:
         assert reply_error(bare.answer()) == CS_OK
 
 
-def test_requests_queued_ahead_are_answered_in_order(shm_daemon: Daemon) -> None:
-    with Bare(shm_daemon) as bare:
+def test_pipelined_responses_keep_order(shm_daemon: Daemon) -> None:
+    with RawConnection(shm_daemon) as bare:
         for nodeid in (0, 99, 1, 99):
             bare.send(wire.GETINFO.encode(nodeid=nodeid))
         errors = [reply_error(bare.answer()) for _ in range(4)]
@@ -223,34 +224,34 @@ def with_size(size: int) -> bytes:
 
 
 @pytest.mark.parametrize("number", [10, 11, 99, -5, 1 << 30])
-def test_an_unknown_id_is_refused_with_a_bare_header(shm_daemon: Daemon, number: int) -> None:
+def test_unknown_request_id_is_rejected(shm_daemon: Daemon, number: int) -> None:
+    """The response is only a header, with CS_ERR_INVALID_PARAM."""
     if number in EXTRA_INFO_IDS and knows_extra_info():
         pytest.skip("this corosync knows the call")
-    with Bare(shm_daemon) as bare:
+    with RawConnection(shm_daemon) as bare:
         bare.send(with_id(number))
         answer = bare.answer()
         assert (len(answer), ID.unpack_from(answer)[0]) == (24, 0)
         assert reply_error(answer) == CsErrorCode.INVALID_PARAM
 
 
-def test_a_size_that_is_too_small_is_ignored(shm_daemon: Daemon) -> None:
-    with Bare(shm_daemon) as bare:
+def test_undersized_size_field_is_ignored(shm_daemon: Daemon) -> None:
+    with RawConnection(shm_daemon) as bare:
         bare.send(with_size(1))
         assert reply_error(bare.answer()) == CS_OK
 
 
 @pytest.mark.parametrize(("size", "answered"), [(1 << 21, CsErrorCode.OK), (-5, CsErrorCode.INVALID_PARAM)])
-def test_an_impossible_size_is_answered_or_since_libqb_2_0_10_ends_the_connection(
-    shm_daemon: Daemon, size: int, answered: CsErrorCode
-) -> None:
-    with Bare(shm_daemon) as bare:
+def test_impossible_size_field(shm_daemon: Daemon, size: int, answered: CsErrorCode) -> None:
+    """Older daemons respond. Since libqb 2.0.10, the daemon closes the connection."""
+    with RawConnection(shm_daemon) as bare:
         bare.send(with_size(size))
         answer = bare.answer_or_end()
         assert answer is None or reply_error(answer) == answered
 
 
-def test_the_id_for_disconnecting_ends_the_connection(shm_daemon: Daemon) -> None:
-    with Bare(shm_daemon) as bare:
+def test_disconnect_id_closes_connection(shm_daemon: Daemon) -> None:
+    with RawConnection(shm_daemon) as bare:
         bare.send(with_id(DISCONNECT))
         with contextlib.suppress(ConnectionResetError):
             assert bare.socket.recv(1) == b""
@@ -261,7 +262,7 @@ def test_the_id_for_disconnecting_ends_the_connection(shm_daemon: Daemon) -> Non
 # --- sockets ---
 
 
-def test_the_control_file_counts_unread_messages(socket_daemon: Daemon) -> None:
+def test_control_file_counts_unread_messages(socket_daemon: Daemon) -> None:
     with opened(socket_daemon) as (client, directory):
         path = directory / "qb-control-votequorum"
 
@@ -275,9 +276,10 @@ def test_the_control_file_counts_unread_messages(socket_daemon: Daemon) -> None:
         assert sent() == (0, 0, 0)
 
 
-def test_datagram_names_are_abstract_even_if_filesystem_sockets_are_forced(
+def test_datagram_names_are_always_abstract(
     start_daemon: StartDaemon,
 ) -> None:
+    """The names are abstract even if filesystem sockets are forced."""
     daemon = start_daemon(Config(transport="socket", filesystem_sockets=True))
     request = CONNECTION_REQUEST.encode(max_msg_size=8192)
     with daemon.host.connect_address(str(daemon.socket_path("votequorum")), 10) as connection:
@@ -292,9 +294,10 @@ def test_datagram_names_are_abstract_even_if_filesystem_sockets_are_forced(
 # --- flow control ---
 
 
-def test_synchronising_stops_other_services_at_level_2_but_not_votequorum(
+def test_flow_control_during_sync(
     start_cluster: StartCluster,
 ) -> None:
+    """While corosync synchronizes, quorum and cmap are at level 2, but votequorum stays at 0."""
     device = Device(votes=1, sync_timeout=25_000)
     whole = start_cluster(Config(nodes=(Node(1), Node(2)), device=device))
     with whole[1].namespace():
@@ -337,9 +340,10 @@ def levels(daemon: Daemon) -> dict[str, int]:
 # --- the end ---
 
 
-def test_a_client_of_a_dead_daemon_removes_its_files_but_not_the_directory(
+def test_client_cleans_up_after_dead_daemon(
     start_daemon: StartDaemon,
 ) -> None:
+    """The client removes the connection's files, but not their directory."""
     daemon = start_daemon(Config())
     with opened(daemon) as (client, directory):
         daemon.kill()
@@ -352,7 +356,7 @@ def test_a_client_of_a_dead_daemon_removes_its_files_but_not_the_directory(
 # --- votequorum and quorum ---
 
 
-def test_a_device_belongs_to_the_node_and_not_to_its_client(start_daemon: StartDaemon) -> None:
+def test_device_outlives_its_client(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     with opened(daemon) as (client, _):
         assert client.qdevice_register(b"device") == CS_OK
@@ -363,7 +367,7 @@ def test_a_device_belongs_to_the_node_and_not_to_its_client(start_daemon: StartD
         assert client.qdevice_unregister(b"device") == CS_OK
 
 
-def test_a_device_that_is_not_configured_has_no_votes(start_daemon: StartDaemon) -> None:
+def test_unconfigured_device_has_no_votes(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with opened(daemon) as (client, _):
         assert client.qdevice_register(b"device") == CS_OK
@@ -375,7 +379,7 @@ def test_a_device_that_is_not_configured_has_no_votes(start_daemon: StartDaemon)
         assert (info["qdevice_votes"], info["total_votes"]) == (0, 1)
 
 
-def test_the_votes_of_node_0_are_those_of_the_device(start_daemon: StartDaemon) -> None:
+def test_setvotes_node_0_sets_device_votes(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     with opened(daemon) as (client, _):
         assert client.qdevice_register(b"device") == CS_OK
@@ -388,7 +392,7 @@ def test_the_votes_of_node_0_are_those_of_the_device(start_daemon: StartDaemon) 
         assert client.getinfo()[1]["node_votes"] == 1
 
 
-def test_quorum_is_kept_in_8_bits(start_daemon: StartDaemon) -> None:
+def test_quorum_is_truncated_to_8_bits(start_daemon: StartDaemon) -> None:
     with opened(start_daemon(Config())) as (client, _):
         assert client.setvotes(1, 600) == CS_OK
         eventually(lambda: client.getinfo()[1]["total_votes"] == 600, otherwise="the votes are 600")
@@ -397,14 +401,14 @@ def test_quorum_is_kept_in_8_bits(start_daemon: StartDaemon) -> None:
         eventually(lambda: client.getinfo()[1]["quorum"] == quorum, otherwise=f"the quorum is {quorum}")
 
 
-def test_votes_that_would_leave_a_node_without_quorum_are_refused(start_daemon: StartDaemon) -> None:
+def test_setvotes_below_quorum_is_rejected(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(quorum={"expected_votes": 3}))
     with opened(daemon) as (client, _):
         assert client.setvotes(1, 1) == CsErrorCode.INVALID_PARAM
         assert client.setvotes(1, 2) == CS_OK
 
 
-def test_expected_votes_are_reported_even_when_they_stay_the_same(start_daemon: StartDaemon) -> None:
+def test_unchanged_expected_votes_notify(start_daemon: StartDaemon) -> None:
     with opened(start_daemon(Config())) as (client, _):
         assert client.trackstart(context=7, flags=4) == CS_OK
         for _ in range(2):
@@ -412,7 +416,8 @@ def test_expected_votes_are_reported_even_when_they_stay_the_same(start_daemon: 
             assert eventually(client.take) == [("expectedvotes", 7, 1)]
 
 
-def test_without_a_provider_quorum_lists_members_only_in_its_node_list(start_daemon: StartDaemon) -> None:
+def test_quorum_events_without_provider(start_daemon: StartDaemon) -> None:
+    """Only the nodelist notification lists members."""
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), CQuorum(model=0) as model0, CQuorum(model=1) as model1:
         assert (model0.quorum_type, model0.getquorate()) == (0, (CS_OK, 1))
@@ -424,7 +429,7 @@ def test_without_a_provider_quorum_lists_members_only_in_its_node_list(start_dae
         assert quorum == ("quorum", (0, 0), 1, ())
 
 
-def test_keys_of_cmap_are_iterated_in_the_order_of_their_bytes(start_daemon: StartDaemon) -> None:
+def test_cmap_keys_iterate_in_byte_order(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with daemon.namespace(), CMap() as cmap:
         for key in ("b.x", "b.X", "b.1", "b.-", "b._", "b.x.y", "b.xa"):
@@ -435,7 +440,8 @@ def test_keys_of_cmap_are_iterated_in_the_order_of_their_bytes(start_daemon: Sta
 
 
 @pytest.mark.skipif(sys.byteorder == "big", reason="the value of a sem_t is its second word there")
-def test_a_sem_post_on_a_negative_count_carries_into_flow_control() -> None:
+def test_sem_post_carries_into_flow_control() -> None:
+    """sem_post() on a count of -1 overflows into the next word, the flow control level."""
     sent_and_level = ctypes.create_string_buffer(struct.pack("=ii", -1, 0), SEM_T_SIZE)
     assert ctypes.CDLL(None).sem_post(sent_and_level) == 0
     assert struct.unpack_from("=ii", sent_and_level.raw) == (0, 1)

@@ -57,7 +57,7 @@ from votequorum_ipc.qdevice.run import CHANGED
 TIMEOUT = 1.5
 """quorum.device.timeout of the daemon whose device falls silent, in seconds."""
 
-PATIENCE = 15.0
+LONG_TIMEOUT = 15.0
 """The device timeouts for tests in which they must not expire. It exceeds the partition detection time."""
 
 
@@ -76,7 +76,7 @@ SLACK = 3.0
 @pytest.fixture(scope="module")
 def shared_pair(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with contextlib.ExitStack() as stack:
-        config = Config(nodes=(Node(1), Node(2)), device=device(PATIENCE))
+        config = Config(nodes=(Node(1), Node(2)), device=device(LONG_TIMEOUT))
         whole = cluster(config, tmp_path_factory.mktemp("pair"))
         yield _unless_unbuildable(lambda: stack.enter_context(whole))
 
@@ -91,7 +91,7 @@ def pair(shared_pair: Cluster) -> Cluster:
 @pytest.fixture
 def single(start_daemon: StartDaemon) -> Daemon:
     """One node that needs its device's vote for quorum."""
-    return start_daemon(Config(nodes=(Node(1),), device=device(PATIENCE)))
+    return start_daemon(Config(nodes=(Node(1),), device=device(LONG_TIMEOUT)))
 
 
 # --- a lease ---
@@ -101,7 +101,7 @@ GUIDE = ROOT / "docs" / "howto" / "write-a-device.md"
 EXAMPLES = ROOT / "examples" / "qdevice"
 ARBITRATOR = "192.0.2.100"
 
-SOON = f"""
+FAST_LEASE_PRELUDE = f"""
 import sys
 from functools import partial
 from votequorum_ipc import qdevice
@@ -114,8 +114,10 @@ sys.path.insert(0, {str(EXAMPLES)!r})
 def lease_program(name: str) -> str:
     """Return the source of the program in the guide, or of an example."""
     if name != "the guide":
-        return SOON + (EXAMPLES / name).read_text().replace("from __future__ import annotations\n", "")
-    return SOON + re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[0]
+        return FAST_LEASE_PRELUDE + (EXAMPLES / name).read_text().replace(
+            "from __future__ import annotations\n", ""
+        )
+    return FAST_LEASE_PRELUDE + re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[0]
 
 
 def on_both_bridges(switch: Host) -> None:
@@ -144,9 +146,10 @@ async def first_quorate(nodes: dict[int, Watch], *among: int) -> int:
         pytest.param("redis_lease.py", marks=pytest.mark.thorough),
     ],
 )
-async def test_when_the_holders_program_is_killed_the_two_sides_are_never_both_quorate(
+async def test_lease_failover_has_no_split_brain(
     start_cluster: StartCluster, tmp_path: Path, name: str
 ) -> None:
+    """The lease holder's program is killed during a partition."""
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=device(3.0)))
     switch, argument = pair.switch.host, str(tmp_path)
     if name == "redis_lease.py":
@@ -186,7 +189,7 @@ async def test_when_the_holders_program_is_killed_the_two_sides_are_never_both_q
 # --- whose vote counts ---
 
 
-async def test_the_side_with_the_devices_vote_stays_quorate_and_the_other_does_not(pair: Cluster) -> None:
+async def test_side_with_vote_stays_quorate(pair: Cluster) -> None:
     async with watch(*pair) as (one, two), devices(pair[1], vote=lambda _: yes):
         info = await one.until_flags(CAST)
         assert (info.node_expected_votes, info.quorum) == (3, 2)
@@ -196,7 +199,7 @@ async def test_the_side_with_the_devices_vote_stays_quorate_and_the_other_does_n
         assert (await one.settled(1), await two.settled(2)) == (True, False)
 
 
-async def test_of_three_nodes_the_one_with_the_vote_continues_alone_if_the_device_has_two(
+async def test_two_vote_device_saves_one_of_three(
     start_cluster: StartCluster,
 ) -> None:
     three = start_cluster(Config(nodes=three_nodes(), device=Device(model="votequorum-ipc", votes=2)))
@@ -211,7 +214,8 @@ async def test_of_three_nodes_the_one_with_the_vote_continues_alone_if_the_devic
         )
 
 
-async def test_the_trap_a_decision_that_both_sides_can_make_lets_both_continue(pair: Cluster) -> None:
+async def test_nonexclusive_vote_splits_brain(pair: Cluster) -> None:
+    """If both sides of a partition can get the vote, both stay quorate."""
     async with watch(*pair) as (one, two), devices(*pair, vote=lambda _: yes):
         await one.until_flags(CAST)
         await two.until_flags(CAST)
@@ -219,7 +223,7 @@ async def test_the_trap_a_decision_that_both_sides_can_make_lets_both_continue(p
         assert (await one.settled(1), await two.settled(2)) == (True, True)
 
 
-async def test_with_an_exclusive_decision_one_side_continues(pair: Cluster, tmp_path: Path) -> None:
+async def test_exclusive_vote_prevents_split_brain(pair: Cluster, tmp_path: Path) -> None:
     with contextlib.ExitStack() as stack:
 
         def decision(_: Daemon) -> Vote:
@@ -243,7 +247,7 @@ async def test_with_an_exclusive_decision_one_side_continues(pair: Cluster, tmp_
                 assert (await one.settled(1), await two.settled(2)) == (True, False)
 
 
-async def test_master_wins_is_on_while_a_device_asks_for_it_and_off_afterwards(pair: Cluster) -> None:
+async def test_master_wins_is_set_and_cleared(pair: Cluster) -> None:
     key = "runtime.votequorum.qdevice_master_wins"
     with pair[1].namespace():
         cmap = await Cmap.initialize()
@@ -255,7 +259,7 @@ async def test_master_wins_is_on_while_a_device_asks_for_it_and_off_afterwards(p
         assert await cmap.get(key) == 0
 
 
-async def test_with_master_wins_any_part_with_the_vote_continues(start_cluster: StartCluster) -> None:
+async def test_master_wins_makes_minority_quorate(start_cluster: StartCluster) -> None:
     """Without master_wins, one node and the device have two of four votes, and quorum is three."""
     three = start_cluster(Config(nodes=three_nodes(), device=Device(model="votequorum-ipc", votes=1)))
     async with watch(*three) as (one, two, _), devices(three[1], vote=lambda _: yes, master_wins=True):
@@ -296,9 +300,8 @@ def casts(process: subprocess.Popen[str], count: int) -> tuple[float, float]:
 
 
 @pytest.mark.parametrize("how", ["killed", "stopped", "hangs"])
-async def test_a_device_that_falls_silent_loses_its_vote_at_the_daemons_timeout(
-    start_daemon: StartDaemon, how: str
-) -> None:
+async def test_silent_device_vote_expires(start_daemon: StartDaemon, how: str) -> None:
+    """The vote expires after quorum.device.timeout."""
     single = start_daemon(Config(nodes=(Node(1),), device=device(TIMEOUT)))
     with voting(single, *(["4"] if how == "hangs" else [])) as process:
         before, after = casts(process, 4)
@@ -317,7 +320,7 @@ async def test_a_device_that_falls_silent_loses_its_vote_at_the_daemons_timeout(
                 await one.until_flags(ALIVE | CAST)
 
 
-async def test_a_decision_that_says_no_withdraws_the_vote_and_keeps_the_device_alive(single: Daemon) -> None:
+async def test_withdrawn_vote_keeps_device_alive(single: Daemon) -> None:
     answers = [True]
 
     async def vote(_: View) -> bool:
@@ -334,7 +337,8 @@ async def test_a_decision_that_says_no_withdraws_the_vote_and_keeps_the_device_a
     assert log_times(single, "lost contact") == []
 
 
-async def test_cancelling_withdraws_the_vote_unless_the_device_shall_stay_registered(single: Daemon) -> None:
+async def test_cancel_and_leave_registered(single: Daemon) -> None:
+    """Cancellation withdraws the vote, unless `leave_registered` is set."""
     async with watch(single) as (one,):
         async with devices(single, vote=lambda _: yes):
             await one.until_flags(CAST)
@@ -351,7 +355,7 @@ async def test_cancelling_withdraws_the_vote_unless_the_device_shall_stay_regist
 # --- membership changes ---
 
 
-async def test_a_membership_change_during_a_decision_casts_no_old_answer(pair: Cluster) -> None:
+async def test_ring_change_cancels_pending_vote(pair: Cluster) -> None:
     """The decision for the old ring is still pending when the new ring forms.
 
     We block the new decision too.
@@ -392,7 +396,7 @@ async def test_a_membership_change_during_a_decision_casts_no_old_answer(pair: C
         nursery.cancel_scope.cancel()
 
 
-async def test_corosync_itself_refuses_a_vote_for_a_ring_that_is_just_gone(pair: Cluster) -> None:
+async def test_corosync_rejects_stale_ring_id(pair: Cluster) -> None:
     begun = "waiting for quorum device device poll"
     before = len(log_times(pair[1], begun))
     async with contextlib.AsyncExitStack() as stack:
@@ -411,7 +415,7 @@ async def test_corosync_itself_refuses_a_vote_for_a_ring_that_is_just_gone(pair:
         await voter.cast(False)
 
 
-async def test_the_vote_is_cast_at_once_after_a_membership_change(pair: Cluster) -> None:
+async def test_vote_follows_each_ring_change(pair: Cluster) -> None:
     """Measure the time from corosync's "waiting for quorum device" log line to its response to the poll."""
     begun = "waiting for quorum device device poll"
     skip = len(log_times(pair[1], begun))
@@ -436,8 +440,11 @@ async def test_the_vote_is_cast_at_once_after_a_membership_change(pair: Cluster)
     assert len(took) >= 4
 
 
-async def test_a_device_that_starts_while_the_nodes_wait_for_its_predecessor_answers(pair: Cluster) -> None:
-    """cmap doesn't respond until the device has polled, so the device must not wait for cmap."""
+async def test_device_starts_during_sync(pair: Cluster) -> None:
+    """The device starts while corosync waits for a poll from its killed predecessor.
+
+    cmap doesn't respond until the device has polled, so the device must not wait for cmap.
+    """
     begun, given_up = "waiting for quorum device device poll", "lost contact with quorum device device"
     before, lost = len(log_times(pair[1], begun)), len(log_times(pair[1], given_up))
     with voting(pair[1]) as process:
@@ -453,14 +460,14 @@ async def test_a_device_that_starts_while_the_nodes_wait_for_its_predecessor_ans
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_a_timeout_changed_while_the_device_runs_takes_effect(start_daemon: StartDaemon) -> None:
+async def test_reloaded_timeout_takes_effect(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1),), device=device(TIMEOUT))
     node = start_daemon(config)
     with node.namespace():
         async with QuorumDevice("device") as voter:
             assert (await voter.next_view()).time_left <= TIMEOUT
             await voter.cast(True)
-            changed = replace(config, device=device(PATIENCE))
+            changed = replace(config, device=device(LONG_TIMEOUT))
             (node.directory / "corosync.conf").write_text(changed.render(node.directory / "state"))
             node.run(["corosync-cfgtool", "-R"], check=True)
             with trio.fail_after(DEADLINE):
@@ -468,7 +475,7 @@ async def test_a_timeout_changed_while_the_device_runs_takes_effect(start_daemon
                     await voter.cast(True)
 
 
-async def test_a_device_waits_for_a_dead_daemon_and_votes_again(single: Daemon) -> None:
+async def test_device_reconnects_after_restart(single: Daemon) -> None:
     ballots: list[Ballot] = []
     with single.namespace():
         async with devices(single, vote=lambda _: yes, report=ballots.append):
@@ -485,7 +492,8 @@ async def test_a_device_waits_for_a_dead_daemon_and_votes_again(single: Daemon) 
 # --- names and owners ---
 
 
-async def test_another_name_and_foreign_changes_are_errors(single: Daemon) -> None:
+async def test_name_conflicts_raise(single: Daemon) -> None:
+    """Registering a second name fails, as does voting after another client renames or unregisters."""
     with single.namespace():
         async with QuorumDevice("device") as device:
             await device.cast(True)
@@ -509,9 +517,10 @@ async def test_another_name_and_foreign_changes_are_errors(single: Daemon) -> No
                 await cast_in_time(device)
 
 
-async def test_after_a_split_an_unused_device_name_is_remembered_until_a_device_of_that_name_ends(
+async def test_stale_device_name_after_partition(
     pair: Cluster,
 ) -> None:
+    """The name blocks other devices until a device with that name registers and unregisters."""
     # Other tests on this cluster may have left their shared device name registered.
     async with watch(*pair) as (one, two):
         async with device_on(pair[1], "device"):
@@ -567,14 +576,14 @@ async def cast_in_time(device: QuorumDevice) -> None:
             continue
 
 
-async def test_without_corosync_a_device_does_not_wait(single: Daemon) -> None:
+async def test_start_without_corosync_raises(single: Daemon) -> None:
     single.kill()
     with single.namespace(), pytest.raises(Library):
         await run_qdevice("device", yes)
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_a_daemon_without_a_model_is_refused_with_the_settings_name(shm_daemon: Daemon) -> None:
+async def test_missing_device_model_is_reported(shm_daemon: Daemon) -> None:
     with pytest.raises(Access, match=r"quorum\.device\.model"):
         await run_qdevice("device", no)
     async with watch(shm_daemon) as (one,):
@@ -609,9 +618,7 @@ def load(node: Daemon, config: Config) -> None:
 
 @pytest.mark.parametrize("setting", LOADED_LATER)
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_the_refusal_of_a_device_that_the_configuration_excludes_names_the_setting(
-    start_daemon: StartDaemon, setting: str
-) -> None:
+async def test_refusal_names_conflicting_setting(start_daemon: StartDaemon, setting: str) -> None:
     nodes = (Node(1), Node(2))
     votes = None if setting == "device.votes must be set" else 1
     node = start_daemon(Config(nodes=nodes, quorum=LOADED_LATER[setting]))
@@ -623,7 +630,7 @@ async def test_the_refusal_of_a_device_that_the_configuration_excludes_names_the
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_modes_loaded_into_a_daemon_with_a_device_do_not_exclude_it(
+async def test_reloaded_modes_do_not_block_device(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum reads these modes only when it starts."""
@@ -642,16 +649,15 @@ async def test_modes_loaded_into_a_daemon_with_a_device_do_not_exclude_it(
 
 
 @pytest.mark.parametrize("mode", ["two_node", "last_man_standing", "auto_tie_breaker", "allow_downscale"])
-async def test_corosync_does_not_start_with_such_a_mode_and_a_device(
-    start_daemon: StartDaemon, mode: str
-) -> None:
+async def test_conflicting_mode_prevents_startup(start_daemon: StartDaemon, mode: str) -> None:
     with pytest.raises(AssertionError, match="has died"):
         start_daemon(Config(nodes=(Node(1), Node(2)), quorum={mode: 1}, device=device(TIMEOUT)))
 
 
-async def test_with_an_odd_number_of_votes_the_tie_breaker_yields_to_a_device(
+async def test_device_disables_odd_tie_breaker(
     start_daemon: StartDaemon,
 ) -> None:
+    """With an odd number of votes, corosync disables auto_tie_breaker and accepts the device."""
     nodes = (Node(1), Node(2), Node(3))
     node = start_daemon(Config(nodes=nodes, quorum={"auto_tie_breaker": 1}, device=device(TIMEOUT)))
     async with watch(node) as (one,), devices(node, vote=lambda _: yes):
@@ -659,7 +665,8 @@ async def test_with_an_odd_number_of_votes_the_tie_breaker_yields_to_a_device(
 
 
 @pytest.mark.parametrize("number", [1, 2, 2**31, 2**32 - 1])
-async def test_any_number_but_0_is_a_vote_as_in_c(single: Daemon, number: int) -> None:
+async def test_nonzero_cast_vote_is_true(single: Daemon, number: int) -> None:
+    """As in C, any value other than 0 casts the vote."""
     async with watch(single) as (one,):
         with single.namespace():
             handle = await Votequorum.initialize()
@@ -675,14 +682,14 @@ async def test_any_number_but_0_is_a_vote_as_in_c(single: Daemon, number: int) -
 
 
 @pytest.mark.parametrize("number", [-1, 2**32])
-async def test_a_vote_that_is_not_a_uint32_is_refused(single: Daemon, number: int) -> None:
+async def test_cast_vote_must_be_uint32(single: Daemon, number: int) -> None:
     with single.namespace():
         async with await Votequorum.initialize() as handle:
             with pytest.raises(InvalidParam, match="cast_vote must be a uint32"):
                 await handle.qdevice_poll("device", number, RingId(1, 1))
 
 
-async def test_a_daemon_without_configured_timeouts_waits_as_long_as_a_device_assumes(
+async def test_default_timeout_matches_corosync(
     start_daemon: StartDaemon,
 ) -> None:
     node = start_daemon(Config(nodes=(Node(1),), device=Device(model="votequorum-ipc", votes=1)))

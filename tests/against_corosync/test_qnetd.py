@@ -16,7 +16,7 @@ from .qnetd import Qnetd, why_unavailable
 TIES = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST, "2": 2}
 
 
-def any_rings(chance: random.Random, nodes: int) -> Groups:
+def random_rings(chance: random.Random, nodes: int) -> Groups:
     """Return a random subset of the nodes, split into random rings."""
     up = [nodeid for nodeid in range(1, nodes + 1) if chance.random() < 0.85]
     parts: dict[int, list[int]] = {}
@@ -37,7 +37,7 @@ DIFFERENCE = pytest.mark.xfail(
 @pytest.mark.parametrize(
     ("kind", "nodes", "keeps"), [("ffsplit", 4, True), ("ffsplit", 4, False), ("lms", 5, True)]
 )
-def test_each_of_its_votes_is_one_that_the_model_expects(
+def test_qnetd_votes_match_model(
     kind: str, nodes: int, keeps: bool, tie_breaker: str, steps: int, tmp_path: Path
 ) -> None:
     if why_unavailable:
@@ -51,7 +51,7 @@ def test_each_of_its_votes_is_one_that_the_model_expects(
         votes = frozenset(qnetd.votes_in(rings))
         assert votes == set(nodeids)
         for _ in range(steps):
-            after = any_rings(chance, nodes) or rings
+            after = random_rings(chance, nodes) or rings
             expected = set(model.choices(after, True, votes, rings))
             votes, rings = frozenset(qnetd.votes_in(after)), after
             story.append((rings, sorted(votes)))

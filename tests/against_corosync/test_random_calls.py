@@ -30,7 +30,7 @@ Draw = random.Random
 Call = Callable[["Subject"], Awaitable[Any]]
 
 CALLS = 40
-TIRELESS = Device(votes=1, timeout=600_000, sync_timeout=600_000)
+LONG_LIVED_DEVICE = Device(votes=1, timeout=600_000, sync_timeout=600_000)
 """A device that stays alive for the whole test: no virtual time passes here."""
 
 
@@ -184,13 +184,13 @@ CONFIGS = [
     (Config(nodes=(Node(1, votes=2),), quorum={"expected_votes": 3, "wait_for_all": 1}), VOTES),
     (Config(nodes=(Node(1), Node(2, address="127.0.0.2")), quorum={"two_node": 1}), VOTES),
     (Config(nodes=(Node(1),), quorum={"auto_tie_breaker": 1, "wait_for_all": 1}), VOTES),
-    (Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=TIRELESS), DEVICE),
-    (Config(device=TIRELESS, quorum={"expected_votes": 3}), DEVICE),
+    (Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=LONG_LIVED_DEVICE), DEVICE),
+    (Config(device=LONG_LIVED_DEVICE, quorum={"expected_votes": 3}), DEVICE),
 ]
 
 
 @pytest.mark.parametrize("seed", range(12))
-async def test_one_node_answers_like_corosync(start_daemon: StartDaemon, host: Host, seed: int) -> None:
+async def test_one_node_matches_corosync(start_daemon: StartDaemon, host: Host, seed: int) -> None:
     config, kinds = CONFIGS[seed % len(CONFIGS)]
     transport: Transport = "shm" if seed % 2 else "socket"
     daemon = start_daemon(config)
@@ -205,8 +205,8 @@ async def subject_of(daemon: Daemon) -> Subject:
         return await Subject.of()
 
 
-@pytest.mark.parametrize("device", [None, TIRELESS], ids=["votes", "device"])
-async def test_three_nodes_answer_like_corosync(
+@pytest.mark.parametrize("device", [None, LONG_LIVED_DEVICE], ids=["votes", "device"])
+async def test_three_nodes_match_corosync(
     start_cluster: StartCluster, host: Host, device: Device | None
 ) -> None:
     nodes = (Node(1), Node(2), Node(3, votes=2))

@@ -25,7 +25,7 @@ UNRESOLVED = re.compile(r"failed to parse node address '[a-zA-Z][\w-]*'")
 REFERENCE = (3, 1, 7)
 FIGURES = ("node_expected_votes", "quorum", "flags")
 
-LEFT_TO_THE_MACHINE = {
+HOST_DEPENDENT_ERRORS = {
     "No valid name found": "is named after its host",
     "failed to parse": "the IP addresses of these hosts",
     "An IPV6 network requires": "the IP addresses of these hosts",
@@ -51,13 +51,13 @@ def corosync(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> I
 
 
 @pytest.mark.parametrize("file", range(len(FILES)))
-def test_unchanged_files_are_read_alike(file: int, corosync: RealReader) -> None:
+def test_unedited_files_match_corosync(file: int, corosync: RealReader) -> None:
     content = edited(file, [])
     assert not corosync.read(content).refusal
     check(content, corosync)
 
 
-def test_a_node_whose_derived_id_is_zero_never_joins(corosync: RealReader) -> None:
+def test_derived_node_id_0_never_joins(corosync: RealReader) -> None:
     content = edited(1, []).replace(b"ring0_addr: 10.77.0.2", b"ring0_addr: 0.0.0.0")
     assert len(parse_corosync_conf(content).absent) == 1
     check(content, corosync)
@@ -81,7 +81,7 @@ def test_token_sum_wraps_around(timers: list[str], corosync: RealReader) -> None
 
 @settings(max_examples=20, derandomize=True)
 @given(files)
-def test_changed_files_are_read_alike(corosync: RealReader, content: bytes) -> None:
+def test_edited_files_match_corosync(corosync: RealReader, content: bytes) -> None:
     check(content, corosync)
 
 
@@ -89,7 +89,7 @@ def test_changed_files_are_read_alike(corosync: RealReader, content: bytes) -> N
 @pytest.mark.timeout(1800)
 @settings(max_examples=1000)
 @given(files)
-def test_many_changed_files_are_read_alike(corosync: RealReader, content: bytes) -> None:
+def test_many_edited_files_match_corosync(corosync: RealReader, content: bytes) -> None:
     check(content, corosync)
 
 
@@ -98,21 +98,21 @@ def check(content: bytes, corosync: RealReader) -> None:
     real, ours = corosync.read(content), read(content)
     if isinstance(ours, ConfigurationError):
         assert real.refusal, f"corosync starts, and the reader says: {ours}"
-        assert says_the_same(ours.reason, real.refusal), ours
+        assert same_error(ours.reason, real.refusal), ours
     elif real.refusal:
         assert depends_on_the_machine(real.refusal, ours), real.refusal
     else:
         # corosync overwrites `bindnetaddr` with its own address, and sets no `nodeid` for a node that can
         # never join.
-        unsure = (".bindnetaddr", ".nodeid") if ours.absent or names_decide(ours) else (".bindnetaddr",)
+        unsure = (".bindnetaddr", ".nodeid") if ours.absent or ids_depend_on_dns(ours) else (".bindnetaddr",)
         written = {name: value for name, value in ours.keys.items() if not name.endswith(unsure)}
         assert written == {name: real.keys.get(name) for name in written}
-        if real.info and not names_decide(ours):
+        if real.info and not ids_depend_on_dns(ours):
             assert real.nodeid not in ours.absent
             assert figures(ours, real.nodeid) == tuple(real.info[name] for name in FIGURES)
 
 
-def says_the_same(reason: str, log: str) -> bool:
+def same_error(reason: str, log: str) -> bool:
     """Return whether corosync logged our error message, or an error caused by an unresolvable name."""
     # corosync calls the local node's address the "bindnet address". We also decode our message in the same
     # way as the log.
@@ -122,7 +122,7 @@ def says_the_same(reason: str, log: str) -> bool:
     return ours in said or "error" not in said or UNRESOLVED.search(said) is not None
 
 
-def names_decide(conf: CorosyncConf) -> bool:
+def ids_depend_on_dns(conf: CorosyncConf) -> bool:
     """Whether node ids depend on a name server."""
     return "no nodeid is set" in " ".join(conf.warnings)
 
@@ -140,7 +140,7 @@ def depends_on_the_machine(refusal: str, conf: CorosyncConf) -> bool:
     left_out = " ".join(conf.not_looked_at)
     of_this_node = {part for warning in conf.warnings for part in re.split("[:;] ", warning)}
     return any(reason in refusal for reason in of_this_node) or any(
-        reason in refusal and what in left_out for reason, what in LEFT_TO_THE_MACHINE.items()
+        reason in refusal and what in left_out for reason, what in HOST_DEPENDENT_ERRORS.items()
     )
 
 
@@ -154,7 +154,7 @@ def figures(conf: CorosyncConf, nodeid: int) -> tuple[int, int, int]:
     return answer.value.node_expected_votes, answer.value.quorum, int(answer.value.flags)
 
 
-def test_duplicate_key_in_a_logger(corosync: RealReader) -> None:
+def test_duplicate_key_in_logger(corosync: RealReader) -> None:
     logger = "logging {\nlogging_daemon {\nname: corosync\nsubsys: QUORUM\ndebug: off\ndebug: maybe\n}\n}\n"
     content = edited(0, []) + logger.encode()
     assert parse_corosync_conf(content).keys["logging.logger_subsys.QUORUM.debug"] == "off"

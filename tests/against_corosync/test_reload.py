@@ -81,7 +81,7 @@ def load(daemon: Daemon, config: Config) -> None:
 
 @pytest.mark.parametrize("device", [False, True], ids=["", "with a device"])
 @pytest.mark.parametrize("sequence", SEQUENCES)
-async def test_a_reload_has_the_same_effect_as_in_corosync(
+async def test_reload_matches_corosync(
     start_daemon: StartDaemon, host: Host, sequence: str, device: bool
 ) -> None:
     configs = SEQUENCES[sequence]
@@ -100,7 +100,7 @@ async def test_a_reload_has_the_same_effect_as_in_corosync(
             assert await look(device) == expected[number], f"after {number} reloads"
 
 
-async def test_a_node_whose_id_a_reload_has_changed_is_told_to_restart_corosync(
+async def test_changed_node_id_advises_restart(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(PLAIN)
@@ -112,9 +112,8 @@ async def test_a_node_whose_id_a_reload_has_changed_is_told_to_restart_corosync(
     assert "restart corosync on node3" in why_not_quorate(status)
 
 
-async def test_without_a_provider_quorum_is_free_and_there_is_no_votequorum(
-    start_daemon: StartDaemon, host: Host
-) -> None:
+async def test_no_provider_matches_corosync(start_daemon: StartDaemon, host: Host) -> None:
+    """Without a provider, the quorum type is FREE and the votequorum service is absent."""
     config = Config(nodes=PAIR, provider=None)
 
     async def look() -> list[Any]:
@@ -141,7 +140,7 @@ def without_sequence(event: Any) -> str:
     return re.sub(r"(seq=)[1-9]\d*", r"\1some", repr(event))
 
 
-async def test_a_node_that_left_the_configuration_is_still_known_as_a_former_member() -> None:
+async def test_removed_node_stays_former_member() -> None:
     async with simulated_cluster(3) as cluster, await Cmap.initialize(address=cluster.address(1)) as cmap:
         cluster.kill(3)
         cluster.reload(configuration(2))

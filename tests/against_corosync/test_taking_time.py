@@ -57,7 +57,7 @@ def name_in(answer: bytes | CsError) -> str:
     return str(wire.GETINFO_RESPONSE.decode(answer).qdevice_name)
 
 
-async def together(*requests: bytes) -> list[bytes]:
+async def send_batch(*requests: bytes) -> list[bytes]:
     """Send requests as one batch, so that the daemon handles them all before it delivers any multicast."""
     async with await connect("votequorum") as connection:
         answers = await connection.request_all(requests, response_size=_ANSWER_SIZE)
@@ -65,7 +65,7 @@ async def together(*requests: bytes) -> list[bytes]:
     return [answer for answer in answers if isinstance(answer, bytes)]
 
 
-async def until_called(handle: Votequorum, name: str) -> None:
+async def until_device_name(handle: Votequorum, name: str) -> None:
     """Wait until the device has this name."""
     with trio.fail_after(DEADLINE):
         while (await handle.getinfo()).qdevice_name != name:
@@ -84,22 +84,21 @@ _ANSWER_SIZE = 512
         (wire.QDEVICE_UNREGISTER.encode(name="one"), ""),
     ],
 )
-async def test_a_devices_old_name_is_still_there_just_after_the_call(
+async def test_device_name_change_is_delayed(
     clock: object, daemon: Daemon | None, request_: bytes, after: str
 ) -> None:
+    """getinfo still returns the old name immediately after an update or unregistration."""
     async with await Votequorum.initialize() as handle:
         await handle.qdevice_register("one")
-        done, answer = await together(request_, GETINFO)
+        done, answer = await send_batch(request_, GETINFO)
         assert wire.STATUS_RESPONSE.decode(done).error == CsErrorCode.OK
         assert name_in(answer) == "one"
-        await until_called(handle, after)
+        await until_device_name(handle, after)
 
 
-async def test_of_two_simultaneous_registrations_one_gets_try_again(
-    clock: object, daemon: Daemon | None
-) -> None:
+async def test_concurrent_register_gets_try_again(clock: object, daemon: Daemon | None) -> None:
     """The registration that has to wait for the cluster gets its response last."""
-    answers = await together(*(wire.QDEVICE_REGISTER.encode(name=name) for name in ("one", "two")))
+    answers = await send_batch(*(wire.QDEVICE_REGISTER.encode(name=name) for name in ("one", "two")))
     errors = [wire.STATUS_RESPONSE.decode(answer).error for answer in answers]
     assert errors == [CsErrorCode.TRY_AGAIN, CsErrorCode.OK]
     async with await Votequorum.initialize() as handle:

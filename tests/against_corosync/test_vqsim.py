@@ -119,32 +119,32 @@ WRITTEN = {
 
 
 @pytest.mark.parametrize("scenario", WRITTEN.values(), ids=WRITTEN.keys())
-def test_each_option_does_what_corosync_does(scenario: Scenario) -> None:
+def test_option_scenarios_match_vqsim(scenario: Scenario) -> None:
     check(scenario, {Verdict.AGREES})
 
 
 @settings(max_examples=15, deadline=None, suppress_health_check=list(HealthCheck))
 @given(scenarios())
-def test_quorate_and_members_agree_after_each_step(scenario: Scenario) -> None:
+def test_random_scenarios_match_vqsim(scenario: Scenario) -> None:
     check(scenario)
 
 
 @pytest.mark.thorough  # vqsim's windows pass in real time, which a busy machine misses
 @settings(max_examples=5, deadline=None, suppress_health_check=list(HealthCheck))
 @given(scenarios(timed=True, longest=5))
-def test_quorate_and_members_agree_as_windows_pass(scenario: Scenario) -> None:
+def test_timed_scenarios_match_vqsim(scenario: Scenario) -> None:
     check(scenario)
 
 
 @settings(max_examples=3, deadline=None, suppress_health_check=list(HealthCheck))
 @given(scenarios(device=True, longest=5))
-def test_quorate_and_members_agree_with_devices(scenario: Scenario) -> None:
+def test_device_scenarios_match_vqsim(scenario: Scenario) -> None:
     check(scenario)
 
 
 @settings(max_examples=15, deadline=None, suppress_health_check=list(HealthCheck))
 @given(configs())
-def test_the_same_configurations_are_refused(config: ClusterConfig) -> None:
+def test_rejected_configs_match_vqsim(config: ClusterConfig) -> None:
     with Vqsim(config) as vqsim:
         vqsim.up(config.nodeids[0], 0)
     assert starts(config) == (not vqsim.refusals), vqsim.refusals

@@ -31,19 +31,19 @@ def at_most(down: int, of: int) -> float:
 
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 4, 5, 15])
-def test_a_plain_cluster_has_quorum_while_a_majority_is_up(nodes: int) -> None:
+def test_plain_cluster_needs_majority(nodes: int) -> None:
     found = availability(ClusterConfig.of(nodes), FailureProbabilities(node=DOWN))
     assert found.probability == pytest.approx(at_most((nodes - 1) // 2, nodes))
     assert found.error == 0
 
 
-def test_two_nodes_with_a_device_are_as_good_as_three() -> None:
+def test_pair_with_device_equals_three_nodes() -> None:
     config = ClusterConfig.of(2, device=DeviceConfig(votes=1))
     found = availability(config, FailureProbabilities(node=DOWN, device=DOWN), device=DeviceKind.FFSPLIT)
     assert found.probability == pytest.approx(at_most(1, 3))
 
 
-def test_a_tie_breaker_adds_the_half_with_its_node() -> None:
+def test_tie_breaker_adds_winning_halves() -> None:
     found = availability(
         ClusterConfig.of(4, auto_tie_breaker=TieBreaker.LOWEST), FailureProbabilities(node=DOWN)
     )
@@ -51,7 +51,7 @@ def test_a_tie_breaker_adds_the_half_with_its_node() -> None:
     assert found.probability == pytest.approx(at_most(1, 4) + two_down)
 
 
-def model_says(config: ClusterConfig, down: dict[int, float]) -> float:
+def model_probability(config: ClusterConfig, down: dict[int, float]) -> float:
     """Compute the probability of quorum by simulating every possible combination of crashes."""
     total = 0.0
     for up in product((False, True), repeat=len(config.nodes)):
@@ -63,45 +63,46 @@ def model_says(config: ClusterConfig, down: dict[int, float]) -> float:
     return total
 
 
-def test_nodes_may_have_different_probabilities() -> None:
+def test_per_node_probabilities() -> None:
     nodes = tuple(NodeConfig(nodeid, votes=votes) for nodeid, votes in ((1, 1), (2, 1), (3, 2), (4, 2)))
     config = ClusterConfig(nodes, auto_tie_breaker=TieBreaker.HIGHEST)
     found = availability(config, FailureProbabilities(node=DOWN, nodes={2: 0.3, 4: 0.2}))
-    assert found.probability == pytest.approx(model_says(config, {1: DOWN, 2: 0.3, 3: DOWN, 4: 0.2}))
+    assert found.probability == pytest.approx(model_probability(config, {1: DOWN, 2: 0.3, 3: DOWN, 4: 0.2}))
 
 
-def test_a_failed_site_takes_its_nodes_down() -> None:
+def test_site_failure_takes_nodes_down() -> None:
     found = availability(ClusterConfig.of(3), FailureProbabilities(site=DOWN), sites=[(1, 2), (3,)])
     assert found.probability == pytest.approx(1 - DOWN)
 
 
-def test_two_nodes_that_lose_their_link_are_both_quorate() -> None:
+def test_two_node_link_failure_splits_brain() -> None:
     found = availability(ClusterConfig.of(2, two_node=True), FailureProbabilities(link=DOWN))
     assert found.split_brain == pytest.approx(1 - (1 - DOWN) ** 2)
     assert found.probability == pytest.approx((1 - DOWN) ** 2)
 
 
-def test_a_node_that_is_cut_off_does_not_count() -> None:
+def test_isolated_node_counts_as_down() -> None:
     cut = availability(ClusterConfig.of(5), FailureProbabilities(link=DOWN))
     assert cut.probability == pytest.approx(at_most(2, 5))
     assert cut.split_brain == 0
 
 
-def test_a_site_that_is_cut_off_continues_if_it_has_quorum() -> None:
+def test_isolated_site_keeps_quorum() -> None:
     found = availability(ClusterConfig.of(3), FailureProbabilities(links={1: 0.5}), sites=[(1, 2), (3,)])
     assert found.probability == pytest.approx(1)
 
 
-def test_the_curve_varies_only_the_probability_for_nodes() -> None:
+def test_curve_varies_only_node_probability() -> None:
     estimate = Estimate(ClusterConfig.of(3), FailureProbabilities(node=0.5, nodes={3: 1.0}))
     assert estimate.at_node_probability(DOWN).probability == pytest.approx((1 - DOWN) ** 2)
 
 
-def test_mtbf_and_mttr_give_a_probability() -> None:
+def test_unavailability_from_mtbf_and_mttr() -> None:
     assert unavailability(96, 4) == pytest.approx(0.04)
 
 
-def test_too_many_situations_are_sampled_and_the_error_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sampling_reports_error_estimate(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The estimate falls back to sampling when there are too many situations to enumerate."""
     config, chances = ClusterConfig.of(5), FailureProbabilities(node=0.4, link=0.1)
     exact = availability(config, chances)
     monkeypatch.setattr("votequorum_ipc.check.availability._MAX_SITUATIONS", 10)
@@ -110,7 +111,7 @@ def test_too_many_situations_are_sampled_and_the_error_is_reported(monkeypatch: 
     assert abs(found.probability - exact.probability) < 5 * found.error
 
 
-def test_every_node_belongs_to_one_site() -> None:
+def test_sites_must_cover_all_nodes() -> None:
     with pytest.raises(ValueError, match="one site"):
         availability(ClusterConfig.of(3), FailureProbabilities(), sites=[(1, 2)])
 
@@ -126,22 +127,22 @@ def test_every_node_belongs_to_one_site() -> None:
         ),
     ],
 )
-def test_failures_are_read_from_the_command_line(text: list[str], expected: FailureProbabilities) -> None:
+def test_down_option_is_parsed(text: list[str], expected: FailureProbabilities) -> None:
     assert combine_probabilities(map(parse_down, text)) == expected
 
 
 @pytest.mark.parametrize("text", ["2", "-1", "node=", "device2=0.1", "rack=0.1", "1h/", "0h/0h", "x"])
-def test_an_invalid_probability_is_refused(text: str) -> None:
+def test_invalid_probability_is_rejected(text: str) -> None:
     with pytest.raises(click.BadParameter, match=r"0\.01"):
         parse_down(text)
 
 
 @pytest.mark.parametrize("arguments", [["--down", "site=0.1"], ["--down", "node7=0.1"], ["--site", "1,2,3"]])
-def test_an_unknown_component_is_a_usage_error(arguments: list[str], tmp_path: Path) -> None:
+def test_unknown_component_is_usage_error(arguments: list[str], tmp_path: Path) -> None:
     assert run("--no-remedies", *arguments, write(tmp_path, conf(3))).exit_code == 64
 
 
-def test_the_command_prints_the_probability_of_quorum(tmp_path: Path) -> None:
+def test_cli_prints_quorum_probability(tmp_path: Path) -> None:
     file = write(tmp_path, conf(3))
     text = run("--no-remedies", "--down", "0.01", file).stdout
     assert "quorum with probability 0.999702, 3.5 nines, 157 minutes of downtime per year" in text
@@ -149,7 +150,7 @@ def test_the_command_prints_the_probability_of_quorum(tmp_path: Path) -> None:
     assert report["availability"]["probability"] == pytest.approx(0.999702)
 
 
-def test_nines_and_minutes_agree() -> None:
+def test_nines_and_downtime_minutes() -> None:
     found = availability(ClusterConfig.of(1), FailureProbabilities(node=0.001))
     assert found.nines == pytest.approx(3)
     assert found.minutes_a_year == pytest.approx(525.96)

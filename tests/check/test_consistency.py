@@ -34,12 +34,13 @@ from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
         (conf(3) + "logging {\n    to_syslog: no\n}\n", []),
     ],
 )
-def test_files_disagree_in_what_matters(other: str, what: list[str]) -> None:
+def test_only_relevant_differences_reported(other: str, what: list[str]) -> None:
     files = {"a": parse_corosync_conf(conf(3)), "b": parse_corosync_conf(other)}
     assert [one.subject for one in differences(files)] == what
 
 
-def test_files_that_agree_are_checked_as_one(tmp_path: Path) -> None:
+def test_together_exit_status(tmp_path: Path) -> None:
+    """Files that agree are checked as one configuration. Files that differ exit with status 2."""
     same = [write(tmp_path, conf(3), name) for name in ("a", "b")]
     other = write(tmp_path, conf(4), "c")
     good, bad = run("--together", *same), run("--together", *same, other)
@@ -49,13 +50,13 @@ def test_files_that_agree_are_checked_as_one(tmp_path: Path) -> None:
     assert bad.stdout.splitlines()[-1] == "exit status 2: the files differ in node 4, quorum"
 
 
-def test_secauth_is_compared_by_the_algorithms_that_it_selects() -> None:
+def test_secauth_equals_its_algorithms() -> None:
     short = parse_corosync_conf(with_totem(conf(3), "secauth: on"))
     long = parse_corosync_conf(with_totem(conf(3), "crypto_cipher: aes256", "crypto_hash: sha256"))
     assert differences({"a": short, "b": long}) == []
 
 
-def test_different_keys_are_reported_but_not_shown() -> None:
+def test_differing_keys_are_redacted() -> None:
     files = {
         name: parse_corosync_conf(with_totem(conf(3), "secauth: on", f"key: {name * 200}")) for name in "ab"
     }
@@ -68,9 +69,10 @@ def memberships_formed(daemon) -> int:
 
 @pytest.mark.thorough
 @pytest.mark.timeout(240)
-def test_a_real_cluster_stops_while_only_some_members_know_a_running_node(
+def test_inconsistent_nodelists_livelock(
     start_cluster: StartCluster,
 ) -> None:
+    """A real cluster keeps re-forming while only some members have a running node in their file."""
     real = start_cluster(Config(nodes=tuple(map(Node, (1, 2, 3, 4)))))
     everybody = real[1].config
     real.discard()

@@ -30,35 +30,37 @@ def events(one: Verdict) -> list[str]:
     return [step.text for step in one.stories[0] if step.event is not None]
 
 
-def test_three_plain_nodes_can_reach_nothing_bad() -> None:
+def test_three_plain_nodes_are_safe() -> None:
     report = check(ClusterConfig.of(3))
     assert report.exit_code == 0
     assert {one.outcome for one in report.verdicts if one.is_bad} == {Reachability.CANNOT_HAPPEN}
 
 
-def test_two_node_without_fencing_is_a_split_brain_after_one_event() -> None:
+def test_two_node_split_brain() -> None:
+    """Without fencing, a single partition is enough."""
     one = verdict(check(ClusterConfig.of(2, two_node=True)), "split brain")
     assert events(one) == ["the network splits: 1 | 2"]
 
 
-def test_two_node_with_three_nodes_is_reported_as_misplaced() -> None:
+def test_two_node_with_three_nodes_warns() -> None:
     report = check(ClusterConfig.of(3, two_node=True))
     assert any("two_node is meant for two nodes" in sentence for sentence in report.in_words)
     assert verdict(report, "split brain").outcome is Reachability.HAPPENS
 
 
-def test_a_tie_breaker_with_odd_votes_and_wait_for_all_is_a_split_brain_after_two_events() -> None:
+def test_odd_tie_breaker_split_brain() -> None:
+    """With an odd number of votes and wait_for_all, two events are enough."""
     one = verdict(check(ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)), "split brain")
     assert len(events(one)) == 2
 
 
-def test_last_man_standing_can_shrink_to_two_clusters() -> None:
+def test_last_man_standing_split_brain() -> None:
     config = ClusterConfig.of(4, last_man_standing=True)
     one = verdict(check(config, bounds=Bounds(faults=2)), "split brain")
     assert any("window" in event for event in events(one))
 
 
-def test_one_failure_stops_two_nodes_without_options() -> None:
+def test_one_failure_stops_plain_pair() -> None:
     assert outcome(ClusterConfig.of(2), "one failure ends it") is Reachability.HAPPENS
 
 
@@ -71,11 +73,11 @@ def test_one_failure_stops_two_nodes_without_options() -> None:
         (3, DeviceKind.EXCLUSIVE, Reachability.HAPPENS),
     ],
 )
-def test_a_device_is_as_safe_as_its_votes(nodes: int, kind: DeviceKind, expected: Reachability) -> None:
+def test_split_brain_by_device_kind(nodes: int, kind: DeviceKind, expected: Reachability) -> None:
     assert outcome(ClusterConfig.of(nodes, device=DEVICE), "split brain", kind) is expected
 
 
-def test_expected_votes_beyond_the_nodes_leave_the_cluster_stuck() -> None:
+def test_excess_expected_votes_are_stuck() -> None:
     assert outcome(ClusterConfig.of(3, expected_votes=7), "stuck") is Reachability.HAPPENS
 
 
@@ -104,18 +106,18 @@ def _wraps(module: Any, name: str, wrapper: Callable[..., Any]) -> Change:
     return apply
 
 
-def _forgets(real: Callable[..., Any], vq: Any, node: Any) -> None:
+def _forget_expected_votes(real: Callable[..., Any], vq: Any, node: Any) -> None:
     real(vq, node)
     vq.db.set_expected_votes(1)
     vq.quorum = 1
 
 
-def _everybody_is_here(real: Callable[..., Any], vq: Any, total_votes: int) -> None:
+def _skip_wait_for_all(real: Callable[..., Any], vq: Any, total_votes: int) -> None:
     vq.wait_for_all_status = False
     real(vq, total_votes)
 
 
-def _never_decides_down(real: Callable[..., Any], vq: Any, total_votes: int) -> None:
+def _never_lose_quorum(real: Callable[..., Any], vq: Any, total_votes: int) -> None:
     was = vq.quorate
     real(vq, total_votes)
     vq.quorate = vq.quorate or was
@@ -130,9 +132,9 @@ MUTATIONS: dict[str, tuple[Change, ClusterConfig, DeviceKind | None]] = {
         ClusterConfig.of(3),
         None,
     ),
-    "quorum is never lost": (_wraps(votes, "_decide", _never_decides_down), ClusterConfig.of(3), None),
+    "quorum is never lost": (_wraps(votes, "_decide", _never_lose_quorum), ClusterConfig.of(3), None),
     "expected votes are forgotten": (
-        _wraps(multicasts, "_disable_last_man_standing_if_uneven", _forgets),
+        _wraps(multicasts, "_disable_last_man_standing_if_uneven", _forget_expected_votes),
         ClusterConfig.of(3, last_man_standing=True),
         None,
     ),
@@ -142,7 +144,7 @@ MUTATIONS: dict[str, tuple[Change, ClusterConfig, DeviceKind | None]] = {
         None,
     ),
     "nobody waits for all": (
-        _wraps(votes, "_decide", _everybody_is_here),
+        _wraps(votes, "_decide", _skip_wait_for_all),
         ClusterConfig.of(2, two_node=True),
         None,
     ),
@@ -185,7 +187,7 @@ def summary(config: ClusterConfig, device: DeviceKind | None) -> list[object]:
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_a_changed_rule_changes_the_report(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_mutated_rule_changes_report(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     change, config, device = MUTATIONS[name]
     before = summary(config, device)
     change(monkeypatch)
@@ -193,16 +195,18 @@ def test_a_changed_rule_changes_the_report(name: str, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("nodes", [8, pytest.param(16, marks=pytest.mark.thorough)])
-def test_the_nodes_that_a_large_cluster_needs_to_start_are_found_even_if_ids_break_ties(nodes: int) -> None:
+def test_large_tie_breaker_cold_start(nodes: int) -> None:
+    """The minimal node sets are found even though the tie breaker makes node ids significant."""
     config = ClusterConfig.of(nodes, auto_tie_breaker=LOWEST)
     report = check(config, bounds=Bounds(states=1))
     assert {len(nodeids) for nodeids in report.cold_start} == {nodes // 2 + 1}
     assert {failure.size for failure in report.fatal_sets} == {nodes // 2, nodes // 2 + 1}
 
 
-def test_many_uneven_votes_leave_the_cold_start_undecided_instead_of_impossible(
+def test_cold_start_undecided_at_set_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """With too many uneven node sets to try, the verdict is undecided instead of impossible."""
     monkeypatch.setattr("votequorum_ipc.check.failures._MAX_NODE_SETS", 100)
     nodes = tuple(NodeConfig(at, votes=1 + at % 3) for at in range(1, 10))
     report = check(ClusterConfig((*nodes, NodeConfig(10, votes=9))), bounds=Bounds(faults=1, states=20))
@@ -210,7 +214,7 @@ def test_many_uneven_votes_leave_the_cold_start_undecided_instead_of_impossible(
 
 
 @pytest.mark.parametrize("options", [{}, {"auto_tie_breaker": LOWEST, "wait_for_all": True}])
-def test_an_operator_can_make_two_clusters_of_three_nodes(options: dict[str, Any]) -> None:
+def test_operator_can_cause_split_brain(options: dict[str, Any]) -> None:
     report = check(ClusterConfig.of(3, **options), operator=True, bounds=Bounds(faults=1, states=100))
     assert verdict(report, "split brain").outcome is Reachability.HAPPENS
 
@@ -224,13 +228,14 @@ def test_an_operator_can_make_two_clusters_of_three_nodes(options: dict[str, Any
         ({"wait_for_all": True}, "flapping"),
     ],
 )
-def test_forty_nodes_are_settled_without_a_search(options: dict[str, Any], name: str) -> None:
+def test_forty_nodes_need_no_search(options: dict[str, Any], name: str) -> None:
     config = ClusterConfig.of(40, **options)
     report = check(config, bounds=Bounds(states=10))
     one = verdict(report, name)
     assert (one.outcome, report.effort.states) == (Reachability.HAPPENS, 0)
 
 
-def test_lms_of_corosync_qnetd_can_vote_for_two_partitions() -> None:
+def test_qnetd_lms_split_brain() -> None:
+    """The lms algorithm of corosync-qnetd can vote for two partitions."""
     one = verdict(check(ClusterConfig.of(3, device=DeviceConfig()), device=DeviceKind.LMS), "split brain")
     assert one.outcome is Reachability.HAPPENS

@@ -133,7 +133,7 @@ PLANS = {
 
 
 @pytest.mark.parametrize("name", PLANS)
-def test_each_kind_of_change_has_its_steps(name):
+def test_steps_for_each_kind_of_change(name):
     old, new, expected = PLANS[name]
     result = plan(old, new)
     assert len(result.steps) == len(expected), result.steps
@@ -142,12 +142,12 @@ def test_each_kind_of_change_has_its_steps(name):
 
 
 @pytest.mark.parametrize("text", SPELLED_OUT_DEFAULTS)
-def test_spelling_out_a_default_needs_no_steps(text):
+def test_explicit_default_needs_no_steps(text):
     assert plan(conf(3), text) == plan(text, conf(3)) == plan(text, text)
     assert plan(conf(3), text).steps == ()
 
 
-def test_a_temporary_link_avoids_the_ports_of_both_files():
+def test_temporary_link_avoids_used_ports():
     assert "and mcastport 5407;" in plan(THREE, port(THREE, 5406)).steps[0].text
 
 
@@ -165,7 +165,8 @@ def quorum_in_the_model(old, new):
 
 
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (2, 5), (3, 4), (5, 7)])
-def test_nodes_are_added_one_at_a_time_with_the_quorum_that_the_model_has(before, after):
+def test_adding_nodes_matches_model(before, after):
+    """Nodes are added one at a time, and the plan predicts the model's quorum after each step."""
     old, new = (parse_corosync_conf(conf(nodes)) for nodes in (before, after))
     predicted = [step.is_quorate for step in plan_migration(old, new).steps]
     assert predicted == quorum_in_the_model(old.cluster, new.cluster)
@@ -183,7 +184,7 @@ HEAVY = conf(3).replace("nodeid: 2", "nodeid: 2\nquorum_votes: 3")
         (HEAVY, with_totem(HEAVY, "link_mode: rr"), [0, -1]),
     ],
 )
-def test_each_step_states_the_failures_that_are_tolerated(old, new, survives):
+def test_steps_state_tolerated_failures(old, new, survives):
     assert [step.survives for step in plan(old, new).steps] == survives
 
 
@@ -195,7 +196,7 @@ def test_each_step_states_the_failures_that_are_tolerated(old, new, survives):
         ((2, 3, 4), ["stop corosync on node 1", "stop corosync on node 2", "stop corosync on node 3"]),
     ],
 )
-def test_a_machine_stops_before_it_gets_another_node_id(ids, order):
+def test_node_stops_before_id_change(ids, order):
     new = conf(3)
     for machine, nodeid in enumerate(ids, 1):
         new = new.replace(f"nodeid: {machine}\n", f"nodeid: new {nodeid}\n")
@@ -216,13 +217,13 @@ def test_a_machine_stops_before_it_gets_another_node_id(ids, order):
         (conf(2, "two_node: 1"), conf(2, "two_node: 1", "wait_for_all: 1"), 0, "run check on it for details"),
     ],
 )
-def test_the_last_line_explains_the_exit_status(old, new, code, last_line, tmp_path):
+def test_last_line_explains_exit_status(old, new, code, last_line, tmp_path):
     result = run_from(tmp_path, old, new)
     assert result.stdout.splitlines()[-1].endswith(last_line)
     assert result.exit_code == code
 
 
-def test_an_inconclusive_check_of_the_new_file_exits_with_3(tmp_path):
+def test_inconclusive_check_exits_3(tmp_path):
     result = run_from(tmp_path, conf(16), conf(16, "allow_downscale: 1"), "--seconds", "0.1")
     assert result.stdout.splitlines()[-1].startswith(
         "exit status 3: the check of the new file is inconclusive"
@@ -230,7 +231,7 @@ def test_an_inconclusive_check_of_the_new_file_exits_with_3(tmp_path):
     assert result.exit_code == 3
 
 
-def test_an_unclassified_change_is_not_approved(tmp_path):
+def test_unknown_key_makes_plan_incomplete(tmp_path):
     new = with_totem(conf(3), "future: 1")
     lines = run_from(tmp_path, conf(3), new).stdout.splitlines()
     assert lines[0].startswith("the plan is incomplete")

@@ -34,14 +34,14 @@ def verdict(report: Report, name: str) -> Verdict:
         (5, {"device": DeviceConfig(votes=1)}, None, ["states that differ"]),
     ],
 )
-def test_what_a_search_leaves_out_is_listed(
+def test_omissions_are_listed(
     nodes: int, options: dict[str, Any], faults: int | None, left_out: list[str]
 ) -> None:
     told = Successors(HealthyCluster(ClusterConfig.of(nodes, **options))).omissions(faults)
     assert [line.startswith(start) for line, start in zip(told, left_out, strict=True)] == [True] * len(told)
 
 
-def test_a_search_that_left_something_out_never_says_cannot_happen() -> None:
+def test_omission_prevents_cannot_happen() -> None:
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1))
     split = verdict(report, "split brain")
     assert split.outcome is Reachability.NOT_WITHIN
@@ -49,7 +49,8 @@ def test_a_search_that_left_something_out_never_says_cannot_happen() -> None:
     assert shown["split brain"] == list(split.not_looked_at) != []
 
 
-def test_if_a_split_brain_is_reachable_the_other_verdicts_say_that_they_stop_there() -> None:
+def test_split_brain_limits_other_verdicts() -> None:
+    """The search stops at a split brain, and the other verdicts list that as an omission."""
     flapping = verdict(check(ClusterConfig.of(3, two_node=True)), "flapping")
     assert (flapping.outcome, flapping.not_looked_at) == (
         Reachability.NOT_WITHIN,
@@ -57,19 +58,19 @@ def test_if_a_split_brain_is_reachable_the_other_verdicts_say_that_they_stop_the
     )
 
 
-def test_untried_orders_leave_memory_undecided(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_untried_orders_limit_memory_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.check.checker._MAX_NODES_FOR_ORDERING", 4)
     report = check(ClusterConfig.of(5, last_man_standing=True), bounds=Bounds(faults=1, states=20))
     assert verdict(report, "memory").outcome is Reachability.NOT_WITHIN
 
 
-def test_four_nodes_are_also_split_into_more_than_two_parts() -> None:
+def test_four_nodes_get_multiway_splits() -> None:
     """The search would miss this counterexample if it only tried two-way splits."""
     successors = Successors(HealthyCluster(ClusterConfig.of(4, wait_for_all=True)))
     assert Search(successors, [FLAPPING], Bounds()).run().found
 
 
-def test_the_story_of_wait_for_all_says_that_the_order_of_speaking_matters() -> None:
+def test_flapping_mentions_message_order() -> None:
     flapping = verdict(check(ClusterConfig.of(3, wait_for_all=True)), "flapping")
     assert flapping.outcome is Reachability.HAPPENS
     assert "sends its state first" in flapping.text

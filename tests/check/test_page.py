@@ -42,7 +42,8 @@ class Page(HTMLParser):
         return [attrs.get("class") for tag, attrs in self.elements if tag == name]
 
 
-def test_the_page_draws_each_step_and_needs_no_other_resources(tmp_path):
+def test_page_is_self_contained(tmp_path):
+    """The page draws each step, and loads no external resources."""
     target = tmp_path / "page.html"
     file = write(tmp_path, conf(2, "two_node: 1"))
     assert run("--html", target, "--down", "0.01", "--accept", "split brain", file).exit_code == 0
@@ -58,7 +59,7 @@ def test_the_page_draws_each_step_and_needs_no_other_resources(tmp_path):
         assert text in parsed.text
 
 
-def test_text_from_users_stays_text():
+def test_user_text_is_escaped():
     hostile = "<b>{{ 1 + 1 }}\x1b\udcff"
     report = check(ClusterConfig.of(2), properties=[Property(hostile, hostile, lambda _: hostile)])
     html = page(hostile, report, [hostile], sections={hostile: [hostile]})
@@ -68,21 +69,21 @@ def test_text_from_users_stays_text():
     assert html.replace("\n", "").isprintable()
 
 
-def test_a_page_about_several_files_is_a_usage_error(tmp_path):
+def test_multiple_files_are_usage_error(tmp_path):
     files = [write(tmp_path, conf(3), name) for name in ("one.conf", "other.conf")]
     target = tmp_path / "page.html"
     assert run("--html", target, *files).exit_code == 64
     assert not target.exists()
 
 
-def test_the_report_is_printed_even_if_the_page_cannot_be_written(tmp_path):
+def test_unwritable_page_still_prints_report(tmp_path):
     result = run("--html", tmp_path / "missing" / "page.html", write(tmp_path, conf(3)))
     assert result.exit_code == 1
     assert result.stdout.startswith("survives any single failure")
     assert result.stderr.endswith("page.html: No such file or directory\n")
 
 
-def test_a_missing_jinja2_is_reported_with_the_extra(tmp_path, monkeypatch):
+def test_missing_jinja2_names_extra(tmp_path, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cli.check.html.find_spec", lambda _: None)
     result = run("--html", tmp_path / "page.html", write(tmp_path, conf(3)))
     assert (result.exit_code, "votequorum-ipc[cli]" in result.stderr) == (1, True)
@@ -90,7 +91,7 @@ def test_a_missing_jinja2_is_reported_with_the_extra(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("first_id", [1, 3_232_235_521])
 @pytest.mark.parametrize("sizes", [(1, 1), (8, 7), (1,) * 16, (190, 190)])
-def test_frames_fit_the_page_and_do_not_overlap(sizes, first_id):
+def test_frames_fit_without_overlap(sizes, first_id):
     nodeids = iter(range(first_id, first_id + 400))
     sides = tuple(Side(tuple(next(nodeids) for _ in range(size)), ()) for size in sizes)
     diagram = layout_step(StoryStep(None, sides, (next(nodeids),)))
@@ -99,7 +100,8 @@ def test_frames_fit_the_page_and_do_not_overlap(sizes, first_id):
         assert a.x + a.width <= b.x or a.y + a.height <= b.y
 
 
-def test_the_curve_of_one_node_is_the_reference_line_and_passes_through_the_marker():
+def test_single_node_curve_and_marker():
+    """The curve of one node equals the reference line, and passes through the marker."""
     result = plot(Estimate(ClusterConfig.of(1), FailureProbabilities(node=0.01)))
     assert result.cluster == result.single_node
     assert result.marker in result.cluster

@@ -15,9 +15,8 @@ from .configurations import conf
 @pytest.mark.parametrize(
     ("net", "helps"), [(("host: q",), True), ((), False), (("host: q", "tls: 2"), False)]
 )
-def test_a_device_gets_the_vote_that_it_needs_if_nothing_else_keeps_it_from_starting(
-    net: tuple[str, ...], helps: bool
-) -> None:
+def test_remedy_sets_device_votes(net: tuple[str, ...], helps: bool) -> None:
+    """The remedy is offered only if nothing else prevents corosync-qdevice from starting."""
     config = parse_corosync_conf(
         conf(3, "device {", "model: net", "net {", "port: 5403", *net, "}", "}")
     ).cluster

@@ -102,14 +102,14 @@ LONGEST = {
 }
 """These configurations take as long to search as all the others combined."""
 
-some_of_them = pytest.mark.parametrize(
+each_config = pytest.mark.parametrize(
     "name",
     [pytest.param(name, marks=[pytest.mark.thorough] if name in LONGEST else []) for name in CONFIGS],
 )
 
 
-@some_of_them
-def test_symmetry_and_reduced_states_reach_the_same_as_a_search_without_them(name: str) -> None:
+@each_config
+def test_reductions_preserve_reachability(name: str) -> None:
     search, plain = searched(name), searched(name, reduce=False)
     names = list(renamings(search.successors))
     assert {renamed(view, way) for view in views(search) for way in names} == views(plain)
@@ -118,7 +118,7 @@ def test_symmetry_and_reduced_states_reach_the_same_as_a_search_without_them(nam
 
 @pytest.mark.parametrize("walks", [2, pytest.param(15, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("name", CONFIGS)
-def test_walks_through_the_search_are_walks_of_the_model(name: str, walks: int) -> None:
+def test_search_paths_replay_in_model(name: str, walks: int) -> None:
     """Replay random paths in the full model, without snapshots, and check that every step matches."""
     whole = HealthyCluster(*CONFIGS[name])
     successors, chance = Successors(whole), random.Random(name)
@@ -131,8 +131,8 @@ def test_walks_through_the_search_are_walks_of_the_model(name: str, walks: int) 
         assert list(replay(whole.config, story_from_path(whole.config, steps)))
 
 
-@some_of_them
-def test_what_reasoning_rules_out_is_in_no_state(name: str) -> None:
+@each_config
+def test_proofs_agree_with_search(name: str) -> None:
     whole = HealthyCluster(*CONFIGS[name])
     reasons = ruled_out(whole)
     search = Search(Successors(whole), [one for one in BUILT_IN if one.name in reasons], Bounds()).run()
@@ -155,12 +155,13 @@ def test_what_reasoning_rules_out_is_in_no_state(name: str) -> None:
         ),
     ],
 )
-def test_a_proof_never_requires_more_votes_than_exist(config, device, reason):
+def test_proof_reason_with_too_few_votes(config, device, reason):
+    """A proof must not state that a partition needs more votes than exist."""
     text = ruled_out(HealthyCluster(config, device))["split brain"]
     assert text.startswith(reason)
 
 
-def test_a_story_that_the_model_contradicts_is_noticed() -> None:
+def test_replay_detects_wrong_counterexample() -> None:
     one = next(one for one in check(ClusterConfig.of(2, two_node=True)).verdicts if one.stories)
     *before, last = one.stories[0]
     wrong = replace(last, sides=tuple(replace(side, quorate=()) for side in last.sides))
@@ -169,8 +170,8 @@ def test_a_story_that_the_model_contradicts_is_noticed() -> None:
         list(replay(CONFIGS["two_node"][0], (*before, wrong)))
 
 
-@some_of_them
-def test_long_walks_reach_nothing_that_the_search_has_not_seen(name: str) -> None:
+@each_config
+def test_random_walks_stay_in_known_states(name: str) -> None:
     search = searched(name)
     successors, chance = search.successors, random.Random(name)
     identity = successors.symmetry.identity
@@ -183,7 +184,7 @@ def test_long_walks_reach_nothing_that_the_search_has_not_seen(name: str) -> Non
             state = State(())
 
 
-def test_remedies_are_the_same_with_two_processes() -> None:
+def test_parallel_remedies_match_serial() -> None:
     config = ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)
     report = check(config)
     alone, shared = (with_remedies(report, seconds=60, processes=count) for count in (1, 2))
@@ -191,7 +192,7 @@ def test_remedies_are_the_same_with_two_processes() -> None:
     assert [one.name for one in alone.verdicts if one.remedies] == ["split brain", "flapping"]
 
 
-def test_a_bound_on_faults_excludes_what_takes_more_faults() -> None:
+def test_fault_bound_limits_search() -> None:
     config = ClusterConfig.of(3, auto_tie_breaker=LOWEST, wait_for_all=True)
     outcomes = [
         next(one for one in check(config, bounds=Bounds(faults=faults)).verdicts if one.name == "split brain")
@@ -200,13 +201,13 @@ def test_a_bound_on_faults_excludes_what_takes_more_faults() -> None:
     assert [one.outcome for one in outcomes] == [Reachability.NOT_WITHIN, Reachability.HAPPENS]
 
 
-def test_a_search_that_hits_its_bound_settles_nothing_and_says_so() -> None:
+def test_state_bound_leaves_undecided() -> None:
     report = check(ClusterConfig.of(4, last_man_standing=True), bounds=Bounds(states=50, faults=4))
     assert report.effort.stopped is Stopped.STATES
     assert any(one.outcome is Reachability.UNSETTLED for one in report.verdicts)
 
 
-def test_an_interrupted_search_keeps_its_findings() -> None:
+def test_interrupt_keeps_partial_report() -> None:
     def interrupt(progress: Progress) -> None:
         if progress.states > 1:
             raise KeyboardInterrupt
@@ -217,7 +218,7 @@ def test_an_interrupted_search_keeps_its_findings() -> None:
     assert report.effort.states > 1
 
 
-def test_a_custom_property_is_found_with_its_story() -> None:
+def test_custom_property_counterexample() -> None:
     def lonely(situation: Situation) -> str | None:
         alone = [one for one in situation.partitions if one.quorate and len(one.members) == 1]
         return f"node {alone[0].members[0]} works alone" if alone else None

@@ -19,7 +19,7 @@ TWO = (1, 2)
 FOUR = (1, 2, 3, 4)
 SITES = ((1, 2), (3, 4))
 
-WANTED = {
+REQUIREMENTS = {
     "any of two": Requirement(Goal.ANY_NODE, TWO),
     "any two of three": Requirement(Goal.ANY_2_NODES, (1, 2, 3)),
     "any two of five": Requirement(Goal.ANY_2_NODES, (1, 2, 3, 4, 5)),
@@ -49,51 +49,53 @@ def survives(suggestion: Suggestion, lost: tuple[int, ...]) -> bool:
     return bool(quorate(cluster))
 
 
-@pytest.mark.parametrize("name", WANTED)
-def test_every_suggestion_survives_the_wanted_failures(name: str) -> None:
-    listed = found(WANTED[name])
+@pytest.mark.parametrize("name", REQUIREMENTS)
+def test_suggestions_survive_failures(name: str) -> None:
+    listed = found(REQUIREMENTS[name])
     assert listed
     for suggestion in listed:
-        for lost in WANTED[name].losses:
+        for lost in REQUIREMENTS[name].losses:
             assert survives(suggestion, lost), (suggestion.name, lost)
 
 
-def test_suggestions_that_need_fencing_come_after_those_that_cannot_split() -> None:
-    names = [suggestion.name for suggestion in suggestions(WANTED["any of two"], seconds=30)]
+def test_fencing_suggestions_rank_last() -> None:
+    names = [suggestion.name for suggestion in suggestions(REQUIREMENTS["any of two"], seconds=30)]
     assert names == ["quorum device, ffsplit", "votes alone, 1 more node", "two_node"]
 
 
-def test_the_cheapest_of_equally_safe_configurations_comes_first() -> None:
+def test_cheapest_suggestion_ranks_first() -> None:
     assert found(Requirement(Goal.ANY_NODE, (1, 2, 3)))[0].name == "votes alone"
 
 
-def test_two_equal_sites_need_something_at_a_third() -> None:
-    assert {suggestion.name for suggestion in found(WANTED["one of two sites"])} == {
+def test_two_equal_sites_need_third_site() -> None:
+    assert {suggestion.name for suggestion in found(REQUIREMENTS["one of two sites"])} == {
         "quorum device, ffsplit",
         "quorum device, lms",
         "votes alone, 1 more node",
     }
 
 
-def test_the_suggestion_says_how_many_nodes_may_fail_without_the_device() -> None:
-    device = next(one for one in found(WANTED["one of two sites"]) if one.name == "quorum device, ffsplit")
+def test_tolerance_without_device_is_stated() -> None:
+    device = next(
+        one for one in found(REQUIREMENTS["one of two sites"]) if one.name == "quorum device, ffsplit"
+    )
     assert device.without_device == 1
     assert "while the device is down, the cluster can survive one node failure" in device.costs
 
 
-def test_if_no_option_helps_more_nodes_do() -> None:
+def test_more_nodes_as_last_resort() -> None:
     (suggestion,) = found(Requirement(Goal.ANY_2_NODES, TWO))
     assert suggestion.nodeids_to_add == (3, 4, 5)
 
 
-def test_one_node_cannot_survive_its_own_loss() -> None:
+def test_single_node_is_rejected() -> None:
     with pytest.raises(ValueError, match="at least two nodes"):
         Requirement(Goal.ANY_NODE, (1,))
 
 
-@pytest.mark.parametrize("name", WANTED)
-def test_the_printed_section_is_the_configuration_that_was_checked(name: str) -> None:
-    for suggestion in found(WANTED[name]):
+@pytest.mark.parametrize("name", REQUIREMENTS)
+def test_quorum_section_round_trip(name: str) -> None:
+    for suggestion in found(REQUIREMENTS[name]):
         nodes = conf(len(suggestion.config.nodes)).partition("quorum {")[0]
         parsed = parse_corosync_conf(nodes + quorum_section(suggestion))
         assert parsed.warnings == ()
@@ -109,19 +111,19 @@ def test_the_printed_section_is_the_configuration_that_was_checked(name: str) ->
     [((1, 2),), ((1, 2), (2, 3, 4)), ((1, 2), (3,)), ((1, 2), (3, 4, 5))],
     ids=["one", "overlapping", "incomplete", "unknown node"],
 )
-def test_invalid_sites_are_refused(sites: tuple[tuple[int, ...], ...]) -> None:
+def test_invalid_sites_are_rejected(sites: tuple[tuple[int, ...], ...]) -> None:
     with pytest.raises(ValueError, match="site"):
         Requirement(Goal.SITE, FOUR, sites)
 
 
-def test_the_command_prints_suggestions_for_the_nodes_of_a_file(tmp_path: Path) -> None:
+def test_cli_suggests_for_file(tmp_path: Path) -> None:
     result = run("--suggest", "any-node", "--seconds", "0.1", write(tmp_path, conf(2)))
     assert "Goal: a cluster of 2 nodes that survives the loss of any one node" in result.stdout
     assert "1. quorum device, ffsplit\n   - needs a machine for corosync-qnetd" in result.stdout
     assert "     quorum {\n         provider: corosync_votequorum\n" in result.stdout
 
 
-def test_the_json_has_the_nodes_to_add_and_the_verdicts() -> None:
+def test_json_has_nodes_and_verdicts() -> None:
     result = run("--suggest", "site", "--site", "1", "--site", "2", "--seconds", "0.1", "--json")
     shown = json.loads(result.stdout)
     assert (shown["wish"], shown["sites"]) == ("site", [[1], [2]])
@@ -142,5 +144,5 @@ def test_the_json_has_the_nodes_to_add_and_the_verdicts() -> None:
         ["--nodes", "4"],
     ],
 )
-def test_invalid_suggest_options_are_usage_errors(arguments: list[str]) -> None:
+def test_invalid_options_are_usage_errors(arguments: list[str]) -> None:
     assert run(*arguments).exit_code == 64

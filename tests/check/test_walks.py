@@ -16,23 +16,23 @@ from .walks import SAFE, SplitBrainError, walk_in_model, walk_in_vqsim
 
 
 @pytest.mark.parametrize("name", SAFE)
-def test_the_check_says_that_no_split_brain_can_happen(name: str) -> None:
+def test_check_rules_out_split_brain(name: str) -> None:
     (verdict,) = [one for one in check(SAFE[name]).verdicts if one.name == "split brain"]
     assert verdict.outcome is Reachability.CANNOT_HAPPEN
 
 
 @pytest.mark.parametrize("name", SAFE)
-def test_a_walk_in_the_model_meets_no_split_brain(name: str) -> None:
+def test_model_walk_has_no_split_brain(name: str) -> None:
     walk_in_model(SAFE[name], 120, name)
 
 
 @pytest.mark.parametrize("name", ["three", "four waiting"])
-def test_a_walk_in_vqsim_meets_no_split_brain(name: str) -> None:
+def test_vqsim_walk_has_no_split_brain(name: str) -> None:
     if reason := why_unavailable():
         skip_unavailable(f"corosync-vqsim: {reason}")
     walk_in_vqsim(SAFE[name], 20, name)
 
 
-def test_a_walk_would_notice_a_split_brain() -> None:
+def test_walk_detects_split_brain() -> None:
     with pytest.raises(SplitBrainError):
         walk_in_model(ClusterConfig.of(2, two_node=True), 500, 1)

@@ -47,7 +47,7 @@ def call(name: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", [name for name in ALL if name != "monitor"])
-def test_if_nothing_listens_the_message_says_what_to_do(name: str) -> None:
+def test_no_listener_error_message(name: str) -> None:
     result = without_daemon(*call(name), "--json", "--address", "@nothing-listens-here")
     assert result.returncode == 1
     error = json.loads(result.stdout)["error"]
@@ -67,7 +67,7 @@ def test_if_nothing_listens_the_message_says_what_to_do(name: str) -> None:
     ],
     ids=lambda words: " ".join(words[:2]),
 )
-def test_an_invalid_address_is_wrong_usage(words: list[str], address: str) -> None:
+def test_invalid_address_is_usage_error(words: list[str], address: str) -> None:
     result = CliRunner().invoke(app, [*words, "--json", "--address", address])
     assert result.exit_code == os.EX_USAGE
     assert "Invalid value for '--address': " in result.output
@@ -75,7 +75,7 @@ def test_an_invalid_address_is_wrong_usage(words: list[str], address: str) -> No
     assert f"must be 1 to 107 bytes long and must not contain NUL, got {shown!r}" in result.output
 
 
-def test_a_daemon_that_was_killed_is_not_running(start_daemon: StartDaemon) -> None:
+def test_killed_daemon_error_message(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     daemon.kill()
     result = votequorum_ipc(daemon, "status")
@@ -84,7 +84,7 @@ def test_a_daemon_that_was_killed_is_not_running(start_daemon: StartDaemon) -> N
 
 
 @pytest.mark.parametrize("name", ALL)
-def test_a_refused_user_learns_the_uid_and_what_to_configure(daemon: Daemon, name: str) -> None:
+def test_access_error_names_uid_and_remedy(daemon: Daemon, name: str) -> None:
     result = as_nobody(daemon, *call(name), "--json")
     assert result.returncode == 1, result.stderr
     error = json.loads(result.stdout)["error"]
@@ -111,26 +111,26 @@ def test_a_refused_user_learns_the_uid_and_what_to_configure(daemon: Daemon, nam
         ["setvotes", "1", "4294967296"],
     ],
 )
-def test_wrong_usage_is_exit_code_64(arguments: list[str]) -> None:
+def test_usage_errors_exit_64(arguments: list[str]) -> None:
     result = without_daemon(*arguments)
     assert (result.returncode, result.stdout) == (64, "")
     assert "Usage: votequorum-ipc" in result.stderr
 
 
 @pytest.mark.parametrize("package", ["click", "rich"])
-def test_without_the_cli_extra_the_command_says_how_to_install_it(package: str) -> None:
+def test_missing_cli_extra_is_reported(package: str) -> None:
     code = f"import sys; sys.modules['{package}'] = None; from votequorum_ipc.cli import main; main()"
     result = python(code, "status")
     assert (result.returncode, result.stdout) == (1, "")
     assert "pip install 'votequorum-ipc[cli]'" in result.stderr
 
 
-def test_the_library_needs_neither_click_nor_rich() -> None:
+def test_library_imports_no_click_or_rich() -> None:
     code = "import sys, votequorum_ipc.node.watch; print({'click', 'rich'} & {*sys.modules})"
     assert python(code).stdout == "set()\n"
 
 
-def test_a_subcommand_loads_no_other_subcommand() -> None:
+def test_subcommands_are_imported_lazily() -> None:
     code = (
         "import sys; from votequorum_ipc.cli.app import app\n"
         "try: app(['status', '--json', '--address', '@nothing-listens-here'])\n"
@@ -139,7 +139,7 @@ def test_a_subcommand_loads_no_other_subcommand() -> None:
     assert python(code).stdout.splitlines()[-1] == "set()"
 
 
-def test_a_command_that_asks_once_imports_no_event_loop() -> None:
+def test_one_shot_imports_no_event_loop() -> None:
     asked = "status,setexpected 1,setvotes 1 1,cmap list,links,qdevice status,qdevice unregister"
     code = (
         f"{WATCH_IMPORTS}from votequorum_ipc.cli import main\n"
@@ -152,7 +152,7 @@ def test_a_command_that_asks_once_imports_no_event_loop() -> None:
     assert [words for words in asked.split(",") if f"{words} set()" not in printed] == []
 
 
-def test_other_click_programs_in_the_process_keep_their_exit_code() -> None:
+def test_other_click_programs_still_exit_2() -> None:
     assert CliRunner().invoke(app, ["cmap", "get"]).exit_code == 64
     assert CliRunner().invoke(click.Command("other"), ["--nonsense"]).exit_code == 2
 
@@ -161,7 +161,7 @@ def test_other_click_programs_in_the_process_keep_their_exit_code() -> None:
     ("module", "names"),
     [("app.py", {*COMMANDS, "fuzz"}), ("qdevice/__init__.py", {"run", "status", "unregister"})],
 )
-def test_tools_that_freeze_programs_find_every_subcommand(module: str, names: set[str]) -> None:
+def test_modulefinder_finds_subcommands(module: str, names: set[str]) -> None:
     """PyInstaller looks for imports in bytecode, as modulefinder does."""
     path = Path(library.__file__).parent / "cli" / module
     code = compile(path.read_text(), path, "exec")
@@ -172,11 +172,11 @@ def test_tools_that_freeze_programs_find_every_subcommand(module: str, names: se
     assert imported == names
 
 
-def test_the_version_is_the_librarys() -> None:
+def test_version_matches_library() -> None:
     assert without_daemon("--version").stdout == f"votequorum-ipc, version {library.__version__}\n"
 
 
-def test_help_lists_every_subcommand_and_imports_none() -> None:
+def test_help_lists_commands_without_import() -> None:
     code = (
         "import sys; from votequorum_ipc.cli.app import COMMANDS, app\n"
         "app(['--help'], standalone_mode=False)\n"
@@ -191,7 +191,7 @@ GROUPS = [[], ["cmap"], ["qdevice"]]
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=" ".join)
-def test_the_lines_of_help_are_complete_and_fit_into_80_columns(group: list[str]) -> None:
+def test_help_fits_80_columns_untruncated(group: list[str]) -> None:
     lines = without_daemon(*group, "--help").stdout.splitlines()
     listed = lines[lines.index("Commands:") :]
     assert [line for line in listed if line.endswith("...")] == []
@@ -199,7 +199,7 @@ def test_the_lines_of_help_are_complete_and_fit_into_80_columns(group: list[str]
 
 
 @pytest.mark.parametrize(("words", "meant"), [("statsu", "status"), ("cmap lst", "list")])
-def test_a_mistyped_command_gets_a_suggestion(words: str, meant: str) -> None:
+def test_mistyped_command_gets_suggestion(words: str, meant: str) -> None:
     result = without_daemon(*words.split())
     assert result.returncode == 64
     assert f"'{meant}'" in result.stderr.partition("Did you mean")[2]
@@ -209,12 +209,12 @@ COMPLETIONS = ROOT / "contrib" / "completions"
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_the_shipped_completions_ask_the_command(shell: str) -> None:
+def test_completion_scripts_call_command(shell: str) -> None:
     text = (COMPLETIONS / f"votequorum-ipc.{shell}").read_text()
     assert f"_VOTEQUORUM_IPC_COMPLETE={shell}_complete" in text
 
 
-def test_the_wheel_installs_the_completions_where_shells_look_for_them() -> None:
+def test_wheel_installs_completions() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     shared = project["tool"]["hatch"]["build"]["targets"]["wheel"]["shared-data"]
     assert {path.name: shared[f"contrib/completions/{path.name}"] for path in COMPLETIONS.iterdir()} == {
@@ -238,7 +238,7 @@ def with_command(tmp_path: Path) -> dict[str, str]:
     return {**ENVIRONMENT, "PATH": f"{program.parent}:{os.environ['PATH']}", "HOME": str(tmp_path)}
 
 
-def test_bash_completes_commands_and_options(with_command: dict[str, str]) -> None:
+def test_bash_completion(with_command: dict[str, str]) -> None:
     script = (
         f"source {COMPLETIONS / 'votequorum-ipc.bash'}\n"
         'try() { COMP_WORDS=(votequorum-ipc "$@"); COMP_CWORD=$#; COMPREPLY=()\n'
@@ -252,7 +252,7 @@ def test_bash_completes_commands_and_options(with_command: dict[str, str]) -> No
 
 
 @pytest.mark.skipif(shutil.which("fish") is None, reason="fish is not installed")
-def test_fish_completes_commands_and_options_with_descriptions(with_command: dict[str, str]) -> None:
+def test_fish_completion(with_command: dict[str, str]) -> None:
     script = f"source {COMPLETIONS / 'votequorum-ipc.fish'}\n"
     script += "\n".join(f'complete -C "votequorum-ipc {words}"; echo' for words in WORDS)
     done = subprocess.run(
@@ -264,7 +264,7 @@ def test_fish_completes_commands_and_options_with_descriptions(with_command: dic
 
 
 @pytest.mark.skipif(shutil.which("zsh") is None, reason="zsh is not installed")
-def test_zsh_completes_a_command_at_a_terminal(with_command: dict[str, str], tmp_path: Path) -> None:
+def test_zsh_completion(with_command: dict[str, str], tmp_path: Path) -> None:
     functions = tmp_path / "functions"
     functions.mkdir()
     shutil.copy(COMPLETIONS / "votequorum-ipc.zsh", functions / "_votequorum-ipc")
@@ -298,7 +298,7 @@ def writing_to(output: int, daemon: Daemon, *words: str) -> tuple[int, str]:
         return process.wait(DEADLINE), process.stderr.read()
 
 
-def test_a_closed_pipe_prints_no_traceback(shm_daemon: Daemon) -> None:
+def test_closed_pipe_prints_no_traceback(shm_daemon: Daemon) -> None:
     closed, pipe = os.pipe()
     os.close(closed)
     assert writing_to(pipe, shm_daemon, "monitor", "--json") == (1, "")
@@ -306,7 +306,7 @@ def test_a_closed_pipe_prints_no_traceback(shm_daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("words", [["status"], ["status", "--json"]])
-def test_output_that_cannot_be_written_is_one_line(shm_daemon: Daemon, words: list[str]) -> None:
+def test_stdout_write_error_is_one_line(shm_daemon: Daemon, words: list[str]) -> None:
     with Path("/dev/full").open("w") as full:
         code, complaint = writing_to(full.fileno(), shm_daemon, *words)
     assert code == 1
@@ -323,7 +323,8 @@ def polish() -> Iterator[str]:
         yield cluster.address(1)
 
 
-def test_where_the_output_goes_does_not_change_the_answer(polish: str) -> None:
+def test_closed_streams_and_latin_1_output(polish: str) -> None:
+    """Neither closed standard streams nor the output encoding change the exit status."""
     for redirected in (">&-", "2>&-", "<&- >&- 2>&-"):
         argv = ["sh", "-c", f'"$@" {redirected}', "sh", *COMMAND, "status", "--address", polish]
         assert subprocess.run(argv, env=ENVIRONMENT, timeout=DEADLINE, check=False).returncode == 0
@@ -332,26 +333,26 @@ def test_where_the_output_goes_does_not_change_the_answer(polish: str) -> None:
     assert b"\\u0142\xf3d\\u017a" in subprocess.run(argv, env=latin, capture_output=True, check=True).stdout
 
 
-def test_json_is_unicode_whatever_a_node_is_called(polish: str) -> None:
+def test_json_escapes_surrogates(polish: str) -> None:
     members = json.loads(without_daemon("status", "--json", "--address", polish).stdout)["members"]
     assert [member["name"] for member in members] == ["łódź", r"bad\udcff"]
     for name in ("\\", "\\ud800", "\U0001f600", "\n\udcff\\\udcff"):
         assert json.loads(json_text([name])) == [name.encode("utf-8", "backslashreplace").decode()]
 
 
-def test_a_report_is_printed_even_if_its_page_cannot_be_written(tmp_path: Path) -> None:
+def test_unwritable_page_still_prints_report(tmp_path: Path) -> None:
     page, conf = tmp_path / "missing/page.html", ROOT / "examples/qdevice/two-nodes.conf"
     result = without_daemon("check", "--no-remedies", "--html", str(page), str(conf))
     assert (result.returncode, "cold start" in result.stdout) == (1, True)
     assert result.stderr.endswith(f"cannot write {page}: No such file or directory\n")
 
 
-def test_the_name_of_a_file_is_text_in_an_error() -> None:
+def test_file_name_is_escaped_in_error() -> None:
     result = without_daemon("check", "a\x1b]0;title\x07\n::error::b.conf")
     assert result.stderr.splitlines() == [
         "votequorum-ipc check: a\\x1b]0;title\\x07\\n::error::b.conf: No such file or directory"
     ]
 
 
-def test_terminal_control_characters_are_shown_as_escapes() -> None:
+def test_printable_escapes_control_chars() -> None:
     assert printable("node\x1b[2J\n\udcff1 ä") == "node\\x1b[2J\\n\\udcff1 ä"

@@ -19,7 +19,7 @@ from votequorum_ipc.cluster.corosync_conf import running_conf
 from votequorum_ipc.types import Value
 
 
-def shown(result: Result) -> Any:
+def first_report(result: Result) -> Any:
     return json.loads(result.stdout)[0]
 
 
@@ -33,33 +33,33 @@ def shown(result: Result) -> Any:
         (conf(2).replace("provider: corosync_votequorum", ""), 1),
     ],
 )
-def test_the_exit_code_says_what_is_reachable(text: str, code: int, tmp_path: Path) -> None:
+def test_exit_status_reflects_result(text: str, code: int, tmp_path: Path) -> None:
     assert run("--no-remedies", write(tmp_path, text)).exit_code == code
 
 
-def test_a_missing_file_cannot_be_read(tmp_path: Path) -> None:
+def test_missing_file_exits_1(tmp_path: Path) -> None:
     result = run(tmp_path / "none")
     assert (result.exit_code, "none" in result.stderr) == (1, True)
 
 
-def test_nothing_to_check_is_wrong_usage() -> None:
+def test_no_arguments_is_usage_error() -> None:
     assert run().exit_code == 64
 
 
-def test_an_inconclusive_search_exits_with_3(tmp_path: Path) -> None:
+def test_inconclusive_search_exits_3(tmp_path: Path) -> None:
     file = write(tmp_path, conf(16, "allow_downscale: 1"))
     assert run("--seconds", "0.1", "--no-remedies", file).exit_code == 3
 
 
-def test_a_misspelt_key_is_named(tmp_path: Path) -> None:
+def test_misspelled_key_gets_suggestion(tmp_path: Path) -> None:
     result = run("--no-remedies", write(tmp_path, conf(3, "wait_for_al: 1")))
     assert "quorum.wait_for_al has no effect: did you mean wait_for_all?" in result.stdout
 
 
-def test_options_of_corosync_qdevice_are_not_taken_for_misspellings(tmp_path: Path) -> None:
+def test_qdevice_options_cause_no_warning(tmp_path: Path) -> None:
     device = ("device {", "model: net", "votes: 1", "net {", "host: q", "algorithm: ffsplit", "}", "}")
     result = run("--no-remedies", "--json", write(tmp_path, conf(2, *device)))
-    assert (shown(result)["warnings"], shown(result)["device"]) == ([], "ffsplit")
+    assert (first_report(result)["warnings"], first_report(result)["device"]) == ([], "ffsplit")
 
 
 @pytest.mark.parametrize(
@@ -71,53 +71,53 @@ def test_options_of_corosync_qdevice_are_not_taken_for_misspellings(tmp_path: Pa
         (("votes: 1", "net {", "host: q", "tie_breaker: first", "}"), "net.tie_breaker must be"),
     ],
 )
-def test_a_device_that_does_not_start_never_votes(
-    lines: tuple[str, ...], reason: str, tmp_path: Path
-) -> None:
+def test_misconfigured_device_never_votes(lines: tuple[str, ...], reason: str, tmp_path: Path) -> None:
     file = write(tmp_path, conf(2, "device {", "model: net", *lines, "}"))
-    report = shown(run("--no-remedies", "--json", file))
+    report = first_report(run("--no-remedies", "--json", file))
     assert report["device"] == "none"
     assert f"corosync-qdevice would fail to start: {reason}" in report["warnings"][0]
 
 
-def test_the_first_line_is_the_answer(tmp_path: Path) -> None:
+def test_first_line_is_summary(tmp_path: Path) -> None:
     good = run("--no-remedies", write(tmp_path, conf(3))).stdout
     bad = run("--no-remedies", write(tmp_path, conf(2, "two_node: 1"))).stdout
     assert good.startswith("survives any single failure; split brain cannot happen\n")
     assert bad.startswith("survives any single failure; split brain possible: see below\n")
 
 
-def test_quorum_is_shown_as_corosync_keeps_it(tmp_path: Path) -> None:
+def test_quorum_is_truncated_to_8_bits(tmp_path: Path) -> None:
     text = conf(3).replace("nodeid: ", "quorum_votes: 200\n        nodeid: ")
     assert "Expected votes 600: quorum is 45 votes." in run("--no-remedies", write(tmp_path, text)).stdout
 
 
-def test_the_story_is_shown_step_by_step(tmp_path: Path) -> None:
+def test_counterexample_lists_steps(tmp_path: Path) -> None:
     result = run("--no-remedies", write(tmp_path, conf(2, "two_node: 1")))
     assert "1. the network splits: 1 | 2\n      {1} quorate; {2} quorate" in result.stdout
 
 
-def test_a_remedy_is_one_that_was_checked(tmp_path: Path) -> None:
+def test_remedy_prevents_split_brain(tmp_path: Path) -> None:
     odd = conf(3, "auto_tie_breaker: 1", "wait_for_all: 1")
     (split,) = [
-        one for one in shown(run("--json", write(tmp_path, odd)))["verdicts"] if one["name"] == "split brain"
+        one
+        for one in first_report(run("--json", write(tmp_path, odd)))["verdicts"]
+        if one["name"] == "split brain"
     ]
     remedies = [one["text"] for one in split["remedies"]]
     assert "set auto_tie_breaker: 0" in remedies
-    without = shown(run("--json", "--no-remedies", write(tmp_path, conf(3, "wait_for_all: 1"))))
+    without = first_report(run("--json", "--no-remedies", write(tmp_path, conf(3, "wait_for_all: 1"))))
     outcomes = {one["name"]: one["outcome"] for one in without["verdicts"]}
     assert outcomes["split brain"] == "CANNOT_HAPPEN"
 
 
-def test_the_json_has_the_same_keys_for_every_result(tmp_path: Path) -> None:
-    good = shown(run("--json", "--no-remedies", write(tmp_path, conf(3))))
-    bad = shown(run("--json", "--no-remedies", write(tmp_path, conf(2, "two_node: 1"))))
+def test_json_keys_are_stable(tmp_path: Path) -> None:
+    good = first_report(run("--json", "--no-remedies", write(tmp_path, conf(3))))
+    bad = first_report(run("--json", "--no-remedies", write(tmp_path, conf(2, "two_node: 1"))))
     assert good.keys() == bad.keys()
     assert bad["exit_code"] == 2
 
 
-def test_every_key_is_documented(tmp_path: Path) -> None:
-    report = shown(run("--json", "--down", "0.1", write(tmp_path, conf(2, "two_node: 1"))))
+def test_json_keys_are_documented(tmp_path: Path) -> None:
+    report = first_report(run("--json", "--down", "0.1", write(tmp_path, conf(2, "two_node: 1"))))
     text = report_json.__doc__
     assert [key for key in set(keys(report)) if f"`{key}`" not in text] == []
 
@@ -129,14 +129,14 @@ def keys(value: Any) -> Iterator[str]:
         yield from value
 
 
-def test_configurations_are_compared_side_by_side(tmp_path: Path) -> None:
+def test_multiple_files_are_compared(tmp_path: Path) -> None:
     files = [write(tmp_path, conf(3), "a.conf"), write(tmp_path, conf(2, "two_node: 1"), "b.conf")]
     result = run("--no-remedies", *files)
     assert re.search(r"split brain +cannot happen +happens", result.stdout)
     assert result.exit_code == 2
 
 
-def test_a_custom_property_is_searched_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_custom_property(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "mine_to_check.py").write_text(
         "def alone(situation):\n    '''A node works alone.'''\n"
         "    return next((str(p.quorate) for p in situation.partitions if len(p.quorate) == 1), None)\n"
@@ -144,16 +144,17 @@ def test_a_custom_property_is_searched_for(tmp_path: Path, monkeypatch: pytest.M
     monkeypatch.syspath_prepend(tmp_path)
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--json", "--no-remedies", "--property", "mine_to_check:alone", file)
-    assert [one["outcome"] for one in shown(result)["verdicts"] if one["name"] == "alone"] == ["HAPPENS"]
+    assert [one["outcome"] for one in first_report(result)["verdicts"] if one["name"] == "alone"] == [
+        "HAPPENS"
+    ]
 
 
-def test_a_custom_property_may_have_the_name_of_a_built_in_one_and_no_docstring(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_custom_property_with_builtin_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The property also has no docstring."""
     (tmp_path / "named_alike.py").write_text("def stuck(situation):\n    \n    return 'always'\n")
     monkeypatch.syspath_prepend(tmp_path)
     result = run("--json", "--no-remedies", "--property", "named_alike:stuck", write(tmp_path, conf(3)))
-    found = {one["name"]: one["outcome"] for one in shown(result)["verdicts"]}
+    found = {one["name"]: one["outcome"] for one in first_report(result)["verdicts"]}
     assert (found["stuck"], found["named_alike:stuck"]) == ("CANNOT_HAPPEN", "HAPPENS")
 
 
@@ -173,7 +174,7 @@ def test_a_custom_property_may_have_the_name_of_a_built_in_one_and_no_docstring(
         ("--together FILE --site 1,2", "--site is ignored without --down"),
     ],
 )
-def test_an_option_without_effect_causes_a_warning(options: str, warning: str, tmp_path: Path) -> None:
+def test_ignored_option_warns(options: str, warning: str, tmp_path: Path) -> None:
     file = write(tmp_path, conf(3))
     result = run(*(file if word == "FILE" else word for word in options.split()), file)
     assert result.exit_code == 0
@@ -181,7 +182,7 @@ def test_an_option_without_effect_causes_a_warning(options: str, warning: str, t
 
 
 @pytest.mark.parametrize(("option", "prefix"), [("--replay", ""), ("--vqsim", "# ")])
-def test_a_counterexample_is_followed_by_the_estimate(option: str, prefix: str, tmp_path: Path) -> None:
+def test_estimate_follows_counterexample(option: str, prefix: str, tmp_path: Path) -> None:
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--no-remedies", "--down", "0.01", option, "split brain", file)
     assert result.stdout.splitlines()[-1].startswith(f"{prefix}{file}: quorum with probability 0.999900")
@@ -196,7 +197,7 @@ def test_a_counterexample_is_followed_by_the_estimate(option: str, prefix: str, 
         (conf(3), (), "no search was needed"),
     ],
 )
-def test_the_last_line_explains_a_nonzero_exit_status(
+def test_last_line_explains_exit_status(
     text: str, options: tuple[str, ...], last_line: str, tmp_path: Path
 ) -> None:
     assert run("--no-remedies", *options, write(tmp_path, text)).stdout.splitlines()[-1] == last_line
@@ -209,7 +210,7 @@ def test_the_last_line_explains_a_nonzero_exit_status(
         ("lms", 2, "a single node;", 0),
     ],
 )
-def test_a_single_node_may_depend_on_its_device(
+def test_single_node_device_dependency(
     algorithm: str, node_votes: int, summary: str, code: int, tmp_path: Path
 ) -> None:
     device = ("device {", "model: net", "votes: 1", "net {", "host: q", f"algorithm: {algorithm}", "}", "}")
@@ -219,7 +220,7 @@ def test_a_single_node_may_depend_on_its_device(
     assert result.exit_code == code
 
 
-def test_the_rules_name_the_quorum_of_the_model_and_the_half_that_the_device_prefers(tmp_path: Path) -> None:
+def test_rules_show_quorum_and_tie_breaker(tmp_path: Path) -> None:
     ffsplit = ("device {", "model: net", "votes: 1", "net {", "host: q", "tie_breaker: highest", "}", "}")
     two_node = run("--no-remedies", write(tmp_path, conf(2, "two_node: 1"))).stdout
     device = run("--no-remedies", write(tmp_path, conf(2, *ffsplit))).stdout
@@ -228,37 +229,35 @@ def test_the_rules_name_the_quorum_of_the_model_and_the_half_that_the_device_pre
     assert "else the half with node 2." in device
 
 
-def test_a_property_that_cannot_be_imported_is_wrong_usage(tmp_path: Path) -> None:
+def test_unimportable_property_exits_64(tmp_path: Path) -> None:
     assert run("--property", "nothing:here", write(tmp_path, conf(3))).exit_code == 64
 
 
-def test_a_story_is_written_for_vqsim(tmp_path: Path) -> None:
+def test_vqsim_option_prints_script(tmp_path: Path) -> None:
     result = run("--no-remedies", "--vqsim", "split brain", write(tmp_path, conf(2, "two_node: 1")))
     typed = [line for line in result.stdout.splitlines() if not line.startswith("#")]
     assert typed == ["up 0:1", "up 0:2", "split 2:2"]
 
 
-def test_a_story_is_replayed_in_the_model(tmp_path: Path) -> None:
+def test_replay_option_prints_node_states(tmp_path: Path) -> None:
     result = run("--no-remedies", "--replay", "split brain", write(tmp_path, conf(2, "two_node: 1")))
     after = result.stdout.split("splits")[1]
     assert re.findall(r"node \d +quorate", after) == ["node 1  quorate", "node 2  quorate"]
 
 
-def test_there_is_no_story_for_an_impossible_property(tmp_path: Path) -> None:
+def test_replay_needs_counterexample(tmp_path: Path) -> None:
     assert run("--no-remedies", "--replay", "stuck", write(tmp_path, conf(3))).exit_code == 64
 
 
 @pytest.mark.parametrize(("accepted", "code"), [("split brain", 0), ("flapping", 2)])
-def test_an_accepted_property_does_not_decide_the_exit_code(accepted: str, code: int, tmp_path: Path) -> None:
+def test_accept_ignores_only_that_property(accepted: str, code: int, tmp_path: Path) -> None:
     file = write(tmp_path, conf(2, "two_node: 1"))
     result = run("--no-remedies", "--faults", "2", "--accept", accepted, file)
     assert (result.exit_code, "split brain: happens" in result.stdout) == (code, True)
 
 
 @pytest.mark.parametrize("option", ["--accept", "--replay", "--vqsim"])
-def test_a_misspelt_property_is_refused_before_the_search(
-    option: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unknown_property_fails_early(option: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.cli.check.results.check", None)
     result = run(option, "splitbrain", write(tmp_path, conf(3)))
     assert result.exit_code == 64
@@ -267,15 +266,15 @@ def test_a_misspelt_property_is_refused_before_the_search(
     )
 
 
-def test_several_processes_give_the_output_of_one(tmp_path: Path) -> None:
+def test_parallel_output_matches_serial(tmp_path: Path) -> None:
     file = write(tmp_path, conf(3, "auto_tie_breaker: 1", "wait_for_all: 1"))
-    alone, shared = (shown(run("--json", "--processes", count, file)) for count in ("1", "2"))
+    alone, shared = (first_report(run("--json", "--processes", count, file)) for count in ("1", "2"))
     for report in (alone, shared):
         del report["effort"]["seconds"]
     assert alone == shared
 
 
-def test_suggestions_for_a_number_of_nodes_name_these_as_json() -> None:
+def test_suggest_json_lists_nodes() -> None:
     result = run("--suggest", "any-node", "--nodes", "3", "--seconds", "0.1", "--json")
     assert json.loads(result.stdout)["nodes"] == [1, 2, 3]
 
@@ -287,7 +286,7 @@ def test_help_lists_every_option_once() -> None:
     assert sorted(listed) == sorted(options)
 
 
-def test_a_running_cluster_is_read_back_from_its_cmap() -> None:
+def test_running_conf_from_cmap_keys() -> None:
     values: dict[str, Value] = {
         "quorum.provider": "corosync_votequorum",
         "quorum.wait_for_all": 1,
@@ -305,7 +304,7 @@ def test_a_running_cluster_is_read_back_from_its_cmap() -> None:
     assert config.device.votes == 1
 
 
-def test_endless_file_is_refused() -> None:
+def test_oversized_config_is_rejected() -> None:
     result = run("/dev/zero")
     assert result.exit_code == 1
     assert "the limit is 16 MiB" in result.stderr

@@ -62,11 +62,11 @@ def examples(shm_daemon: Daemon, binary: str) -> Iterator[Daemon]:
 
 
 @pytest.mark.parametrize("number", [math.inf, -math.inf, math.nan])
-def test_json_uses_text_for_numbers_that_json_does_not_have(number: float) -> None:
+def test_non_finite_floats_are_json_strings(number: float) -> None:
     assert value_json(number) == str(number)
 
 
-def test_every_type_is_set_as_corosync_cmapctl_sets_it(examples: Daemon, binary: str) -> None:
+def test_set_matches_cmapctl(examples: Daemon, binary: str) -> None:
     shown = theirs(examples, "-b", "example.")
     theirs(examples, "-D", "example.")
     for name, value in {**VALUES, "bin": binary}.items():
@@ -75,7 +75,7 @@ def test_every_type_is_set_as_corosync_cmapctl_sets_it(examples: Daemon, binary:
     assert theirs(examples, "-b", "example.") == shown
 
 
-def test_every_type_is_shown_as_corosync_cmapctl_shows_it(examples: Daemon) -> None:
+def test_get_and_list_match_cmapctl(examples: Daemon) -> None:
     assert [*VALUES, "bin"] == [*TYPE_NAMES]
     shown = theirs(examples, "-b", "example.")
     assert len(shown.splitlines()) == len(TYPE_NAMES)
@@ -87,7 +87,7 @@ def test_every_type_is_shown_as_corosync_cmapctl_shows_it(examples: Daemon) -> N
     assert ours(examples, "get", "--quiet", *keys[:-1]).stdout == theirs(examples, "-q", "-g", *keys[:-1])
 
 
-def test_json_shows_the_same_values(examples: Daemon) -> None:
+def test_list_json_values(examples: Daemon) -> None:
     shape = json.loads(ours(examples, "list", "--json", "example.").stdout)
     found = {each["key"].removeprefix("example."): (each["type"], each["value"]) for each in shape["keys"]}
     assert found["u64"] == ("u64", 2**64 - 1)
@@ -96,7 +96,7 @@ def test_json_shows_the_same_values(examples: Daemon) -> None:
     assert found["bin"] == ("bin", b"a\\b\n~".hex())
 
 
-def test_the_whole_map_is_the_same(shm_daemon: Daemon) -> None:
+def test_full_list_matches_cmapctl(shm_daemon: Daemon) -> None:
     shown = ours(shm_daemon, "list").stdout
     assert _keys(shown) == _keys(theirs(shm_daemon))
     fixed = [line for line in shown.splitlines() if line.startswith(("totem.", "nodelist.", "quorum."))]
@@ -104,7 +104,7 @@ def test_the_whole_map_is_the_same(shm_daemon: Daemon) -> None:
     assert set(fixed) <= set(theirs(shm_daemon).splitlines())
 
 
-def test_the_statistics_have_the_same_keys_and_types(shm_daemon: Daemon) -> None:
+def test_stats_keys_match_cmapctl(shm_daemon: Daemon) -> None:
     prefixes = ("stats.srp.", "stats.knet.handle.", "stats.knet.node1.")
     # The keys of IPC connections come and go with the clients.
     assert _keys(ours(shm_daemon, "list", "--map", "stats", *prefixes).stdout) == _keys(
@@ -116,7 +116,7 @@ def _keys(text: str) -> list[str]:
     return [line.partition(" = ")[0] for line in text.splitlines() if not line.startswith("runtime.config")]
 
 
-def test_a_deleted_key_is_gone_and_a_missing_key_is_exit_code_1(examples: Daemon) -> None:
+def test_delete_and_missing_key_error(examples: Daemon) -> None:
     done = ours(examples, "delete", "example.i8", "example.u8")
     assert (done.returncode, done.stdout) == (0, "Deleted: example.i8\nDeleted: example.u8\n")
     assert "example.i8" not in theirs(examples, "example.")
@@ -126,7 +126,8 @@ def test_a_deleted_key_is_gone_and_a_missing_key_is_exit_code_1(examples: Daemon
         assert "key 'example.i8' does not exist" in refused.stderr
 
 
-def test_a_key_that_corosync_acts_on_is_not_changed_without_yes(shm_daemon: Daemon) -> None:
+def test_live_key_requires_yes(shm_daemon: Daemon) -> None:
+    """corosync acts on changes to this key immediately."""
     key = "runtime.votequorum.cancel_wait_for_all"
     refused = ours(shm_daemon, "set", key, "u8", "1")
     assert (refused.returncode, refused.stdout) == (1, "")
@@ -140,7 +141,7 @@ def test_a_key_that_corosync_acts_on_is_not_changed_without_yes(shm_daemon: Daem
 
 
 @pytest.mark.parametrize(("answer", "code"), [("y", 0), ("n", 1)])
-def test_at_a_terminal_it_asks_first(shm_daemon: Daemon, answer: str, code: int) -> None:
+def test_live_key_prompts_on_terminal(shm_daemon: Daemon, answer: str, code: int) -> None:
     key = "logging.example"
     ours_end, terminal = pty.openpty()
     words = ("cmap", "set", key, "u8", "1")
@@ -155,7 +156,7 @@ def test_at_a_terminal_it_asks_first(shm_daemon: Daemon, answer: str, code: int)
     ours(shm_daemon, "delete", "--yes", key)
 
 
-def test_a_refusal_by_corosync_is_one_line(shm_daemon: Daemon) -> None:
+def test_read_only_error_is_one_line(shm_daemon: Daemon) -> None:
     refused = ours(shm_daemon, "set", "--yes", "nodelist.local_node_pos", "u32", "3")
     assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)
     assert "read-only" in refused.stderr
@@ -174,20 +175,20 @@ def test_a_refusal_by_corosync_is_one_line(shm_daemon: Daemon) -> None:
         ["list", "--map", "icmap"],
     ],
 )
-def test_wrong_usage_is_exit_code_64(words: list[str]) -> None:
+def test_usage_errors_exit_64(words: list[str]) -> None:
     assert without_daemon("cmap", *words).returncode == 64
 
 
-def test_bytes_are_escaped_as_corosync_cmapctl_does() -> None:
+def test_bytes_are_escaped_like_cmapctl() -> None:
     assert value_text(b"\x00\\~\x7f") == r"\x00\\~\x7F"
     assert value_text(b"") == "*empty*"
 
 
-def test_changes_are_followed_as_corosync_cmapctl_follows_them(shm_daemon: Daemon, tmp_path: Path) -> None:
+def test_track_matches_cmapctl(shm_daemon: Daemon, tmp_path: Path) -> None:
     with (
-        following(shm_daemon, tmp_path / "ours", [*COMMAND, "cmap", "track", "--prefix", "followed."]) as we,
-        following(shm_daemon, tmp_path / "json", [*COMMAND, "cmap", "track", "--json", "followed.a"]) as one,
-        following(shm_daemon, tmp_path / "theirs", ["corosync-cmapctl", "-T", "followed."]) as they,
+        tracking(shm_daemon, tmp_path / "ours", [*COMMAND, "cmap", "track", "--prefix", "followed."]) as we,
+        tracking(shm_daemon, tmp_path / "json", [*COMMAND, "cmap", "track", "--json", "followed.a"]) as one,
+        tracking(shm_daemon, tmp_path / "theirs", ["corosync-cmapctl", "-T", "followed."]) as they,
     ):
 
         def change() -> bool:
@@ -223,7 +224,7 @@ def test_changes_are_followed_as_corosync_cmapctl_follows_them(shm_daemon: Daemo
 
 
 @contextlib.contextmanager
-def following(daemon: Daemon, output: Path, argv: list[str]) -> Iterator[Path]:
+def tracking(daemon: Daemon, output: Path, argv: list[str]) -> Iterator[Path]:
     with (
         output.open("w") as file,
         subprocess.Popen(
@@ -242,6 +243,6 @@ def following(daemon: Daemon, output: Path, argv: list[str]) -> Iterator[Path]:
             process.kill()
 
 
-def test_help_names_every_type() -> None:
+def test_help_lists_every_type() -> None:
     text = without_daemon("cmap", "set", "--help").stdout
     assert [name for name in TYPE_NAMES if not re.search(rf"\b{name}\b", text)] == []

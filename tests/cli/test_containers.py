@@ -63,7 +63,7 @@ LACKING: dict[str, tuple[list[str], str]] = {
 
 @pytest.mark.parametrize("lacking", LACKING)
 @pytest.mark.real_root
-def test_the_error_says_what_a_container_lacks(shm_daemon: Daemon, lacking: str) -> None:
+def test_error_names_missing_resource(shm_daemon: Daemon, lacking: str) -> None:
     command, advice = LACKING[lacking]
     done = shm_daemon.run([*command, "status"], env=ENVIRONMENT)
     assert (done.returncode, done.stdout) == (1, "")
@@ -71,7 +71,7 @@ def test_the_error_says_what_a_container_lacks(shm_daemon: Daemon, lacking: str)
 
 
 @pytest.mark.real_root
-def test_in_a_rootless_container_the_error_names_the_user_of_the_host(shm_daemon: Daemon) -> None:
+def test_rootless_error_names_host_uid(shm_daemon: Daemon) -> None:
     done = shm_daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
     assert f"denied access to uid {USER}, gid {USER} (uid 0, gid 0 inside this user namespace)" in done.stderr
 
@@ -91,23 +91,21 @@ for where in ([], ["--address", "@{service}"]):
 
 @pytest.mark.parametrize("wrapper", [POD, NO_PROC], ids=["own pids", "no proc"])
 @pytest.mark.real_root
-def test_the_pid_namespace_and_proc_need_not_be_shared(daemon: Daemon, wrapper: Sequence[str]) -> None:
+def test_works_without_host_pids_or_proc(daemon: Daemon, wrapper: Sequence[str]) -> None:
     done = daemon.run([*wrapper, sys.executable, "-c", FOUND_AND_GIVEN], env=ENVIRONMENT)
     assert (done.stdout.count("\nexit 0\n"), done.stderr) == (2, "")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.real_root
-def test_a_rootless_container_works_for_a_user_that_corosync_accepts(
-    start_daemon: StartDaemon, transport: str
-) -> None:
+def test_rootless_works_for_allowed_uid(start_daemon: StartDaemon, transport: str) -> None:
     daemon = start_daemon(Config(transport=transport, uids=(USER,)))  # type: ignore[arg-type]
     done = daemon.run([*POD, *ROOTLESS, "status", "--address", "@{service}"], env=ENVIRONMENT)
     assert (done.returncode, done.stderr) == (0, "")
     assert daemon.run([*POD, *AS_USER, "status"], env=ENVIRONMENT).returncode == 0
 
 
-def test_with_sockets_at_paths_the_network_need_not_be_shared(start_daemon: StartDaemon) -> None:
+def test_socket_paths_need_no_host_network(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     address = str(daemon.socket_path("quorum")).replace("/quorum", "/{service}")
     container = [*OWN_NETWORK, *COMMAND, "status", "--address", address]

@@ -20,7 +20,7 @@ def headings(result):
     return [line for line in result.output.splitlines() if line and not re.match("[0-9a-f]{4}  ", line)]
 
 
-def test_the_guide_shows_what_is_printed():
+def test_guide_example_matches_output():
     page = (ROOT / "docs" / "howto" / "frames.md").read_text()
     text, service, output = re.search(
         r"\$ echo ([\d ]+) \| votequorum-ipc decode (\w+)\n(.*?)```", page, re.DOTALL
@@ -28,7 +28,7 @@ def test_the_guide_shows_what_is_printed():
     assert (decode(text, service).output, decode(text, service).exit_code) == (output, 0)
 
 
-def test_messages_that_follow_one_another_are_told_apart():
+def test_concatenated_messages_are_split():
     result = decode((SETEXPECTED + votequorum.TRACKSTOP.encode()).hex(), "votequorum")
     assert headings(result) == [
         "votequorum setexpected request: setexpected(expected votes 5)",
@@ -36,13 +36,13 @@ def test_messages_that_follow_one_another_are_told_apart():
     ]
 
 
-def test_without_a_service_each_is_asked():
+def test_all_services_are_tried_by_default():
     result = decode(votequorum.TRACKSTOP.encode().hex())
     assert {line.split()[0] for line in headings(result)} == {"votequorum", "cpg"}
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_of_any_system_can_be_read(tmp_path, encoding):
+def test_utf_8_bom_utf_16_and_binary_files(tmp_path, encoding):
     path = tmp_path / "dump.txt"
     path.write_bytes(f"{SETEXPECTED.hex(' ')}\r\n".encode(encoding))
     assert decode("", "votequorum", str(path)).exit_code == 0
@@ -59,13 +59,13 @@ def test_files_of_any_system_can_be_read(tmp_path, encoding):
         (b"\x63" + SETEXPECTED[1:], "invalid message of 24 bytes: unknown id 99"),
     ],
 )
-def test_what_is_not_understood_is_named(data, problem):
+def test_invalid_message_is_reported(data, problem):
     result = decode(data.hex(), "votequorum")
     assert headings(result)[-1].startswith(problem)
     assert result.exit_code == 1
 
 
-def test_a_mistake_in_the_text_is_one_line():
+def test_invalid_hex_error_is_one_line():
     result = decode(SETEXPECTED.hex(" ").replace("05", "O5"), "votequorum")
     assert (result.exit_code, result.stdout) == (1, "")
     assert result.stderr == "votequorum-ipc: line 1: invalid hex 'O5'; expected two digits per byte\n"
@@ -74,7 +74,7 @@ def test_a_mistake_in_the_text_is_one_line():
 @pytest.mark.parametrize(
     ("words", "code"), [(["no-such-file"], 64), (["votequorm", "file"], 64), (["votequorum"], 1)], ids=str
 )
-def test_wrong_usage_and_an_input_without_bytes(words, code):
+def test_usage_errors_and_non_hex_input(words, code):
     result = decode("hello\n", *words)
     assert result.exit_code == code
     assert result.output

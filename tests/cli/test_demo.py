@@ -21,7 +21,7 @@ def output() -> str:
     return result.stdout
 
 
-def test_it_shows_calls_then_events_then_a_frame_then_a_device(output: str) -> None:
+def test_steps_appear_in_order(output: str) -> None:
     expected = [
         "getinfo()",
         "(True, 3, 2)",
@@ -38,7 +38,7 @@ def test_it_shows_calls_then_events_then_a_frame_then_a_device(output: str) -> N
     assert re.search(".*".join(map(re.escape, expected)), output, re.DOTALL)
 
 
-def test_the_votes_of_each_node_follow_the_failures_and_the_device(output: str) -> None:
+def test_votes_follow_failures_and_device(output: str) -> None:
     rows = re.findall(r"^    node \d +(?:.* (\d) of 3 votes, 2 needed +)?(\S.*)$", output, re.MULTILINE)
     assert [f"{votes} {verdict}".strip() for votes, verdict in rows] == [
         *["3 quorate", "3 quorate", "3 quorate"],
@@ -49,19 +49,19 @@ def test_the_votes_of_each_node_follow_the_failures_and_the_device(output: str) 
     ]
 
 
-def test_it_fits_into_80_columns(output: str) -> None:
+def test_output_fits_80_columns(output: str) -> None:
     # The last line has the path of the interpreter.
     assert [line for line in output.splitlines()[:-1] if len(line) > 80] == []
 
 
-def test_an_ascii_terminal_gets_no_escapes() -> None:
+def test_ascii_terminal_gets_no_escapes() -> None:
     environment = {**ENVIRONMENT, "PYTHONIOENCODING": "ascii"}
     output = subprocess.check_output([*COMMAND, "demo", "--pace", "0"], env=environment, timeout=DEADLINE)
     assert b"# + .   2 of 3 votes" in output
     assert b"\\u" not in output
 
 
-def test_ctrl_c_ends_it_quietly_with_exit_code_0() -> None:
+def test_sigint_exits_0_quietly() -> None:
     with start("demo", "--pace", "60", stdout=PIPE, stderr=PIPE) as process:
         assert process.stdout
         assert process.stderr

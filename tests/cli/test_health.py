@@ -37,7 +37,7 @@ async def health(cluster: SimulatedCluster, *arguments: str) -> Result:
     return await trio.to_thread.run_sync(partial(without_daemon, "health", *where, *arguments))
 
 
-async def test_a_healthy_cluster_is_ok_with_performance_data() -> None:
+async def test_healthy_cluster_is_ok_with_perfdata() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         result = await health(cluster)
     assert result.returncode == 0
@@ -57,7 +57,7 @@ async def test_a_healthy_cluster_is_ok_with_performance_data() -> None:
     )
 
 
-async def test_a_missing_node_that_leaves_no_margin_is_a_warning() -> None:
+async def test_zero_margin_is_warning() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(3)
         result = await health(cluster)
@@ -73,7 +73,7 @@ async def test_a_missing_node_that_leaves_no_margin_is_a_warning() -> None:
     assert strict.returncode == 2
 
 
-async def test_a_node_that_is_off_on_purpose_is_no_warning() -> None:
+async def test_off_option_excuses_missing_node() -> None:
     async with simulated_cluster(nodes=5) as cluster:
         cluster.kill(4, 5)
         one, both = [
@@ -86,7 +86,7 @@ async def test_a_node_that_is_off_on_purpose_is_no_warning() -> None:
     assert "; missing: node4; not connected: link 0 to node4 |" in one.stdout
 
 
-async def test_with_two_node_the_missing_node_is_said_to_be_quorate_perhaps() -> None:
+async def test_two_node_peer_may_be_quorate() -> None:
     async with simulated_cluster(nodes=2, two_node=True) as cluster:
         cluster.partition({1}, {2})
         result = await health(cluster)
@@ -96,7 +96,7 @@ async def test_with_two_node_the_missing_node_is_said_to_be_quorate_perhaps() ->
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
 
 
-async def test_an_empty_name_is_not_that_of_nodes_without_one() -> None:
+async def test_empty_off_name_matches_no_node() -> None:
     nodes = tuple(NodeConfig(number, 1, "") for number in (1, 2, 3))
     async with simulated_cluster(config=ClusterConfig(nodes=nodes)) as cluster:
         cluster.kill(3)
@@ -104,7 +104,7 @@ async def test_an_empty_name_is_not_that_of_nodes_without_one() -> None:
     assert "; missing: " in result.stdout
 
 
-async def test_links_that_disagree_with_the_membership_are_a_warning() -> None:
+async def test_connected_nonmember_is_warning() -> None:
     async with simulated_cluster(nodes=3) as cluster, Observer(cluster.address(1)) as observer:
         overview = await observer.read()
     assert overview.status
@@ -118,7 +118,7 @@ async def test_links_that_disagree_with_the_membership_are_a_warning() -> None:
     assert judged(overview, default, {}).state is HealthState.OK
 
 
-async def test_no_quorum_is_critical_and_says_why() -> None:
+async def test_no_quorum_is_critical() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(2, 3)
         result = await health(cluster, "--json")
@@ -129,7 +129,7 @@ async def test_no_quorum_is_critical_and_says_why() -> None:
     )
 
 
-async def test_a_device_that_does_not_vote_is_a_warning() -> None:
+async def test_non_voting_device_is_warning() -> None:
     async with simulated_cluster(nodes=3, device=DeviceConfig(votes=1), expected_votes=4) as cluster:
         result = await health(cluster)
     assert result.returncode == 1
@@ -144,7 +144,7 @@ async def test_a_device_that_does_not_vote_is_a_warning() -> None:
         (2, 2, "; does not survive the loss of the quorum device |"),
     ],
 )
-async def test_depending_on_the_device_is_a_warning(nodes: int, device_votes: int, problem: str) -> None:
+async def test_device_dependency_is_warning(nodes: int, device_votes: int, problem: str) -> None:
     async with simulated_cluster(nodes=nodes, device=DeviceConfig(votes=device_votes)) as cluster:
         for node in cluster.config.nodeids:
             cluster.qdevice(node)
@@ -154,7 +154,7 @@ async def test_depending_on_the_device_is_a_warning(nodes: int, device_votes: in
     assert " margin=0;1:;;0 " in result.stdout
 
 
-def test_a_single_real_node_that_needs_its_device_is_a_warning(start_daemon: StartDaemon) -> None:
+def test_real_device_dependency_is_warning(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1, timeout=100_000)))
     with daemon.namespace(), CVotequorum() as votequorum:
         ring = status(daemon)["ring_id"]
@@ -166,7 +166,7 @@ def test_a_single_real_node_that_needs_its_device_is_a_warning(start_daemon: Sta
     assert "quorate with 2 of 2 votes; quorum depends on the quorum device |" in result.stdout
 
 
-async def test_a_single_node_that_does_not_need_its_device_is_ok() -> None:
+async def test_single_node_with_spare_device_is_ok() -> None:
     config = ClusterConfig(nodes=(NodeConfig(1, 2),), device=DeviceConfig(votes=1))
     async with simulated_cluster(config=config) as cluster:
         cluster.qdevice(1)
@@ -175,13 +175,13 @@ async def test_a_single_node_that_does_not_need_its_device_is_ok() -> None:
     assert "margin=" not in result.stdout
 
 
-def test_an_unknown_figure_with_a_range_makes_the_state_unknown() -> None:
+def test_missing_metric_with_range_is_unknown() -> None:
     assert _figure_state(None, "20", "") is HealthState.UNKNOWN
     assert _figure_state(None, "", "20") is HealthState.UNKNOWN
     assert _figure_state(None, "", "") is HealthState.OK
 
 
-def test_without_corosync_the_state_is_unknown() -> None:
+def test_no_daemon_is_unknown() -> None:
     result = without_daemon("health", "--address", "@nothing-listens-here-{service}")
     assert result.returncode == 3
     assert result.stdout.startswith("QUORUM UNKNOWN - ")
@@ -190,7 +190,7 @@ def test_without_corosync_the_state_is_unknown() -> None:
     assert (down.returncode, down.stdout) == (2, result.stdout.replace("UNKNOWN", "CRITICAL"))
 
 
-def test_a_stopped_daemon_is_unknown_within_the_timeout(start_daemon: StartDaemon) -> None:
+def test_frozen_daemon_is_unknown(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(nodes=(Node(1),)))
     assert votequorum_ipc(daemon, "health").returncode == 0
     with daemon.frozen():
@@ -207,7 +207,7 @@ def test_a_stopped_daemon_is_unknown_within_the_timeout(start_daemon: StartDaemo
         ("@10:20", [9, 21], [10, 20]),
     ],
 )
-def test_ranges_are_those_of_the_guidelines(text: str, good: list[float], bad: list[float]) -> None:
+def test_nagios_range_syntax(text: str, good: list[float], bad: list[float]) -> None:
     assert all(allows(text, value) for value in good)
     assert not any(allows(text, value) for value in bad)
 
@@ -227,20 +227,21 @@ def test_ranges_are_those_of_the_guidelines(text: str, good: list[float], bad: l
         (["--address", "@leads-to-one-service"], "use a {service} placeholder"),
     ],
 )
-def test_what_it_cannot_do_is_unknown_and_one_line(words: list[str], why: str) -> None:
+def test_usage_error_is_unknown(words: list[str], why: str) -> None:
     result = without_daemon("health", *words)
     assert (result.returncode, result.stdout.count("\n")) == (3, 1)
     assert result.stdout.startswith("QUORUM UNKNOWN - ")
     assert why in result.stdout
 
 
-def test_a_failure_of_its_own_is_unknown_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_internal_error_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.cli.health.judged", lambda *_, **__: 1 / 0)
     result = CliRunner().invoke(app, ["health", "--address", "@nothing-listens-here-{service}"])
     assert (result.exit_code, result.output) == (3, "QUORUM UNKNOWN - ZeroDivisionError: division by zero\n")
 
 
-def test_default_ranges_can_be_read_and_names_fit_performance_data() -> None:
+def test_default_metrics_are_valid() -> None:
+    """Default ranges must parse, and names must be valid in performance data."""
     for name, text in FIGURES.items():
         assert re.fullmatch(r"[a-z_]+", name)
         if text:

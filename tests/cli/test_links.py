@@ -55,7 +55,7 @@ def cut_second_link(pair: Cluster) -> None:
     pair[2].run(["ip", "address", "del", "198.51.100.2/24", "dev", "eth0"], check=True)
 
 
-def test_links_agree_with_corosyncs_own_tools(start_cluster: StartCluster) -> None:
+def test_links_match_cfgtool_and_cmapctl(start_cluster: StartCluster) -> None:
     pair = start_cluster(PAIR)
     code, shown = links(pair[1], True, True)
     assert code == 0
@@ -79,9 +79,10 @@ def test_links_agree_with_corosyncs_own_tools(start_cluster: StartCluster) -> No
         assert 0 < link["latency_ave"] <= link["latency_max"] <= int(counted[prefix + "latency_max"])
 
 
-def test_a_link_that_is_down_is_exit_code_2_and_the_node_is_still_a_member(
+def test_down_link_exits_2(
     start_cluster: StartCluster,
 ) -> None:
+    """The node is still a member through its other link."""
     pair = start_cluster(PAIR)
     _, before = links(pair[1], True, True)
     cut_second_link(pair)
@@ -97,7 +98,7 @@ def test_a_link_that_is_down_is_exit_code_2_and_the_node_is_still_a_member(
     ]
 
 
-def test_a_link_whose_mtu_is_too_small_for_data_is_not_connected(start_cluster: StartCluster) -> None:
+def test_tiny_mtu_counts_as_disconnected(start_cluster: StartCluster) -> None:
     pair = start_cluster(PAIR)
     pair.discard()  # knet measures again only after half a minute
     one, other = (f"small netns {node.host.pid}" for node in pair)
@@ -129,14 +130,14 @@ def test_a_link_whose_mtu_is_too_small_for_data_is_not_connected(start_cluster: 
     )
 
 
-def test_with_udpu_the_other_nodes_address_is_the_remote_one(start_daemon: StartDaemon) -> None:
+def test_udpu_peer_address_is_remote(start_daemon: StartDaemon) -> None:
     nodes = (Node(1), Node(2, address="192.0.2.2"))
     daemon = start_daemon(Config(nodes=nodes, totem={"transport": "udpu", **PLAIN_TOTEM}))
     _, (link,) = links(daemon, False)
     assert (link["local"], link["remote"]) == (None, "192.0.2.2")
 
 
-def test_a_single_node_has_no_links_and_none_is_down(shm_daemon: Daemon) -> None:
+def test_single_node_has_no_links(shm_daemon: Daemon) -> None:
     result = votequorum_ipc(shm_daemon, "links")
     assert (result.returncode, result.stdout) == (
         0,
@@ -144,7 +145,7 @@ def test_a_single_node_has_no_links_and_none_is_down(shm_daemon: Daemon) -> None
     )
 
 
-def test_a_stopped_daemon_means_unknown(start_daemon: StartDaemon) -> None:
+def test_frozen_daemon_times_out(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(nodes=(Node(1),)))
     with daemon.frozen():
         result = votequorum_ipc(daemon, "links", "--timeout", "1", "--json")
@@ -178,14 +179,14 @@ def link(node_id: int, connected: bool, statistics: LinkStatistics | None = None
     return Link(node_id, 0, LinkStatus(True, connected, False, 0, "192.0.2.1", "192.0.2.2"), statistics)
 
 
-def test_unknown_figures_are_shown_as_unknown() -> None:
+def test_unknown_statistics_show_placeholder() -> None:
     assert tables.link_figures(link(2, True)) == ("?", "?", "?", "?")
     silent = LinkStatistics(0, 0, 1, 0, 4, 1, 0)
     assert tables.link_figures(link(2, True, silent)) == ("?", "?", "1", "3")
 
 
 @pytest.mark.parametrize("lie", [float("inf"), float("nan"), "12", b"12"])
-async def test_statistics_that_are_not_finite_numbers_are_unknown(lie: float | str | bytes) -> None:
+async def test_invalid_statistics_are_unknown(lie: float | str | bytes) -> None:
     class Lying:
         async def get_all(self, keys: Sequence[str]) -> dict[str, float | str | bytes]:
             return dict.fromkeys(keys, lie)
@@ -194,7 +195,7 @@ async def test_statistics_that_are_not_finite_numbers_are_unknown(lie: float | s
     assert (told, counted.statistics) == (Statistics(None, ()), None)
 
 
-def test_a_node_without_a_name_is_shown_by_its_number() -> None:
+def test_unnamed_node_is_shown_by_id() -> None:
     table = tables.link_table(STATUS, [link(2, True)])
     assert tables.rendered([table]).splitlines()[1].startswith("node 2  yes")
 
@@ -209,15 +210,13 @@ def test_a_node_without_a_name_is_shown_by_its_number() -> None:
         ([link(3, True)], "gamma"),
     ],
 )
-def test_links_that_disagree_with_the_membership_are_pointed_out(links: list[Link], node: str | None) -> None:
+def test_membership_mismatch_gets_remark(links: list[Link], node: str | None) -> None:
     remarks = connectivity_remarks(STATUS, links)
     assert len(remarks) == (node is not None)
     assert all(node in remark for remark in remarks if node)
 
 
-def test_status_and_monitor_show_the_links_and_their_statistics(
-    start_cluster: StartCluster, tmp_path: Path
-) -> None:
+def test_status_and_monitor_show_links(start_cluster: StartCluster, tmp_path: Path) -> None:
     pair = start_cluster(PAIR)
     links(pair[1], True, True)
     fixed = ("node_id", "name", "member", "link", "connected", "mtu", "local", "remote")
@@ -279,7 +278,7 @@ def metrics(daemon: Daemon) -> Scrape:
     return parsed(votequorum_ipc(daemon, "exporter", "--once").stdout)
 
 
-def known(daemon: Daemon, until: Callable[[Line, Line], bool]) -> tuple[Line, dict[str, int]]:
+def wait_for_second_link(daemon: Daemon, until: Callable[[Line, Line], bool]) -> tuple[Line, dict[str, int]]:
     """Wait until the two links satisfy `until`.
 
     Return the second link, along with the statistics that corosync reports for it immediately afterwards.
@@ -301,9 +300,8 @@ def known(daemon: Daemon, until: Callable[[Line, Line], bool]) -> tuple[Line, di
 
 
 @pytest.mark.thorough
-def test_delayed_lossy_and_flapping_links_are_reported_as_by_corosyncs_own_tools(
-    start_cluster: StartCluster, tmp_path: Path
-) -> None:
+def test_faulty_link_matches_corosync_tools(start_cluster: StartCluster, tmp_path: Path) -> None:
+    """The link is delayed, then lossy, then flapping."""
     pair = start_cluster(UNEQUAL)
     node, labels = pair[1], {"node_id": "2", "node": "node2", "link": "1"}
     with FaultyCable(pair.switch, 1, 2) as cable, Monitor(node, tmp_path) as monitor:
@@ -312,14 +310,16 @@ def test_delayed_lossy_and_flapping_links_are_reported_as_by_corosyncs_own_tools
         # The latencies are averages, so they take a few heartbeats to change. On a busy machine, the first
         # link may be slow too.
         cable.set(1, Faults(delay=0.4))
-        slow, counted = known(
+        slow, counted = wait_for_second_link(
             node, lambda one, two: (two["latency_ave"] or 0) - (one["latency_ave"] or 0) > 100_000
         )
         assert 100_000 < counted["latency_ave"] <= counted["latency_max"]
         assert (value(metrics(node), "link_latency_seconds", **labels) or 0) > 0.1
 
         cable.set(1, Faults(loss=0.3))
-        lossy, counted = known(node, lambda _, two: two["lost_pings"] >= slow["lost_pings"] + 5)
+        lossy, counted = wait_for_second_link(
+            node, lambda _, two: two["lost_pings"] >= slow["lost_pings"] + 5
+        )
         # One heartbeat may have been in flight.
         assert counted["tx_ping_packets"] - counted["rx_pong_packets"] >= lossy["lost_pings"] - 1
         scrape = metrics(node)
@@ -336,7 +336,7 @@ def test_delayed_lossy_and_flapping_links_are_reported_as_by_corosyncs_own_tools
             cable.set(1, SOUND)
             links(node, True, True)
             eventually(lambda: connected_by_cfgtool(node) == [True, True], otherwise="both links connected")
-        flapped, counted = known(node, lambda _, two: bool(two["connected"]))
+        flapped, counted = wait_for_second_link(node, lambda _, two: bool(two["connected"]))
         assert flapped["down_count"] >= listed[1]["down_count"] + 2
         assert flapped["down_count"] == counted["down_count"]
         assert value(metrics(node), "link_down_total", **labels) == flapped["down_count"]

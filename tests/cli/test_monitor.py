@@ -48,7 +48,7 @@ def reference(daemon: Daemon) -> Iterator[CQuorum]:
 
 
 @pytest.mark.parametrize("as_json", [False, True])
-def test_a_full_disk_costs_lines_and_not_the_program(monkeypatch: pytest.MonkeyPatch, as_json: bool) -> None:
+def test_full_disk_does_not_raise(monkeypatch: pytest.MonkeyPatch, as_json: bool) -> None:
     full = Path("/dev/full").open("w")  # noqa: SIM115 - closing it fails
     monkeypatch.setattr(sys, "stdout", full)
     for text in ("one", "another, while the first is still in the buffer"):
@@ -98,16 +98,14 @@ def memberships(monitor: Monitor) -> list[Line]:
     return [event for event in monitor.events() if event["event"] == "membership"]
 
 
-def test_the_first_line_is_the_current_state(daemon: Daemon, tmp_path: Path) -> None:
+def test_first_line_is_current_state(daemon: Daemon, tmp_path: Path) -> None:
     with Monitor(daemon, tmp_path) as monitor:
         (first,) = monitor.lines()
     assert first.pop("event") == "status"
     assert quorumtool.comparable(first) == quorumtool.figures(daemon)
 
 
-def test_a_partition_and_its_healing_are_the_lines_that_corosync_announces(
-    cluster3: Cluster, tmp_path: Path
-) -> None:
+def test_partition_events_match_libquorum(cluster3: Cluster, tmp_path: Path) -> None:
     with (
         reference(cluster3[1]) as on_1,
         reference(cluster3[3]) as on_3,
@@ -116,15 +114,15 @@ def test_a_partition_and_its_healing_are_the_lines_that_corosync_announces(
     ):
         cluster3.isolate(3)
         cluster3.wait_agreed()
-        wait_until_told(majority, on_1, total_votes=2)
-        wait_until_told(minority, on_3, total_votes=1)
+        wait_until_caught_up(majority, on_1, total_votes=2)
+        wait_until_caught_up(minority, on_3, total_votes=1)
         assert announced(minority)[-1] == {"event": "quorum", "quorate": False}
         assert [3] in [line["left"] for line in memberships(majority)]
 
         cluster3.heal()
         cluster3.wait_agreed()
-        wait_until_told(majority, on_1, total_votes=3)
-        wait_until_told(minority, on_3, total_votes=3)
+        wait_until_caught_up(majority, on_1, total_votes=3)
+        wait_until_caught_up(minority, on_3, total_votes=3)
         assert announced(minority)[-1] == {"event": "quorum", "quorate": True}
         assert memberships(majority)[-1]["members"] == memberships(minority)[-1]["members"] == [1, 2, 3]
         # corosync sends no notification for votes, so `monitor` prints them after the accompanying
@@ -132,7 +130,7 @@ def test_a_partition_and_its_healing_are_the_lines_that_corosync_announces(
         assert majority.events()[-1]["event"] == minority.events()[-1]["event"] == "votes"
 
 
-def wait_until_told(monitor: Monitor, quorum: CQuorum, total_votes: int) -> None:
+def wait_until_caught_up(monitor: Monitor, quorum: CQuorum, total_votes: int) -> None:
     """Block until monitor has printed everything that libquorum was notified of, and the current votes."""
 
     def told() -> bool:
@@ -143,9 +141,8 @@ def wait_until_told(monitor: Monitor, quorum: CQuorum, total_votes: int) -> None
     eventually(told, otherwise=lambda: f"{monitor.events()} are {quorum.events}, {total_votes} votes")
 
 
-def test_expected_votes_are_printed_for_each_change_followed_by_the_resulting_votes(
-    cluster3: Cluster, tmp_path: Path
-) -> None:
+def test_setexpected_prints_new_votes(cluster3: Cluster, tmp_path: Path) -> None:
+    """Each change prints the expected votes, followed by the resulting totals."""
     with cluster3[1].namespace():
         votequorum = CVotequorum()
     with votequorum, Monitor(cluster3[2], tmp_path) as monitor:
@@ -171,7 +168,7 @@ def wait_until_last(monitor: Monitor, **values: Any) -> None:
     )
 
 
-def test_a_nodes_votes_are_reported_with_the_next_announcement(cluster3: Cluster, tmp_path: Path) -> None:
+def test_setvotes_reported_with_next_event(cluster3: Cluster, tmp_path: Path) -> None:
     with cluster3[1].namespace():
         votequorum = CVotequorum()
     with votequorum, Monitor(cluster3[1], tmp_path) as monitor:
@@ -186,9 +183,8 @@ def test_a_nodes_votes_are_reported_with_the_next_announcement(cluster3: Cluster
         assert (last["total_votes"], last["quorum"]) == (5, 3)
 
 
-def test_memberships_are_reported_while_the_cluster_waits_for_a_quorum_device_and_quorum_is_unknown(
-    start_cluster: StartCluster, tmp_path: Path
-) -> None:
+def test_membership_reported_during_sync(start_cluster: StartCluster, tmp_path: Path) -> None:
+    """While the cluster waits for a quorum device, quorum is reported as unknown."""
     # If the wait ended by timeout, the device would be dead, and the lines would differ.
     device = Device(timeout=100_000, sync_timeout=100_000)
     cluster = start_cluster(Config(nodes=three_nodes(), device=device))
@@ -225,7 +221,7 @@ def ring_of(line: Line) -> tuple[int, int]:
     return line["ring_id"]["nodeid"], line["ring_id"]["seq"]
 
 
-def test_it_follows_through_a_restart_of_corosync(start_daemon: StartDaemon, tmp_path: Path) -> None:
+def test_reconnects_after_corosync_restart(start_daemon: StartDaemon, tmp_path: Path) -> None:
     daemon = start_daemon(Config())
     with Monitor(daemon, tmp_path) as monitor:
         daemon.kill()
@@ -241,7 +237,7 @@ def test_it_follows_through_a_restart_of_corosync(start_daemon: StartDaemon, tmp
     assert monitor.errors() == ""
 
 
-def test_if_nothing_listens_it_says_what_to_do_and_keeps_looking() -> None:
+def test_no_listener_is_reported_and_retried() -> None:
     words = ("monitor", "--json", "--address", "@nothing-listens-here")
     with start(*words, stdout=subprocess.PIPE) as process:
         assert process.stdout
@@ -253,13 +249,13 @@ def test_if_nothing_listens_it_says_what_to_do_and_keeps_looking() -> None:
     assert "nothing is listening on the abstract socket 'nothing-listens-here'" in line["error"]["message"]
 
 
-def test_ctrl_c_ends_it_quietly_with_exit_code_0(daemon: Daemon, tmp_path: Path) -> None:
+def test_sigint_exits_0_quietly(daemon: Daemon, tmp_path: Path) -> None:
     with Monitor(daemon, tmp_path) as monitor:
         assert monitor.interrupt() == 0
         assert (len(monitor.lines()), monitor.errors()) == (1, "")
 
 
-def test_without_a_provider_memberships_are_still_followed(start_daemon: StartDaemon, tmp_path: Path) -> None:
+def test_initial_state_without_provider(start_daemon: StartDaemon, tmp_path: Path) -> None:
     with Monitor(start_daemon(Config(provider=None)), tmp_path) as monitor:
         (first,) = monitor.lines()
     assert (first["quorate"], first["quorum_type"], first["votequorum"]) == (None, "FREE", None)

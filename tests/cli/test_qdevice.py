@@ -63,7 +63,7 @@ def line(process: Started, text: str = "") -> str:
     raise AssertionError(f"no line with {text!r} in {printed}")
 
 
-def complaints(process: Started) -> str:
+def stderr_of(process: Started) -> str:
     """Return the stderr output of a process that has exited."""
     assert process.stderr
     return process.stderr.read()
@@ -75,7 +75,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         yield Shell(cluster, tmp_path / "state")
 
 
-def test_a_device_votes_while_its_commands_succeed(shell: Shell, tmp_path: Path) -> None:
+def test_votes_while_commands_succeed(shell: Shell, tmp_path: Path) -> None:
     flag = tmp_path / "flag"
     flag.touch()
     commands = ["--exec", f"test -e {flag}", "--exec", "true", "--interval", "0.05"]
@@ -111,7 +111,7 @@ def test_wait_for_corosync(shell: Shell) -> None:
         line(device, "device votes")
 
 
-def test_a_device_that_is_left_registered_can_be_unregistered(shell: Shell) -> None:
+def test_unregister_after_leave_registered(shell: Shell) -> None:
     with shell.device("--exec", "false", "--exec", "true", "--require", "any", "--leave-registered") as it:
         assert "device votes: 1 of 2" in line(it)
         it.send_signal(signal.SIGINT)
@@ -125,7 +125,7 @@ def test_a_device_that_is_left_registered_can_be_unregistered(shell: Shell) -> N
         assert "qdevice_" not in complaint
 
 
-def test_a_device_with_another_name_is_not_unregistered_but_named(shell: Shell) -> None:
+def test_unregister_with_wrong_name_fails(shell: Shell) -> None:
     with shell.device("--exec", "true") as process:
         line(process)
         complaint = shell.run("unregister", "--name", "wrong", exits=1)
@@ -133,18 +133,18 @@ def test_a_device_with_another_name_is_not_unregistered_but_named(shell: Shell) 
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
 
-def test_a_device_whose_registration_was_removed_ends_with_an_error(shell: Shell) -> None:
+def test_external_unregister_exits_1(shell: Shell) -> None:
     with shell.device("--exec", "true", "--interval", "0.05", "--master-wins") as process:
         line(process)
         assert "QDEVICE_MASTER_WINS" in shell.status()["flags"]
         assert json.loads(shell.run("unregister", "--json"))["unregistered"] == "device"
         assert process.wait() == 1
-        complaint = complaints(process)
+        complaint = stderr_of(process)
         assert "quorum device 'device' was unregistered; restart it" in complaint
         assert "qdevice_" not in complaint
 
 
-def test_a_second_process_for_the_device_is_refused(shell: Shell) -> None:
+def test_second_process_is_refused(shell: Shell) -> None:
     with shell.device("--exec", "true") as process:
         line(process)
         complaint = shell.run("run", "--name", "device", "--exec", "true", exits=1)
@@ -153,7 +153,7 @@ def test_a_second_process_for_the_device_is_refused(shell: Shell) -> None:
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
 
-def test_without_a_directory_for_records_a_device_still_votes(shell: Shell, tmp_path: Path) -> None:
+def test_votes_without_state_directory(shell: Shell, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     elsewhere = Shell(shell.cluster, tmp_path / "file" / "state")
     with elsewhere.device("--exec", "true") as process:
@@ -162,7 +162,7 @@ def test_without_a_directory_for_records_a_device_still_votes(shell: Shell, tmp_
         assert ("QDEVICE_CAST_VOTE" in status["flags"], status["last"]) == (True, None)
 
 
-def test_a_device_survives_the_end_of_the_daemon(shell: Shell) -> None:
+def test_reconnects_after_corosync_restart(shell: Shell) -> None:
     with shell.device("--exec", "true", "--interval", "0.05") as process:
         line(process, "device votes")
         shell.cluster.kill(1)
@@ -172,7 +172,7 @@ def test_a_device_survives_the_end_of_the_daemon(shell: Shell) -> None:
         assert "QDEVICE_CAST_VOTE" in shell.status()["flags"]
 
 
-def test_a_cluster_without_a_device_is_an_error(tmp_path: Path) -> None:
+def test_missing_device_model_is_error(tmp_path: Path) -> None:
     with simulated_cluster_in_thread(nodes=2) as cluster:
         complaint = Shell(cluster, tmp_path).run("run", "--name", "d", "--exec", "true", exits=1)
         assert "quorum.device.model is not set" in complaint
@@ -192,7 +192,7 @@ def test_a_cluster_without_a_device_is_an_error(tmp_path: Path) -> None:
         ["--name", "device", "--exec", "true", "--timeout", "nan"],
     ],
 )
-def test_wrong_usage_exits_with_64(arguments: list[str]) -> None:
+def test_usage_errors_exit_64(arguments: list[str]) -> None:
     result = CliRunner().invoke(app, ["qdevice", "run", *arguments])
     assert result.exit_code == 64, result.output
 
@@ -236,9 +236,8 @@ def until_votes(shell: Shell, flag: Path, votes: bool) -> None:
     eventually(lambda: ("QDEVICE_CAST_VOTE" in shell.status()["flags"]) == votes)
 
 
-def test_a_device_whose_reader_has_exited_keeps_voting_and_says_so_once(
-    shell: Shell, tmp_path: Path, pipe: Pipe
-) -> None:
+def test_votes_after_broken_stdout_pipe(shell: Shell, tmp_path: Path, pipe: Pipe) -> None:
+    """The write error is reported only once."""
     flag = tmp_path / "flag"
     with shell.device("--exec", f"test -e {flag}", "--interval", "0.02", stdout=pipe.writing) as process:
         until_votes(shell, flag, True)
@@ -247,13 +246,13 @@ def test_a_device_whose_reader_has_exited_keeps_voting_and_says_so_once(
             until_votes(shell, flag, votes)
         process.terminate()
         assert process.wait(DEADLINE) == 0
-        assert complaints(process) == (
+        assert stderr_of(process) == (
             "votequorum-ipc: cannot write to stdout: Broken pipe; continuing and discarding output\n"
         )
     assert shell.status()["flags"] == []
 
 
-def test_a_device_whose_reader_is_stopped_keeps_voting(shell: Shell, tmp_path: Path, pipe: Pipe) -> None:
+def test_votes_while_stdout_pipe_is_full(shell: Shell, tmp_path: Path, pipe: Pipe) -> None:
     flag = tmp_path / "flag"
     pipe.fill()
     with shell.device("--exec", f"test -e {flag}", "--interval", "0.02", stdout=pipe.writing) as process:
@@ -261,10 +260,10 @@ def test_a_device_whose_reader_is_stopped_keeps_voting(shell: Shell, tmp_path: P
             until_votes(shell, flag, votes)
         process.terminate()
         assert process.wait(DEADLINE) == 0
-        assert "cannot write to stdout: the output is not being read" in complaints(process)
+        assert "cannot write to stdout: the output is not being read" in stderr_of(process)
 
 
-def test_a_device_started_without_an_output_votes(shell: Shell) -> None:
+def test_votes_with_closed_stdout(shell: Shell) -> None:
     command = [*COMMAND, *shell.words("run", "--name", "device", "--exec", "true")]
     argv = ["sh", "-c", 'exec "$@" >&- 2>&-', "sh", *command]
     with subprocess.Popen(argv, env=ENVIRONMENT) as process:
@@ -276,7 +275,8 @@ def test_a_device_started_without_an_output_votes(shell: Shell) -> None:
             process.kill()
 
 
-def test_a_vote_that_cannot_be_withdrawn_is_an_exit_code_and_two_complaints(shell: Shell) -> None:
+def test_failed_vote_withdrawal_exits_1(shell: Shell) -> None:
+    """The failure is reported both in the JSON output and on stderr."""
     with shell.device("--exec", "true", "--json") as process:
         line(process)
         # After renaming by another client, the vote no longer belongs to this device.
@@ -288,6 +288,6 @@ def test_a_vote_that_cannot_be_withdrawn_is_an_exit_code_and_two_complaints(shel
         event = json.loads(line(process, "left_behind"))
         assert "counts its vote until quorum.device.timeout" in event["left_behind"][0]
         assert process.wait() == 1
-        assert "quorum device device did not shut down cleanly: corosync counts its vote" in complaints(
+        assert "quorum device device did not shut down cleanly: corosync counts its vote" in stderr_of(
             process
         )

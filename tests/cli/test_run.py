@@ -32,7 +32,7 @@ def cluster() -> Iterator[SimulatedClusterProxy]:
         yield cluster
 
 
-def test_the_command_runs_only_while_there_is_quorum(cluster: SimulatedClusterProxy) -> None:
+def test_command_runs_only_with_quorum(cluster: SimulatedClusterProxy) -> None:
     cluster.partition({1}, {2, 3})
     with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
         assert "1 of 3 votes is present" in run.says("waits: no quorum")
@@ -45,7 +45,7 @@ def test_the_command_runs_only_while_there_is_quorum(cluster: SimulatedClusterPr
             run.says("waits: no quorum")
 
 
-def test_nothing_is_left_of_a_command_that_does_not_want_to_end(cluster: SimulatedClusterProxy) -> None:
+def test_command_ignoring_sigterm_is_killed(cluster: SimulatedClusterProxy) -> None:
     script = f"echo $$; {STUBBORN}"
     with Run(cluster.address(1), "--stop-within", "0.2", "--", "sh", "-c", script) as run:
         assert run.process.stdout
@@ -61,7 +61,7 @@ def test_nothing_is_left_of_a_command_that_does_not_want_to_end(cluster: Simulat
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
-def test_the_command_ends_if_run_is(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
+def test_command_ends_if_run_dies_or_hangs(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
     hurry(cluster)
     options = ["--stop-within", "2", "--cleanup", "echo cleaned"]
     with Run(cluster.address(1), *options, "--", "sh", "-c", STUBBORN) as run:
@@ -78,9 +78,7 @@ def test_the_command_ends_if_run_is(cluster: SimulatedClusterProxy, number: sign
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
-def test_the_command_ends_in_time_if_its_supervisor_cannot(
-    cluster: SimulatedClusterProxy, number: signal.Signals
-) -> None:
+def test_command_ends_if_supervisor_fails(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
     options = ["--stop-within", "1", "--cleanup", "echo cleaned"]
     with Run(cluster.address(1), *options, "--", "sh", "-c", STUBBORN) as run:
         run.prints("child")
@@ -89,7 +87,7 @@ def test_the_command_ends_in_time_if_its_supervisor_cannot(
         assert (run.rest(), run.exit_code()) == ("cleaned\n", 125)
 
 
-def test_the_command_goes_on_while_corosync_restarts(cluster: SimulatedClusterProxy) -> None:
+def test_command_survives_corosync_restart(cluster: SimulatedClusterProxy) -> None:
     with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
         run.prints("works")
         cluster.kill(1)
@@ -103,7 +101,7 @@ def test_the_command_goes_on_while_corosync_restarts(cluster: SimulatedClusterPr
         assert (run.rest(), run.exit_code()) == ("", 128 + signal.SIGTERM)
 
 
-def test_the_command_does_not_go_on_for_ever_without_corosync(cluster: SimulatedClusterProxy) -> None:
+def test_command_stops_if_corosync_stays_down(cluster: SimulatedClusterProxy) -> None:
     hurry(cluster)
     with Run(cluster.address(1), "--", "sleep", "1000") as run:
         run.says("sleep starts")
@@ -123,11 +121,11 @@ def test_the_command_does_not_go_on_for_ever_without_corosync(cluster: Simulated
     ],
     ids=["its own", "a signal", "not executable", "not found", "success"],
 )
-def test_run_ends_as_the_command_does(cluster: SimulatedClusterProxy, command: list[str], code: int) -> None:
+def test_exit_status_is_propagated(cluster: SimulatedClusterProxy, command: list[str], code: int) -> None:
     assert without_daemon("run", "--address", cluster.address(1), *command).returncode == code
 
 
-def test_children_that_a_command_leaves_behind_are_ended(cluster: SimulatedClusterProxy) -> None:
+def test_orphaned_children_are_terminated(cluster: SimulatedClusterProxy) -> None:
     done = without_daemon(
         "run", "--address", cluster.address(1), "sh", "-c", "setsid sleep 1000 & echo works"
     )
@@ -135,13 +133,14 @@ def test_children_that_a_command_leaves_behind_are_ended(cluster: SimulatedClust
     assert "sh exited with status 0; terminated 1 of its child processes" in done.stderr
 
 
-def test_a_failed_cleanup_is_a_failure(cluster: SimulatedClusterProxy) -> None:
+def test_failed_cleanup_exits_125(cluster: SimulatedClusterProxy) -> None:
     done = without_daemon("run", "--address", cluster.address(1), "--cleanup", "exit 4", "true")
     assert "exit status 4" in done.stderr
     assert done.returncode == 125
 
 
-def test_run_ends_although_its_parent_blocks_and_ignores_sigterm(cluster: SimulatedClusterProxy) -> None:
+def test_sigterm_works_if_inherited_blocked(cluster: SimulatedClusterProxy) -> None:
+    """The parent both blocks and ignores SIGTERM."""
     shell = ["sh", "-c", "trap '' TERM; exec \"$@\"", "sh"]
     arguments = [
         "env",
@@ -161,7 +160,7 @@ def test_run_ends_although_its_parent_blocks_and_ignores_sigterm(cluster: Simula
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP, signal.SIGUSR1])
-def test_signals_reach_the_command(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
+def test_signals_are_forwarded(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
     script = f"trap 'echo got it; exit 5' {number.name[3:]}; echo works; while :; do sleep 0.1; done"
     with Run(cluster.address(1), "sh", "-c", script) as run:
         run.prints("works")
@@ -170,7 +169,8 @@ def test_signals_reach_the_command(cluster: SimulatedClusterProxy, number: signa
         assert run.exit_code() == 5
 
 
-def test_a_service_manager_may_signal_all_processes_at_once(cluster: SimulatedClusterProxy) -> None:
+def test_sigterm_to_run_and_supervisor(cluster: SimulatedClusterProxy) -> None:
+    """A service manager may signal all processes of a unit concurrently."""
     script = "trap 'exit 7' TERM; echo works; while :; do sleep 0.1; done"
     with Run(cluster.address(1), "--cleanup", "echo cleaned", "--", "sh", "-c", script) as run:
         run.prints("works")
@@ -179,9 +179,7 @@ def test_a_service_manager_may_signal_all_processes_at_once(cluster: SimulatedCl
         assert (run.rest(), run.exit_code()) == ("cleaned\n", 7)
 
 
-def test_a_waiting_run_is_ready_for_systemd_and_ends_when_told(
-    cluster: SimulatedClusterProxy, tmp_path: Path
-) -> None:
+def test_sd_notify_while_waiting_for_quorum(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
     cluster.partition({1}, {2, 3})
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
@@ -197,7 +195,7 @@ def test_a_waiting_run_is_ready_for_systemd_and_ends_when_told(
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
 @pytest.mark.parametrize("path", ["contrib/votequorum-run@.service", "examples/run/nightly.service"])
-def test_systemd_accepts_the_unit(tmp_path: Path, path: str) -> None:
+def test_systemd_unit_is_valid(tmp_path: Path, path: str) -> None:
     unit = tmp_path / Path(path).name.replace("@", "@test")
     unit.write_text(re.sub(r"(?m)^(Exec\w+=)\S+", r"\1/bin/true", (ROOT / path).read_text()))
     verified = subprocess.run(

@@ -12,7 +12,7 @@ from tests.running.support import Run
 WORKS = ["--", "sh", "-c", "echo works; exec sleep 1000"]
 
 
-def test_the_command_ends_when_its_node_is_cut_off_or_corosync_is_frozen(cluster3: Cluster) -> None:
+def test_command_stops_on_isolation_or_hang(cluster3: Cluster) -> None:
     with Run(cluster3[1].host, *WORKS) as run:
         run.prints("works")
         cluster3.isolate(1)
@@ -25,7 +25,7 @@ def test_the_command_ends_when_its_node_is_cut_off_or_corosync_is_frozen(cluster
         run.prints("works")
 
 
-def test_a_restart_of_corosync_does_not_stop_the_command(start_cluster: StartCluster) -> None:
+def test_command_survives_corosync_restart(start_cluster: StartCluster) -> None:
     # After a clean stop, the other nodes continue immediately. The long token timeout gives corosync plenty
     # of time to restart before the failover period runs out.
     cluster = start_cluster(Config(nodes=three_nodes(), totem={"token": 5000}))
@@ -41,7 +41,7 @@ def test_a_restart_of_corosync_does_not_stop_the_command(start_cluster: StartClu
 
 
 @pytest.mark.thorough  # corosync's own timeouts: the others notice after eight seconds
-def test_the_loss_of_another_node_does_not_stop_the_command(start_cluster: StartCluster) -> None:
+def test_command_survives_peer_loss(start_cluster: StartCluster) -> None:
     cluster = start_cluster(Config(nodes=three_nodes(), totem={}))
     with Run(cluster[1].host, *WORKS) as run:
         run.prints("works")

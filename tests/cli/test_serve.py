@@ -169,7 +169,7 @@ def quorate(lines: list[str]) -> list[bool | None]:
     return [None if line.endswith("down") else "NOT QUORATE" not in line for line in lines]
 
 
-def test_typed_commands_are_carried_out_and_their_result_is_shown(served: Served) -> None:
+def test_node_and_partition_commands(served: Served) -> None:
     assert quorate(served.say("show")) == [True, True, True]
     assert quorate(served.say("down 3")) == [True, True, None]
     assert quorate(served.say("down 2")) == [False, None, None]
@@ -185,7 +185,7 @@ def test_typed_commands_are_carried_out_and_their_result_is_shown(served: Served
     assert "votes 2/3, quorum 2" in lines[1]
 
 
-def test_links_go_down_and_up_and_are_slow(served: Served, prefix: str) -> None:
+def test_link_and_latency_commands(served: Served, prefix: str) -> None:
     assert quorate(served.say("link down 1 2")) == [True, False, True]
     assert quorate(served.say("link up 1 2 0")) == [True, True, True]
     assert quorate(served.say("link down 1 2")) == [True, False, True]
@@ -199,15 +199,14 @@ def test_links_go_down_and_up_and_are_slow(served: Served, prefix: str) -> None:
         assert stats.get("stats.knet.node2.link0.latency_max") == 100_000
 
 
-def test_a_link_that_makes_no_sense_is_refused(served: Served) -> None:
+def test_invalid_link_command_is_rejected(served: Served) -> None:
     for rest in ("", " 1 2", " down 1", " down 1 9", " down 1 2 3", " loss 1 2", " loss 1 2 x"):
         complaint = served.complain(f"link{rest}")
         assert re.search("for example|there is no|no such node|have no link|is not a number", complaint), rest
 
 
-def test_clients_see_the_effect_of_typed_commands_at_the_printed_addresses(
-    served: Served, prefix: str
-) -> None:
+def test_clients_see_console_commands(served: Served, prefix: str) -> None:
+    """Clients connect at the addresses that `serve` prints."""
     assert f"node 1: --address '@{prefix}-{{service}}'" in served.output()
     assert f"node 3: --address '@{prefix}-3-{{service}}'" in served.output()
     assert [member["name"] for member in status(prefix)["members"]] == ["node1", "node2", "node3"]
@@ -219,7 +218,7 @@ def test_clients_see_the_effect_of_typed_commands_at_the_printed_addresses(
     assert without_daemon("status", "--address", f"@{prefix}-{{service}}").returncode == 1
 
 
-def test_a_quorum_device_is_started_and_stopped(tmp_path: Path, prefix: str) -> None:
+def test_qdevice_on_and_off(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     text = CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }")
     conf.write_text(text)
@@ -235,16 +234,14 @@ def test_a_quorum_device_is_started_and_stopped(tmp_path: Path, prefix: str) -> 
         assert "node 7 is down" in served.complain("qdevice on 7")
 
 
-def test_a_device_that_may_not_vote_says_why_and_the_rest_keeps_running(served: Served) -> None:
+def test_qdevice_on_without_model_fails(served: Served) -> None:
     for _ in range(2):
         assert "node 1: quorum.device.model is not set" in served.complain("qdevice on 1")
     assert quorate(served.say("show")) == [True, True, True]
 
 
 @pytest.mark.parametrize(("votes", "alone"), [(2, True), (3, False)])
-def test_a_device_whose_votes_the_nodes_need_for_quorum_gets_a_warning(
-    tmp_path: Path, prefix: str, votes: int, alone: bool
-) -> None:
+def test_excessive_device_votes_warn(tmp_path: Path, prefix: str, votes: int, alone: bool) -> None:
     with Served(tmp_path, "--prefix", prefix, "--device", str(votes)) as served:
         assert quorate(served.say("show")) == [alone] * 3
         warning = "warning: the quorum device has 3 of 6 votes, so the nodes cannot reach quorum without it"
@@ -252,9 +249,7 @@ def test_a_device_whose_votes_the_nodes_need_for_quorum_gets_a_warning(
         assert served.errors() == ("" if alone else f"{warning}; {advice}\n")
 
 
-async def test_a_device_that_another_client_withdraws_can_be_started_again(
-    tmp_path: Path, prefix: str
-) -> None:
+async def test_qdevice_on_after_external_unregister(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
@@ -265,7 +260,7 @@ async def test_a_device_that_another_client_withdraws_can_be_started_again(
         assert status(prefix)["qdevice"]["name"] == "simulated"
 
 
-NONSENSE = {
+INVALID_COMMANDS = {
     "fly 1": "unknown command 'fly'; type 'help' for a list of commands",
     "up": "missing node ids",
     "up 9": "no such node: 9; the nodes are 1, 2, 3",
@@ -280,14 +275,14 @@ NONSENSE = {
 }
 
 
-def test_a_line_that_makes_no_sense_says_so_and_changes_nothing(served: Served) -> None:
+def test_invalid_command_changes_nothing(served: Served) -> None:
     before = served.say("show")
-    for line, complaint in NONSENSE.items():
+    for line, complaint in INVALID_COMMANDS.items():
         assert complaint.replace("\\\\", "\\") in served.complain(line).replace("\\\\", "\\")
         assert served.say("show") == before
 
 
-def test_help_shows_every_word(served: Served) -> None:
+def test_help_lists_every_command(served: Served) -> None:
     served.process.stdin.write("Help\n")  # type: ignore[union-attr]
     served.say("show")
     for word in (
@@ -306,7 +301,7 @@ def test_help_shows_every_word(served: Served) -> None:
         assert f"\n  {word} " in served.output()
 
 
-def test_changes_made_by_clients_are_shown(tmp_path: Path, prefix: str) -> None:
+def test_client_changes_are_shown(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
@@ -326,7 +321,7 @@ def test_changes_made_by_clients_are_shown(tmp_path: Path, prefix: str) -> None:
         eventually(lambda: "votes 3/" in shown(), otherwise=served.output)
 
 
-async def test_a_change_right_after_another_is_shown_too(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rapid_changes_are_shown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.cli.serve.display._MIN_REFRESH_INTERVAL", 0.3)
     screen = Screen()
     async with simulated_cluster(nodes=3) as cluster, trio.open_nursery() as nursery:
@@ -340,7 +335,7 @@ async def test_a_change_right_after_another_is_shown_too(monkeypatch: pytest.Mon
         nursery.cancel_scope.cancel()
 
 
-def test_cfgtool_reloads_the_changed_file(host_for_serve: Host, tmp_path: Path) -> None:
+def test_cfgtool_reloads_config_file(host_for_serve: Host, tmp_path: Path) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF)
     with Served(tmp_path, "--config", str(conf), host=host_for_serve) as served:
@@ -354,7 +349,7 @@ def test_cfgtool_reloads_the_changed_file(host_for_serve: Host, tmp_path: Path) 
         assert "votes 5/5" in served.say("show")[0]
 
 
-class Typist:
+class TerminalSession:
     """Runs the command on a pseudo-terminal and simulates a user typing."""
 
     def __init__(self, home: Path, *words: str) -> None:
@@ -388,14 +383,14 @@ class Typist:
         return self._seen
 
 
-def test_a_terminal_has_completion_and_the_history_of_earlier_runs(tmp_path: Path, prefix: str) -> None:
-    with Typist(tmp_path, "serve", "--prefix", prefix) as typist:
+def test_tab_completion_and_saved_history(tmp_path: Path, prefix: str) -> None:
+    with TerminalSession(tmp_path, "serve", "--prefix", prefix) as typist:
         typist.type("", until="> ")
         typist.type("lea\t3\n", until="node 3  partition 0  down")
         typist.type("link do\t1 2\n", until="NOT QUORATE")
         typist.type("exit\n", until="")
         assert typist.wait() == 0
-    with Typist(tmp_path, "serve", "--prefix", prefix) as typist:
+    with TerminalSession(tmp_path, "serve", "--prefix", prefix) as typist:
         typist.type("", until="> ")
         # Wait for the next prompt. If we sent Ctrl-D any earlier, the kernel would handle it instead of
         # readline.
@@ -415,7 +410,7 @@ def test_a_terminal_has_completion_and_the_history_of_earlier_runs(tmp_path: Pat
         (["heal"], set[str]()),
     ],
 )
-async def test_a_word_is_completed_by_what_may_follow(before: list[str], words: set[str]) -> None:
+async def test_completions_depend_on_context(before: list[str], words: set[str]) -> None:
     async with simulated_cluster(nodes=3) as cluster:
         found = Console(cluster).completions(before)
     assert words <= {*found}
@@ -423,7 +418,7 @@ async def test_a_word_is_completed_by_what_may_follow(before: list[str], words: 
 
 
 @pytest.mark.parametrize("word", ["exit", "quit", "q"])
-def test_exit_ends_it_and_leaves_nothing(served: Served, word: str) -> None:
+def test_exit_leaves_no_shm_files(served: Served, word: str) -> None:
     pid = served.process.pid
     served.process.stdin.write(word + "\n")  # type: ignore[union-attr]
     served.process.stdin.flush()  # type: ignore[union-attr]
@@ -432,22 +427,20 @@ def test_exit_ends_it_and_leaves_nothing(served: Served, word: str) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_ends_it_cleanly(served: Served, number: signal.Signals) -> None:
+def test_signal_exits_cleanly(served: Served, number: signal.Signals) -> None:
     served.process.send_signal(number)
     assert served.wait() == 0
     assert served.errors() == ""
 
 
-def test_it_keeps_running_when_its_input_ends(served: Served, prefix: str) -> None:
+def test_keeps_running_after_stdin_eof(served: Served, prefix: str) -> None:
     served.close_input()
     for _ in range(3):
         assert status(prefix)["quorate"] is True
     assert served.process.poll() is None
 
 
-def test_two_run_side_by_side_but_not_with_the_same_names(
-    served: Served, tmp_path: Path, prefix: str
-) -> None:
+def test_second_instance_needs_own_prefix(served: Served, tmp_path: Path, prefix: str) -> None:
     (tmp_path / "other").mkdir()
     with Served(tmp_path / "other", "--nodes", "1", "--prefix", f"{prefix}-b"):
         assert len(status(prefix)["members"]) == 3
@@ -459,9 +452,8 @@ def test_two_run_side_by_side_but_not_with_the_same_names(
 
 
 @pytest.mark.parametrize("ipc", ["shm", "socket"])
-def test_root_reaches_a_server_without_privileges_at_an_address_given_by_option(
-    host_for_serve: Host, tmp_path: Path, ipc: str
-) -> None:
+def test_root_reaches_unprivileged_server(host_for_serve: Host, tmp_path: Path, ipc: str) -> None:
+    """Our client must be given the address with --address."""
     with Served(tmp_path, "--ipc", ipc, host=host_for_serve, uid=NOBODY):
         ours = on_host(host_for_serve, "status", "--address", "@{service}")
         assert (ours.returncode, ours.stderr) == (0, "")
@@ -469,7 +461,7 @@ def test_root_reaches_a_server_without_privileges_at_an_address_given_by_option(
         assert (theirs.returncode, theirs.stderr) == (0, "")
 
 
-def test_the_names_of_a_real_corosync_cannot_be_taken(start_daemon: StartDaemon) -> None:
+def test_refuses_to_start_beside_corosync(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     refused = votequorum_ipc(daemon, "serve")
     assert refused.returncode == 1
@@ -479,7 +471,7 @@ def test_the_names_of_a_real_corosync_cannot_be_taken(start_daemon: StartDaemon)
 
 
 @pytest.mark.parametrize("ipc", ["shm", "socket"])
-def test_corosyncs_own_programs_take_it_for_corosync(
+def test_tool_output_matches_corosync(
     start_daemon: StartDaemon, host_for_serve: Host, tmp_path: Path, ipc: str
 ) -> None:
     config = Config(nodes=(Node(1),), transport=ipc, knet=True, device=Device(votes=1))  # type: ignore[arg-type]
@@ -513,9 +505,8 @@ def host_for_serve(real_corosync: None, tmp_path_factory: pytest.TempPathFactory
         host.close()
 
 
-def test_a_configuration_file_sets_nodes_votes_and_options_and_the_rest_is_listed(
-    tmp_path: Path, prefix: str
-) -> None:
+def test_config_file_is_applied(tmp_path: Path, prefix: str) -> None:
+    """Settings that are not simulated are listed on stderr."""
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF)
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf), "--node", "7") as served:
@@ -527,7 +518,7 @@ def test_a_configuration_file_sets_nodes_votes_and_options_and_the_rest_is_liste
         assert "WAIT_FOR_ALL" in shape["votequorum"]["flags"]
 
 
-def test_a_configuration_file_without_a_provider_gets_a_warning(tmp_path: Path, prefix: str) -> None:
+def test_config_without_provider_warns(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("provider: corosync_votequorum", ""))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf), "--node", "7") as served:
@@ -550,9 +541,7 @@ def test_a_configuration_file_without_a_provider_gets_a_warning(tmp_path: Path, 
         (("--device", "0"), "0 is not in the range"),
     ],
 )
-def test_wrong_usage_is_reported_and_exits_with_64(
-    tmp_path: Path, arguments: tuple[str, ...], complaint: str
-) -> None:
+def test_usage_errors_exit_64(tmp_path: Path, arguments: tuple[str, ...], complaint: str) -> None:
     (tmp_path / "FILE").write_text(CONF)
     (tmp_path / "BROKEN").write_text("nonsense\n")
     (tmp_path / "BINARY").write_bytes(b"\x89PNG\r\n\x1a\n\0\0\xff")

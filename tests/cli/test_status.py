@@ -42,25 +42,25 @@ from .quorumtool import words
 TWO_NODES = (Node(1), Node(2, address="192.0.2.2"))
 
 
-def test_one_node_is_shown_as_quorumtool_shows_it(daemon: Daemon) -> None:
+def test_one_node_matches_quorumtool(daemon: Daemon) -> None:
     assert_agrees(daemon)
     assert status(daemon)["quorate"] is True
 
 
-def test_three_nodes_are_shown_as_quorumtool_shows_them_from_each_of_them(cluster3: Cluster) -> None:
+def test_three_nodes_match_quorumtool(cluster3: Cluster) -> None:
     for daemon in cluster3:
         assert_agrees(daemon)
         assert status(daemon)["votequorum"]["total_votes"] == 3
 
 
-def test_the_margin_of_three_nodes_is_in_text_and_json(cluster3: Cluster) -> None:
+def test_margin_in_text_and_json(cluster3: Cluster) -> None:
     text = votequorum_ipc(cluster3[1], "status").stdout
     margin = status(cluster3[1])["margin"]
     assert re.search(f"^Margin: +{margin.pop('text')}$", text, re.MULTILINE)
     assert margin == {"nodes": 1, "fatal": [2, 3], "alone": [], "device": None}
 
 
-def test_the_margin_names_the_node_that_breaks_ties(start_cluster: StartCluster) -> None:
+def test_margin_names_tie_breaker_node(start_cluster: StartCluster) -> None:
     options: dict[str, str | int] = {"auto_tie_breaker": 1, "auto_tie_breaker_node": "2 1"}
     cluster = start_cluster(Config(nodes=(Node(1), Node(2)), quorum=options))
     assert status(cluster[1])["margin"]["alone"] == [2]
@@ -69,7 +69,7 @@ def test_the_margin_names_the_node_that_breaks_ties(start_cluster: StartCluster)
     assert [status(node)["quorate"] for node in cluster] == [False, True]
 
 
-def test_both_sides_of_a_partition_are_shown_as_quorumtool_shows_them(cluster3: Cluster) -> None:
+def test_partition_matches_quorumtool(cluster3: Cluster) -> None:
     cluster3.isolate(3)
     cluster3.wait_agreed()
     for daemon in cluster3:
@@ -89,7 +89,7 @@ def test_both_sides_of_a_partition_are_shown_as_quorumtool_shows_them(cluster3: 
         ((Node(1, votes=5),), {}, {"QUORATE"}),
     ],
 )
-def test_options_of_the_quorum_section_are_shown_as_quorumtool_shows_them(
+def test_options_match_quorumtool(
     start_daemon: StartDaemon, nodes: tuple[Node, ...], options: dict[str, int], flags: set[str]
 ) -> None:
     daemon = start_daemon(Config(nodes=nodes, quorum=options))
@@ -97,7 +97,7 @@ def test_options_of_the_quorum_section_are_shown_as_quorumtool_shows_them(
     assert set(status(daemon)["votequorum"]["flags"]) == flags
 
 
-def test_the_reason_names_the_command_that_ends_the_wait_for_all_nodes(start_daemon: StartDaemon) -> None:
+def test_wait_for_all_remedy_works(start_daemon: StartDaemon) -> None:
     nodes = (Node(1, votes=3), Node(2, address="192.0.2.2"))
     daemon = start_daemon(Config(nodes=nodes, quorum={"wait_for_all": 1}))
     remedy = re.search(r"votequorum-ipc (cmap set .*)", status(daemon)["reason"])
@@ -106,7 +106,7 @@ def test_the_reason_names_the_command_that_ends_the_wait_for_all_nodes(start_dae
     eventually(lambda: status(daemon)["quorate"])
 
 
-async def test_each_state_of_a_quorum_device_is_shown_as_quorumtool_shows_it(
+async def test_device_states_match_quorumtool(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(device=Device(votes=2, timeout=100_000)))
@@ -139,7 +139,7 @@ async def test_each_state_of_a_quorum_device_is_shown_as_quorumtool_shows_it(
         assert status(daemon)["qdevice"] is None
 
 
-def test_a_node_without_a_name_is_shown_by_what_its_address_resolves_to(start_daemon: StartDaemon) -> None:
+def test_unnamed_node_uses_reverse_dns(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(nodes=(Node(1, name=None),)))
     text = words(votequorum_ipc(daemon, "status").stdout)
     assert text == words(quorumtool.shown(daemon))
@@ -148,7 +148,7 @@ def test_a_node_without_a_name_is_shown_by_what_its_address_resolves_to(start_da
     assert ["1", "1", "localhost", "(local)"] in text
 
 
-def test_name_servers_that_do_not_answer_delay_the_text_by_a_moment_and_hide_nothing(
+def test_dns_lookup_times_out(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The DNS lookups in this test block until the status has been printed."""
@@ -166,7 +166,8 @@ def test_name_servers_that_do_not_answer_delay_the_text_by_a_moment_and_hide_not
     shown.set()
 
 
-def test_an_address_that_is_not_text_does_not_keep_the_others_from_being_looked_up() -> None:
+def test_undecodable_address_is_not_resolved() -> None:
+    """The other addresses are still resolved."""
     members = tuple(
         Member(node, "", node == 1, None, f"127.0.0.{end}") for node, end in ((1, "\udcff"), (2, "1"))
     )
@@ -174,9 +175,10 @@ def test_an_address_that_is_not_text_does_not_keep_the_others_from_being_looked_
     assert status_command.with_resolved_names(cluster).names == {1: "127.0.0.\udcff", 2: "localhost"}
 
 
-def test_without_a_provider_the_quorum_part_is_shown_although_quorumtool_fails(
+def test_partial_status_without_provider(
     start_daemon: StartDaemon,
 ) -> None:
+    """corosync-quorumtool prints nothing in this case."""
     daemon = start_daemon(Config(provider=None))
     theirs = daemon.run(["corosync-quorumtool", "-s"])
     assert (theirs.returncode, theirs.stdout) == (1, "")
@@ -198,7 +200,7 @@ def test_without_a_provider_the_quorum_part_is_shown_although_quorumtool_fails(
 
 
 @pytest.mark.parametrize("command", [["status"], ["qdevice", "status"], ["qdevice", "unregister"]])
-def test_a_daemon_that_does_not_answer_in_time_is_one_line(daemon: Daemon, command: list[str]) -> None:
+def test_timeout_error_is_one_line(daemon: Daemon, command: list[str]) -> None:
     with daemon.frozen():
         result = votequorum_ipc(daemon, *command, "--timeout", "0.2", "--json")
     error = json.loads(result.stdout)["error"]
@@ -208,7 +210,7 @@ def test_a_daemon_that_does_not_answer_in_time_is_one_line(daemon: Daemon, comma
     assert "did not respond" not in votequorum_ipc(daemon, *command, "--timeout", str(DEADLINE)).stderr
 
 
-async def test_groups_have_the_members_that_cpgtool_shows(daemon: Daemon) -> None:
+async def test_groups_match_cpgtool(daemon: Daemon) -> None:
     async with Cpg.initialize() as one, Cpg.initialize() as other:
         await one.join("a b")
         await other.join("c")
@@ -220,7 +222,7 @@ async def test_groups_have_the_members_that_cpgtool_shows(daemon: Daemon) -> Non
     assert re.search(rf"^a b +{os.getpid()}  node1$", text, re.MULTILINE)
 
 
-async def test_a_status_can_wait_for_members() -> None:
+async def test_wait_for_members() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         cluster.kill(3)
         arguments = ["status", "--address", cluster.address(1), "--wait-for", "node3", "--wait-for", "2"]
@@ -244,7 +246,7 @@ async def test_a_status_can_wait_for_members() -> None:
     assert (typo.returncode, typo.stderr) == (1, "votequorum-ipc: not in the node list: nod1\n")
 
 
-def test_wait_for_keeps_waiting_while_corosync_is_not_running() -> None:
+def test_wait_for_retries_without_daemon() -> None:
     address = f"@not-running-{os.getpid()}-{{service}}"
     result = without_daemon("status", "--address", address, "--wait-for", "1", "--timeout", "0.5")
     assert (result.returncode, result.stderr) == (
@@ -253,7 +255,7 @@ def test_wait_for_keeps_waiting_while_corosync_is_not_running() -> None:
     )
 
 
-def test_a_slow_name_lookup_does_not_hide_the_other_names(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_dns_lookup_keeps_other_names(monkeypatch: pytest.MonkeyPatch) -> None:
     release = threading.Event()
 
     def getnameinfo(address, flags):
@@ -272,7 +274,7 @@ def test_a_slow_name_lookup_does_not_hide_the_other_names(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("address", ["@{service}", "@votequorum", "@quorum", "@cfg"])
-def test_an_address_of_one_service_leads_to_all_services(shm_daemon: Daemon, address: str) -> None:
+def test_service_address_finds_all_services(shm_daemon: Daemon, address: str) -> None:
     # On a busy machine, the statistics can change between runs, and `status` may not wait long enough for the
     # links.
     moving = {"time": None, "totem": None, "scheduling_misses": None}
@@ -285,7 +287,7 @@ def test_an_address_of_one_service_leads_to_all_services(shm_daemon: Daemon, add
     )
 
 
-def test_the_path_of_a_socket_leads_to_the_services_beside_it(start_daemon: StartDaemon) -> None:
+def test_socket_path_finds_all_services(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     shape = json.loads(
         without_daemon("status", "--json", "--address", str(daemon.socket_path("votequorum"))).stdout
@@ -294,9 +296,8 @@ def test_the_path_of_a_socket_leads_to_the_services_beside_it(start_daemon: Star
     assert (shape["quorate"], shape["provider"], member["name"]) == (True, "corosync_votequorum", "node1")
 
 
-def test_with_votequorum_alone_votes_and_members_are_the_same_and_the_rest_is_unknown(
-    start_daemon: StartDaemon, tmp_path: Path
-) -> None:
+def test_only_votequorum_is_reachable(start_daemon: StartDaemon, tmp_path: Path) -> None:
+    """Votes and members are unchanged, and everything else is unknown."""
     options = {"auto_tie_breaker": 1, "wait_for_all": 1}
     daemon = start_daemon(Config(filesystem_sockets=True, quorum=options))
     whole_address, alone = str(daemon.socket_path("votequorum")), tmp_path / "elsewhere"
@@ -319,7 +320,7 @@ def test_with_votequorum_alone_votes_and_members_are_the_same_and_the_rest_is_un
     assert ["Quorum", "provider:", "unknown"] in words(text)
 
 
-async def test_a_program_may_ask_for_the_status_as_a_value(daemon: Daemon) -> None:
+async def test_cluster_status_api(daemon: Daemon) -> None:
     cluster = await cluster_status()
     assert isinstance(cluster, ClusterStatus)
     assert (cluster.node_id, cluster.quorate, cluster.provider) == (1, True, "corosync_votequorum")

@@ -34,34 +34,36 @@ from votequorum_ipc.wire import cpg, votequorum
 from .command import as_nobody, start, votequorum_ipc, without_daemon
 
 
-def shown(name: str, *options: str) -> list[str]:
+def replay_lines(name: str, *options: str) -> list[str]:
     """Replay a recording, and return the output lines without their timestamps."""
     result = CliRunner().invoke(app, ["trace", "--read", str(DIRECTORY / f"{name}.pcap.gz"), *options])
     assert result.exit_code == 0, result.output
     return [line[13:] for line in result.output.splitlines()]
 
 
-def objects(name: str, *options: str) -> list[dict]:
+def replay_json(name: str, *options: str) -> list[dict]:
     result = CliRunner().invoke(
         app, ["trace", "--json", "--read", str(DIRECTORY / f"{name}.pcap.gz"), *options]
     )
     return [json.loads(line) for line in result.output.splitlines()]
 
 
-def test_a_program_is_introduced_once_and_its_changes_have_a_line():
-    introduction, change = shown("quorumtool", "--changes")
+def test_changes_option_shows_program_once():
+    introduction, change = replay_lines("quorumtool", "--changes")
     assert introduction.split(maxsplit=1)[1].startswith("+ corosync-quorumtool -e 1")
     assert "votequorum.setexpected(expected votes 1) = OK" in change
 
 
-def test_repeated_calls_are_counted_and_no_call_is_left_out():
-    lines = [line for line in shown("cmapctl") if "cmap.iter_next" in line]
+def test_repeated_calls_are_collapsed():
+    """The counts add up to the number of calls."""
+    lines = [line for line in replay_lines("cmapctl") if "cmap.iter_next" in line]
     counted = sum(int(line.split()[-2]) for line in lines if line.endswith(" more"))
-    calls = [each for each in objects("cmapctl") if each.get("call") == "iter_next"]
+    calls = [each for each in replay_json("cmapctl") if each.get("call") == "iter_next"]
     assert len(lines) < len(calls) == counted + len([line for line in lines if not line.endswith(" more")])
 
 
-def test_a_replay_prints_recorded_times_and_counts_every_call(tmp_path):
+def test_replay_uses_recorded_times(tmp_path):
+    """Every repeated call is counted."""
     client = Client(Program(7, "tool"), "votequorum")
     request = votequorum.GETINFO.encode(nodeid=1)
     recorder = Recorder(tmp_path / "file")
@@ -74,27 +76,27 @@ def test_a_replay_prints_recorded_times_and_counts_every_call(tmp_path):
     assert lines[0].endswith("votequorum.getinfo(nodeid 1) = (not in this file)")
 
 
-def test_errors_are_failures_and_troubles():
-    found = objects("cmapctl", "--errors")
+def test_errors_filter():
+    found = replay_json("cmapctl", "--errors")
     assert {each["error"] for each in found} == {"NOT_EXIST"}
     assert {each["call"] for each in found} == {"get"}
 
 
-def test_only_the_service_and_the_program_that_are_asked_for():
-    found = objects("pacemaker", "--service", "cpg", "--client", "pacemaker-attrd")
+def test_service_and_client_filters():
+    found = replay_json("pacemaker", "--service", "cpg", "--client", "pacemaker-attrd")
     assert {(each["program"], each["service"]) for each in found} == {("pacemaker-attrd", "cpg")}
 
 
-def test_slow_calls_are_those_that_took_so_long():
-    assert not shown("quorumtool", "--slow", "60")
+def test_slow_filter_hides_fast_calls():
+    assert not replay_lines("quorumtool", "--slow", "60")
 
 
-def test_the_summary_counts_each_message_of_each_program():
-    _, most_frequent, *_ = shown("quorumtool", "--summary")
+def test_summary_starts_with_most_frequent():
+    _, most_frequent, *_ = replay_lines("quorumtool", "--summary")
     assert most_frequent.split() == ["0", "corosync-quorumtool", "cmap.get"]
 
 
-def test_a_file_that_is_no_recording_is_named(tmp_path):
+def test_read_rejects_non_pcap_file(tmp_path):
     path = tmp_path / "file"
     path.write_text("text")
     result = CliRunner().invoke(app, ["trace", "--read", str(path)])
@@ -102,7 +104,7 @@ def test_a_file_that_is_no_recording_is_named(tmp_path):
     assert "not a pcap or pcapng file" in result.output
 
 
-def test_a_recording_is_not_written_over_itself(tmp_path):
+def test_read_and_write_same_file_fails(tmp_path):
     path = tmp_path / "file"
     Recorder(path).close()
     before = path.read_bytes()
@@ -122,7 +124,7 @@ def tshark_with_lua(tmp_path_factory):
         pytest.skip("this tshark does not run Lua scripts for this user")
 
 
-def test_wireshark_names_the_fields_of_a_recording(tmp_path, tshark_with_lua):
+def test_wireshark_dissects_fields(tmp_path, tshark_with_lua):
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
     fields = ["corosync.program", "corosync.votequorum.expected_votes", "corosync.votequorum.quorum"]
@@ -136,7 +138,8 @@ def test_wireshark_names_the_fields_of_a_recording(tmp_path, tshark_with_lua):
     assert "Lua" not in done.stderr
 
 
-def test_wireshark_dissects_a_message_larger_than_its_packet_limit(tmp_path, tshark_with_lua):
+def test_wireshark_dissects_large_message(tmp_path, tshark_with_lua):
+    """The message exceeds Wireshark's packet size limit."""
     script = tmp_path / "corosync.lua"
     script.write_text(CliRunner().invoke(app, ["trace", "--dissector"]).output)
     recorder = Recorder(tmp_path / "file")
@@ -229,7 +232,7 @@ class Tracing:
         return self.process.wait(30)
 
 
-def test_it_shows_what_programs_say_to_corosync_while_they_do(shm_daemon, tmp_path):
+def test_live_trace_matches_its_replay(shm_daemon, tmp_path):
     kept = tmp_path / "kept"
     with Tracing(tmp_path, "--write", str(kept), host=shm_daemon.host) as tracing:
         run_tool = partial(shm_daemon.host.run, ["corosync-quorumtool", "-e", "1"], check=True)
@@ -239,7 +242,7 @@ def test_it_shows_what_programs_say_to_corosync_while_they_do(shm_daemon, tmp_pa
     assert line in again.splitlines()
 
 
-def test_it_shows_the_clients_of_a_simulated_daemon(tmp_path):
+def test_traces_simulated_daemon(tmp_path):
     with (
         simulated_cluster_in_thread(1) as cluster,
         Tracing(tmp_path, "--address", cluster.address(1)) as tracing,
@@ -262,7 +265,7 @@ class Echo(Service):
 
 
 @pytest.mark.parametrize("prefix", ["", "mine-"])
-async def test_other_service_as_seed(tmp_path, prefix):
+async def test_other_service_recording_as_seed(tmp_path, prefix):
     """libqb names the rings after the socket, which differs from the service if the address has a prefix."""
     service = f"echo_service-{os.getpid()}"
     address = f"@{prefix}{{service}}"
@@ -287,7 +290,7 @@ async def test_other_service_as_seed(tmp_path, prefix):
     assert messages == [("request", request.hex()), ("response", request.hex())]
 
 
-async def test_services_of_two_servers(shm_daemon):
+async def test_services_of_two_servers_fail(shm_daemon):
     with shm_daemon.namespace():
         async with open_server() as server:
             server.listen(Echo("echo"))
@@ -297,7 +300,7 @@ async def test_services_of_two_servers(shm_daemon):
     assert "different processes" in result.stderr
 
 
-def test_it_needs_only_the_service_that_is_asked_for(tmp_path, monkeypatch):
+def test_needs_only_requested_service(tmp_path, monkeypatch):
     monkeypatch.setattr(simulation, "NODE_SERVICES", (VotequorumService,))
     with simulated_cluster_in_thread(1) as cluster:
         options = ["--address", cluster.address(1), "--service", "votequorum"]
@@ -305,7 +308,7 @@ def test_it_needs_only_the_service_that_is_asked_for(tmp_path, monkeypatch):
             assert tracing.end() == 0
 
 
-def test_without_corosync_it_says_what_to_do_and_leaves_the_file_as_it_was(tmp_path):
+def test_no_daemon_leaves_file_unchanged(tmp_path):
     kept = tmp_path / "kept"
     kept.write_text("before")
     result = without_daemon("trace", "--write", str(kept))
@@ -313,25 +316,25 @@ def test_without_corosync_it_says_what_to_do_and_leaves_the_file_as_it_was(tmp_p
     assert "corosync is not running" in result.stderr
 
 
-def test_a_file_that_cannot_be_written_is_named(shm_daemon):
+def test_unwritable_file_is_reported(shm_daemon):
     result = votequorum_ipc(shm_daemon, "trace", "--write", "/nowhere/file")
     assert (result.returncode, result.stdout) == (1, "")
     assert result.stderr.endswith("No such file or directory: '/nowhere/file'\n")
 
 
-def test_without_rights_it_says_what_to_do(shm_daemon):
+def test_unprivileged_user_gets_advice(shm_daemon):
     result = as_nobody(shm_daemon, "trace")
     assert (result.returncode, result.stdout) == (1, "")
     assert "Run as root" in result.stderr
 
 
-def test_over_sockets_it_says_what_to_do(socket_daemon):
+def test_socket_transport_suggests_strace(socket_daemon):
     result = votequorum_ipc(socket_daemon, "trace")
     assert (result.returncode, result.stdout) == (1, "")
     assert "strace -xx" in result.stderr
 
 
-def test_no_program_can_control_the_terminal(tmp_path):
+def test_control_characters_are_escaped(tmp_path):
     path = tmp_path / "file"
     recorder = Recorder(path)
     recorder.add(Trouble(1, Client(Program(7, "a\x1b[2J", "b\nc"), ""), "was refused"))

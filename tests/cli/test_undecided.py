@@ -16,13 +16,13 @@ from harness.waiting import DEADLINE, eventually
 from tests.cli.command import Result, start, status, votequorum_ipc
 from tests.conftest import StartCluster
 
-NOBODY = "02:00:00:00:00:99"
+UNUSED_MAC = "02:00:00:00:00:99"
 
 
-def part(cluster: Cluster, one: int, other: int) -> None:
+def block_traffic(cluster: Cluster, one: int, other: int) -> None:
     """Block the traffic between two nodes. All other nodes can still reach both of them."""
     for here, there in ((one, other), (other, one)):
-        to = [address(there), "lladdr", NOBODY, "dev", "eth0", "nud", "permanent"]
+        to = [address(there), "lladdr", UNUSED_MAC, "dev", "eth0", "nud", "permanent"]
         cluster[here].run(["ip", "neigh", "replace", *to], check=True)
 
 
@@ -62,14 +62,15 @@ def results_while_undecided(cluster: Cluster) -> dict[str, Result] | None:
     return results
 
 
-def test_if_two_of_three_nodes_do_not_hear_each_other_every_command_says_so_at_once(
+def test_partial_partition_is_reported(
     start_cluster: StartCluster,
 ) -> None:
+    """If two of three nodes cannot reach each other, every command reports that promptly."""
     # Usually node 1 keeps forming rings with node 2, and votequorum never finishes deciding. Sometimes node 1
     # ends up in a ring of its own instead, and stays inquorate. If that happens, we need a new cluster.
     for _ in range(5):
         cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3)), knet=True))
-        part(cluster, 1, 3)
+        block_traffic(cluster, 1, 3)
         told = results_while_undecided(cluster)
         if told:
             break
@@ -85,9 +86,10 @@ def test_if_two_of_three_nodes_do_not_hear_each_other_every_command_says_so_at_o
 
 
 @pytest.mark.parametrize(("votes", "quorate", "code"), [(1, "true", 0), (3, "false", 2)])
-def test_status_tells_at_once_that_a_quorum_device_decides_and_waits_for_it(
+def test_status_waits_for_device_vote(
     start_cluster: StartCluster, votes: int, quorate: str, code: int
 ) -> None:
+    """The pending decision is reported immediately."""
     device = Device(timeout=100_000, sync_timeout=100_000)
     # If node 2 had three votes, votequorum immediately sees that too few votes remain. Even so, it makes no
     # decision until the device votes.

@@ -17,7 +17,7 @@ from .agreement import assert_agrees
 from .command import votequorum_ipc
 
 
-def test_setexpected_changes_the_expected_votes_of_every_node(cluster3: Cluster) -> None:
+def test_setexpected_reaches_all_nodes(cluster3: Cluster) -> None:
     result = votequorum_ipc(cluster3[2], "setexpected", "4")
     assert (result.returncode, result.stdout, result.stderr) == (0, "Expected votes: 4\n", "")
     for daemon in cluster3:
@@ -25,7 +25,7 @@ def test_setexpected_changes_the_expected_votes_of_every_node(cluster3: Cluster)
         assert_agrees(daemon)
 
 
-def test_setvotes_changes_the_votes_of_a_node_for_every_node(cluster3: Cluster) -> None:
+def test_setvotes_reaches_all_nodes(cluster3: Cluster) -> None:
     result = votequorum_ipc(cluster3[1], "setvotes", "2", "3", "--json")
     assert result.returncode == 0
     assert {**json.loads(result.stdout), "time": None} == {"node_id": 2, "votes": 3, "time": None}
@@ -34,14 +34,14 @@ def test_setvotes_changes_the_votes_of_a_node_for_every_node(cluster3: Cluster) 
         assert_agrees(daemon)
 
 
-def test_setvotes_takes_a_nodes_name(daemon: Daemon) -> None:
+def test_setvotes_accepts_node_name(daemon: Daemon) -> None:
     result = votequorum_ipc(daemon, "setvotes", "node1", "2")
     assert (result.returncode, result.stdout, result.stderr) == (0, "Votes of node 1: 2\n", "")
     assert votes(daemon)[1] == 2
 
 
 @pytest.mark.parametrize("words", [["setvotes", "1", "1"], ["setvotes", "node1", "1"], ["setexpected", "1"]])
-def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, words: list[str]) -> None:
+def test_frozen_daemon_times_out(start_daemon: StartDaemon, words: list[str]) -> None:
     daemon = start_daemon(Config())
     with daemon.frozen():
         result = votequorum_ipc(daemon, *words, "--timeout", "0.5")
@@ -79,7 +79,7 @@ def test_a_stopped_daemon_is_not_waited_for_forever(start_daemon: StartDaemon, w
         ),
     ],
 )
-def test_a_refusal_is_one_line_with_the_reason_and_exit_code_1(
+def test_rejection_prints_reason_and_exits_1(
     daemon: Daemon, arguments: list[str], code: str, number: int, reason: str
 ) -> None:
     before = quorumtool.figures(daemon)
@@ -95,7 +95,7 @@ def test_a_refusal_is_one_line_with_the_reason_and_exit_code_1(
     assert quorumtool.figures(daemon) == before
 
 
-def test_refused_expected_votes_say_whether_they_are_below_the_votes_present_or_would_lose_quorum(
+def test_setexpected_errors_name_the_limit(
     cluster3: Cluster,
 ) -> None:
     below, above = (votequorum_ipc(cluster3[1], "setexpected", votes) for votes in ("2", "6"))
@@ -112,7 +112,7 @@ def test_refused_expected_votes_say_whether_they_are_below_the_votes_present_or_
     assert votequorum_ipc(cluster3[1], "setexpected", "5").returncode == 0
 
 
-def test_without_votequorum_the_line_says_what_to_configure(start_daemon: StartDaemon) -> None:
+def test_missing_provider_gets_advice(start_daemon: StartDaemon) -> None:
     result = votequorum_ipc(start_daemon(Config(provider=None)), "setexpected", "3")
     assert (result.returncode, result.stdout) == (1, "")
     assert "provider: corosync_votequorum" in result.stderr

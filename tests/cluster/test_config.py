@@ -40,9 +40,7 @@ UNEVEN = (NodeConfig(1, votes=2), NodeConfig(2))
         (ClusterConfig.of(2, device=DeviceConfig(votes=1, timeout=0)), "device.timeout"),
     ],
 )
-def test_a_configuration_that_votequorum_refuses_is_refused_with_its_reason(
-    config: ClusterConfig, reason: str
-) -> None:
+def test_invalid_config_is_rejected(config: ClusterConfig, reason: str) -> None:
     with pytest.raises(ConfigurationError, match=reason):
         Cluster(config)
 
@@ -86,9 +84,7 @@ def test_options_imply_and_disable_others(config: ClusterConfig, rules: dict[str
         (ClusterConfig.of(4, device=DeviceConfig(votes=1)), 0, 4),
     ],
 )
-def test_the_votes_that_a_node_expects_when_it_starts(
-    config: ClusterConfig, tracked: int, expected: int
-) -> None:
+def test_initial_expected_votes(config: ClusterConfig, tracked: int, expected: int) -> None:
     assert effective_rules(config).initial_expected_votes(tracked) == expected
 
 
@@ -110,7 +106,5 @@ def test_the_votes_that_a_node_expects_when_it_starts(
         (True, "", TieBreaker.NONE),
     ],
 )
-def test_the_tie_breaker_node_is_read_as_votequorum_reads_it(
-    enabled: bool, node: str | None, meaning: TieBreaker | tuple[int, ...]
-) -> None:
+def test_parse_tie_breaker(enabled: bool, node: str | None, meaning: TieBreaker | tuple[int, ...]) -> None:
     assert parse_tie_breaker(enabled, node) == meaning

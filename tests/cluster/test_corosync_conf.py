@@ -63,13 +63,14 @@ def refusal(text: str | bytes) -> ConfigurationError:
         Config(quorum={"expected_votes": 5, "allow_downscale": 1}),
     ],
 )
-def test_a_file_that_real_daemons_accept_gives_the_same_cluster(config: Config) -> None:
+def test_rendered_config_round_trip(config: Config) -> None:
     conf = parse_corosync_conf(config.render(Path("/state")))
     assert conf.cluster == as_model(config)
     assert conf.ipc_type == config.transport
 
 
-def test_each_setting_without_effect_on_a_simulated_cluster_is_named_once() -> None:
+def test_ignored_settings_are_listed_once() -> None:
+    """These settings have no effect on a simulated cluster."""
     conf = parse_corosync_conf(
         CONF.replace(
             "version: 2", "version: 2\n token: 1000\n token: 2000\n cluster_name: c\n transport: udpu"
@@ -81,13 +82,13 @@ def test_each_setting_without_effect_on_a_simulated_cluster_is_named_once() -> N
     assert conf.warnings == ()
 
 
-def test_a_file_without_a_provider_gets_a_warning_that_votequorum_would_be_missing() -> None:
+def test_missing_provider_warns() -> None:
     [warning] = parse_corosync_conf(TOTEM + NODES).warnings
     assert warning.startswith("quorum.provider is not set")
     assert parse_corosync_conf(CONF).warnings == ()
 
 
-async def test_settings_that_a_simulated_cluster_has_anyway_are_not_named() -> None:
+async def test_simulator_defaults_are_not_ignored() -> None:
     text = CONF.replace("version: 2", "version: 2\n transport: knet")
     assert parse_corosync_conf(text).ignored == ()
     async with simulated_cluster(nodes=1) as cluster:
@@ -97,19 +98,19 @@ async def test_settings_that_a_simulated_cluster_has_anyway_are_not_named() -> N
     assert shown == AS_SIMULATED
 
 
-def test_the_users_who_may_connect_are_listed_as_written() -> None:
+def test_uids_and_gids_are_listed() -> None:
     text = CONF + "uidgid {\n uid: 33\n}\nuidgid {\n gid: haclient\n uid: hacluster\n}\n"
     conf = parse_corosync_conf(text)
     assert (conf.uids, conf.gids) == (("33", "hacluster"), ("haclient",))
 
 
-def test_the_algorithm_of_the_device_is_available() -> None:
+def test_device_algorithm() -> None:
     text = with_options("device {", "model: net", "votes: 1", "net {", "algorithm: lms", "}", "}")
     assert parse_corosync_conf(text).device_algorithm == "lms"
     assert parse_corosync_conf(CONF).device_algorithm is None
 
 
-def test_the_work_grows_linearly_with_the_number_of_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_parsing_is_linear_in_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     parse = Mock(wraps=totem.parse_address)
     monkeypatch.setattr(totem, "parse_address", parse)
     nodes = "".join(f"node {{\nnodeid: {n}\nring0_addr: 192.0.2.{n}\n}}\n" for n in range(1, 101))
@@ -118,14 +119,15 @@ def test_the_work_grows_linearly_with_the_number_of_nodes(monkeypatch: pytest.Mo
     assert 100 <= parse.call_count <= 300
 
 
-def test_a_device_without_a_model_is_ignored_and_a_tie_breaker_is_off_by_default() -> None:
+def test_inactive_device_and_tie_breaker() -> None:
+    """A device without a model is ignored, and auto_tie_breaker_node alone enables nothing."""
     conf = parse_corosync_conf(with_options("auto_tie_breaker_node: 1", "device {", "votes: 1", "}"))
     assert conf.cluster.device is None
     assert conf.cluster.auto_tie_breaker is TieBreaker.NONE
     assert "quorum.device has no model: votequorum ignores the whole section" in conf.warnings
 
 
-def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
+def test_invalid_tie_breaker_node_warns() -> None:
     conf = parse_corosync_conf(with_options("auto_tie_breaker: 1", "auto_tie_breaker_node: low"))
     assert conf.cluster.auto_tie_breaker is TieBreaker.NONE
     [warning] = conf.warnings
@@ -184,9 +186,7 @@ def test_a_tie_breaker_that_votequorum_cannot_read_is_named() -> None:
         (CONF + "system {\n qb_ipc_type: mq\n}\n", 18, "Invalid system.qb_ipc_type", "native, shm or socket"),
     ],
 )
-def test_a_file_is_refused_with_its_line_corosyncs_reason_and_a_remedy(
-    text: str, line: int | None, reason: str, remedy: str
-) -> None:
+def test_error_has_line_reason_and_remedy(text: str, line: int | None, reason: str, remedy: str) -> None:
     error = refusal(text)
     assert error.line == line
     assert reason in error.reason
@@ -208,12 +208,12 @@ def test_a_file_is_refused_with_its_line_corosyncs_reason_and_a_remedy(
         (CONF.replace("192.0.2.2", "\u201c192.0.2.2\u201d").encode(), "left double quotation mark"),
     ],
 )
-def test_what_an_editor_did_to_a_file_is_named(content: bytes, cause: str) -> None:
+def test_encoding_problem_is_named(content: bytes, cause: str) -> None:
     assert cause in str(refusal(content))
 
 
 @pytest.mark.parametrize("separator", ["\u2028", "\x85", "\f", "\v", "\x1c", "\r"])
-def test_a_comment_ends_with_the_line_alone(separator: str) -> None:
+def test_only_newline_ends_comment(separator: str) -> None:
     assert _same(with_options(f"# not yet:{separator}two_node: 1").encode())
 
 
@@ -229,14 +229,14 @@ def only_warning(conf: CorosyncConf) -> str:
     return warning
 
 
-def test_a_key_in_a_wrong_section_is_named_with_the_right_one() -> None:
+def test_misplaced_key_names_right_section() -> None:
     conf = parse_corosync_conf(CONF.replace("version: 2", "version: 2\n two_node: 1"))
     assert not conf.cluster.two_node
     assert "line 3: totem.two_node" in only_warning(conf)
     assert only_warning(conf).endswith("in the quorum section")
 
 
-def test_unknown_keys_are_listed_once_with_their_lines() -> None:
+def test_unknown_keys_are_listed_with_lines() -> None:
     text = (
         CONF.replace("version: 2", "version: 2\n rrp_mode: none")
         + "service {\n name: pacemaker\n ver: 0\n}\n"
@@ -244,7 +244,7 @@ def test_unknown_keys_are_listed_once_with_their_lines() -> None:
     assert only_warning(parse_corosync_conf(text)).endswith(": service (line 18), totem.rrp_mode (line 3)")
 
 
-def test_a_second_node_list_replaces_the_first_nodes() -> None:
+def test_second_nodelist_overwrites_first() -> None:
     conf = parse_corosync_conf(CONF + "nodelist {\n node {\n  nodeid: 3\n }\n}\n")
     assert conf.cluster.nodeids == (3, 2)
     assert only_warning(conf).startswith(
@@ -255,7 +255,7 @@ def test_a_second_node_list_replaces_the_first_nodes() -> None:
 @pytest.mark.parametrize(
     "totem", ["version: 2", "version: 2\n transport: udpu\n interface {\n bindnetaddr: 192.0.2.0\n }"]
 )
-def test_a_node_without_an_address_can_never_join(totem: str) -> None:
+def test_node_without_address_never_joins(totem: str) -> None:
     text = CONF.replace("version: 2", totem).replace("ring0_addr: 192.0.2.2", "name: two")
     conf = parse_corosync_conf(text)
     assert (conf.cluster.nodeids, conf.absent) == ((1, 2), (2,))
@@ -270,7 +270,7 @@ def test_udpu_derives_node_ids_from_addresses() -> None:
     assert "derives a missing id from the node's IP address" in only_warning(named)
 
 
-def test_what_depends_on_the_machine_is_listed() -> None:
+def test_host_dependent_checks_are_listed() -> None:
     text = CONF.replace("version: 2", "version: 2\n secauth: on").replace("192.0.2.2", "second")
     conf = parse_corosync_conf(
         text + "uidgid {\n uid: hacluster\n}\nlogging {\n logfile: /var/log/c.log\n}\n"
@@ -280,7 +280,7 @@ def test_what_depends_on_the_machine_is_listed() -> None:
         assert part in listed
 
 
-def test_the_keys_of_a_file_are_those_of_cmap() -> None:
+def test_keys_use_cmap_names() -> None:
     keys = parse_corosync_conf(CONF.replace("nodeid: 2", "nodeid: 2\n  quorum_votes: 1")).keys
     assert keys["nodelist.node.1.quorum_votes"] == 1
     assert "nodelist.node.0.quorum_votes" not in keys

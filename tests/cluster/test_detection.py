@@ -40,7 +40,8 @@ def members(cluster):
 
 
 @pytest.mark.parametrize(("fault", "argument"), [("partition", {1}), ("kill", 1), ("pause", 1)])
-def test_a_failure_is_detected_after_the_token_and_consensus_timeouts(fault, argument):
+def test_failure_detection_delay(fault, argument):
+    """A failure is detected after the token timeout plus the consensus timeout."""
     cluster = three()
     getattr(cluster, fault)(argument)
     cluster.advance(TOKEN + CONSENSUS - MOMENT)
@@ -50,32 +51,34 @@ def test_a_failure_is_detected_after_the_token_and_consensus_timeouts(fault, arg
     assert members(cluster)[2] == members(cluster)[3] == (2, 3)
 
 
-def test_settle_waits_for_the_configured_timeouts():
+def test_settle_waits_for_timeouts():
     cluster = three(token=350)
     cluster.partition({1})
     cluster.settle()
     assert (cluster.now, quorate(cluster)) == (2.2, {2, 3})
 
 
-def test_a_token_timeout_that_corosync_rejects_is_rejected():
+def test_invalid_token_timeout_is_rejected():
     with pytest.raises(ConfigurationError, match="token must be between 30 and"):
         three(token=1)
 
 
-def test_a_clean_shutdown_is_noticed_immediately():
+def test_clean_shutdown_has_no_delay():
     cluster = three()
     cluster.leave(1)
     assert members(cluster) == {2: (2, 3), 3: (2, 3)}
 
 
-def test_a_partition_shorter_than_the_token_timeout_goes_unnoticed():
+def test_short_partition_goes_unnoticed():
+    """The partition is shorter than the token timeout."""
     cluster = three()
     tracker(cluster, 1)
     outputs = cluster.partition({1}) + cluster.advance(TOKEN - MOMENT) + cluster.heal() + cluster.advance(60)
     assert outputs == []
 
 
-def test_a_partition_longer_than_the_token_timeout_causes_a_new_ring():
+def test_long_partition_forms_new_ring():
+    """The partition lasts until the token timeout expires."""
     cluster = three()
     before = cluster.node(1).ring_id
     cluster.partition({1})
@@ -84,7 +87,7 @@ def test_a_partition_longer_than_the_token_timeout_causes_a_new_ring():
     assert (cluster.node(1).ring_id.seq, cluster.node(1).members) == (before.seq + 4, (1, 2, 3))
 
 
-def test_a_multicast_waits_until_the_ring_works_again():
+def test_multicast_waits_for_new_ring():
     cluster = three()
     cluster.kill(3)
     assert ask(cluster, 1, SetVotes(1, 2)).error is CsErrorCode.OK
@@ -93,7 +96,7 @@ def test_a_multicast_waits_until_the_ring_works_again():
     assert info(cluster, 2, of=1).node_votes == 2
 
 
-def test_without_a_delay_the_others_drop_a_paused_node_immediately():
+def test_pause_without_detection_delay():
     cluster = three(detection_delay=False)
     cluster.pause(1)
     cluster.advance(60)
@@ -102,7 +105,7 @@ def test_without_a_delay_the_others_drop_a_paused_node_immediately():
     assert cluster.partitions() == [(1, 2, 3)]
 
 
-def test_a_paused_node_responds_when_it_resumes():
+def test_paused_node_responds_on_resume():
     cluster = three()
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
     cluster.pause(1)
@@ -111,7 +114,8 @@ def test_a_paused_node_responds_when_it_resumes():
     assert response.value.node_id == 1
 
 
-def test_an_isolated_node_that_resumes_reports_quorum_for_the_consensus_timeout():
+def test_stale_quorum_after_resume():
+    """An isolated node that resumes reports quorum until the consensus timeout expires."""
     cluster = three()
     cluster.pause(1)
     cluster.partition({1})
@@ -123,7 +127,7 @@ def test_an_isolated_node_that_resumes_reports_quorum_for_the_consensus_timeout(
     assert quorate(cluster) == {2, 3}
 
 
-def test_a_device_timeout_that_expired_during_a_pause_fires_on_resume():
+def test_device_timeout_fires_on_resume():
     cluster = three(detection_delay=False, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     cluster.pause(1)
@@ -133,7 +137,7 @@ def test_a_device_timeout_that_expired_during_a_pause_fires_on_resume():
 
 
 @pytest.mark.parametrize("stop", ["kill", "leave"])
-def test_a_restarted_node_is_no_longer_paused(stop):
+def test_restart_clears_pause(stop):
     cluster = three()
     cluster.pause(1)
     getattr(cluster, stop)(1)
@@ -146,7 +150,7 @@ def test_a_restarted_node_is_no_longer_paused(stop):
     st.booleans(),
     st.sampled_from([None, Latency(seed=1)]),
 )
-def test_after_any_faults_a_repaired_cluster_agrees_on_one_quorate_ring(schedule, detection_delay, latency):
+def test_cluster_recovers_from_any_faults(schedule, detection_delay, latency):
     cluster = three(detection_delay, latency)
     for event in schedule:
         if event.name not in ("set_busy", "deny_access"):

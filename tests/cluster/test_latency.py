@@ -49,7 +49,7 @@ def info(cluster: Cluster, at: int, about: int = 0) -> NodeInfo:
     return output.value
 
 
-def test_a_changed_vote_is_seen_elsewhere_a_moment_later() -> None:
+def test_setvotes_reaches_peers_later() -> None:
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.request(client(cluster), SetVotes(2, 2))
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 1)
@@ -57,7 +57,8 @@ def test_a_changed_vote_is_seen_elsewhere_a_moment_later() -> None:
     assert (info(cluster, 1, 2).node_votes, info(cluster, 2, 2).node_votes) == (2, 2)
 
 
-def test_a_client_that_leaves_before_its_registration_is_delivered_gets_nothing() -> None:
+def test_disconnect_during_registration() -> None:
+    """The registration still takes effect, and no response is sent."""
     cluster = started(DEVICE, Latency(seed=1))
     conn = client(cluster)
     cluster.request(conn, QdeviceRegister("one"))
@@ -66,7 +67,7 @@ def test_a_client_that_leaves_before_its_registration_is_delivered_gets_nothing(
     assert info(cluster, 1).qdevice_name == "one"
 
 
-def test_the_seed_decides_whose_device_is_first() -> None:
+def test_seed_decides_registration_race() -> None:
     def winner(seed: int) -> str:
         cluster = started(DEVICE, Latency(seed=seed))
         for nodeid, name in ((1, "one"), (2, "two")):
@@ -79,7 +80,7 @@ def test_the_seed_decides_whose_device_is_first() -> None:
     assert {winner(seed) for seed in range(20)} == {"one", "two"}
 
 
-def test_a_node_that_shuts_down_is_leaving_for_a_while() -> None:
+def test_shutdown_passes_through_leaving() -> None:
     cluster = started(ClusterConfig.of(3, allow_downscale=True), Latency(seed=1))
     cluster.leave(3)
     assert 3 not in cluster.nodes
@@ -92,7 +93,7 @@ def test_a_node_that_shuts_down_is_leaving_for_a_while() -> None:
     assert cluster.partitions() == [(1, 2)]
 
 
-def test_a_node_can_start_again_while_its_predecessor_shuts_down() -> None:
+def test_restart_during_shutdown() -> None:
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.leave(3)
     cluster.up(3)
@@ -101,7 +102,7 @@ def test_a_node_can_start_again_while_its_predecessor_shuts_down() -> None:
     assert info(cluster, 1, 3).node_state == NodeState.MEMBER
 
 
-def test_a_membership_change_takes_until_the_nodes_have_heard_each_other() -> None:
+def test_sync_waits_for_multicasts() -> None:
     cluster = started(ClusterConfig.of(3), Latency(seed=1))
     cluster.partition({1}, {2, 3})
     assert cluster.is_synchronising(1)
@@ -111,7 +112,7 @@ def test_a_membership_change_takes_until_the_nodes_have_heard_each_other() -> No
     assert not cluster.node(1).quorate
 
 
-def test_all_survivors_hear_what_one_of_them_heard_from_a_dead_node() -> None:
+def test_survivors_agree_on_last_message() -> None:
     """If only some survivors got a dead node's message, their databases would differ permanently."""
     seen = set()
     for seed in range(30):
@@ -126,7 +127,7 @@ def test_all_survivors_hear_what_one_of_them_heard_from_a_dead_node() -> None:
     assert seen == {1, 3}
 
 
-def test_a_copy_continues_like_the_original() -> None:
+def test_deepcopy_behaves_like_original() -> None:
     cluster = started(DEVICE, Latency(seed=5))
     cluster.request(client(cluster, 1), SetVotes(2, 3))
     cluster.partition({1}, {2, 3})
@@ -136,7 +137,7 @@ def test_a_copy_continues_like_the_original() -> None:
 
 
 @pytest.mark.parametrize(("least", "most"), [(-1, 1), (2, 1)])
-def test_an_impossible_latency_is_refused(least: float, most: float) -> None:
+def test_invalid_latency_is_rejected(least: float, most: float) -> None:
     with pytest.raises(ValueError, match="least"):
         Latency(least, most)
 
@@ -174,9 +175,7 @@ def view(cluster: Cluster) -> dict[int, Any]:
 
 
 @given(st.lists(STEPS, max_size=12), st.sampled_from([0.0, 0.001, 0.01]))
-def test_once_all_multicasts_have_arrived_the_result_is_as_without_latency(
-    steps: list[tuple[Any, ...]], leg: float
-) -> None:
+def test_settled_state_matches_no_latency(steps: list[tuple[Any, ...]], leg: float) -> None:
     """If all delays are equal, multicasts arrive in the order they were sent, as they do without latency."""
     immediate, cluster = (started(ClusterConfig.of(4), each) for each in (None, Latency(leg, leg)))
     for step in steps:
@@ -187,7 +186,7 @@ def test_once_all_multicasts_have_arrived_the_result_is_as_without_latency(
 
 
 @given(st.lists(STEPS, max_size=12), LATENCIES)
-def test_nodes_of_a_ring_hear_everything_in_one_order(steps: list[tuple[Any, ...]], latency: Latency) -> None:
+def test_multicasts_are_totally_ordered(steps: list[tuple[Any, ...]], latency: Latency) -> None:
     heard: dict[tuple[object, int], list[object]] = {}
     deliver = NodeModel.deliver
 

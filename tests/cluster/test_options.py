@@ -13,7 +13,7 @@ from votequorum_ipc.strategies import cluster_configs
 
 
 @given(cluster_configs())
-def test_a_configuration_is_read_back_from_the_file_that_it_makes(config: ClusterConfig) -> None:
+def test_quorum_options_round_trip(config: ClusterConfig) -> None:
     lines = ["totem {", "version: 2", "}", "nodelist {"]
     for node in config.nodes:
         lines += ["node {", f"nodeid: {node.nodeid}", f"quorum_votes: {node.votes}"]

@@ -99,26 +99,20 @@ def _up(cluster: Cluster, nodeid: int) -> Outputs:
 
 
 @given(four_nodes, inputs)
-def test_the_same_inputs_give_the_same_outputs(
-    config: ClusterConfig, script: list[tuple[str, object]]
-) -> None:
+def test_model_is_deterministic(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     first, second = ([outputs for _, outputs in play(config, script)] for _ in range(2))
     assert first == second
 
 
 @given(four_nodes, inputs)
-def test_every_request_gets_one_answer_at_once(
-    config: ClusterConfig, script: list[tuple[str, object]]
-) -> None:
+def test_one_immediate_response_per_request(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     for (cluster, outputs), (word, what) in zip(play(config, script), script, strict=True):
         if word == "request" and isinstance(what, tuple) and what[0] in cluster.nodes:
             assert [output.request for _, output in outputs if isinstance(output, Response)] == [what[1]]
 
 
 @given(four_nodes, inputs)
-def test_the_sums_in_a_database_are_those_of_its_members(
-    config: ClusterConfig, script: list[tuple[str, object]]
-) -> None:
+def test_database_sums_match_members(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     for cluster, _ in play(config, script):
         for node in cluster.nodes.values():
             db = node.votequorum.db
@@ -129,7 +123,7 @@ def test_the_sums_in_a_database_are_those_of_its_members(
 
 
 @given(four_nodes, inputs)
-def test_a_nodes_ring_sequence_only_grows(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
+def test_ring_sequence_is_monotonic(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     seen = dict.fromkeys(NODES, 0)
     for cluster, _ in play(config, script):
         for nodeid, node in cluster.nodes.items():
@@ -138,9 +132,7 @@ def test_a_nodes_ring_sequence_only_grows(config: ClusterConfig, script: list[tu
 
 
 @given(four_nodes, inputs)
-def test_a_partitions_nodes_share_ring_and_members(
-    config: ClusterConfig, script: list[tuple[str, object]]
-) -> None:
+def test_partition_shares_ring_and_members(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     for cluster, _ in play(config, script):
         for members in cluster.partitions():
             rings_ = {(cluster.node(nodeid).ring_id, cluster.node(nodeid).members) for nodeid in members}
@@ -149,9 +141,7 @@ def test_a_partitions_nodes_share_ring_and_members(
 
 
 @given(four_nodes, inputs)
-def test_a_node_list_is_sent_with_the_ring_of_its_members(
-    config: ClusterConfig, script: list[tuple[str, object]]
-) -> None:
+def test_nodelist_ring_id_matches_members(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     for _, outputs in play(config, script):
         for conn, event in outputs:
             if isinstance(event, NodelistNotification):
@@ -160,9 +150,7 @@ def test_a_node_list_is_sent_with_the_ring_of_its_members(
 
 
 @given(four_nodes, inputs)
-def test_nothing_follows_the_close_of_a_connection(
-    config: ClusterConfig, script: list[tuple[str, object]]
-) -> None:
+def test_no_output_after_close(config: ClusterConfig, script: list[tuple[str, object]]) -> None:
     closed = set()
     for _, outputs in play(config, script):
         for conn, output in outputs:
@@ -172,7 +160,7 @@ def test_nothing_follows_the_close_of_a_connection(
 
 
 @given(st.integers(2, 7), st.data())
-def test_at_most_one_partition_is_quorate_without_special_options(nodes: int, data: st.DataObject) -> None:
+def test_at_most_one_quorate_partition(nodes: int, data: st.DataObject) -> None:
     cluster = Cluster(ClusterConfig.of(nodes))
     cluster.up(*range(1, nodes + 1))
     for _ in range(4):
@@ -183,7 +171,7 @@ def test_at_most_one_partition_is_quorate_without_special_options(nodes: int, da
 
 
 @given(configs().filter(starts))
-def test_any_accepted_configuration_starts_and_decides(config: ClusterConfig) -> None:
+def test_valid_config_forms_membership(config: ClusterConfig) -> None:
     cluster = Cluster(config)
     first = config.nodeids[0]
     cluster.up(*config.nodeids)

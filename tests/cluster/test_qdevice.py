@@ -44,11 +44,12 @@ def pair() -> Cluster:
     return cluster_of(2, device=ONE_VOTE)
 
 
-def test_a_device_counts_as_expected_even_before_it_registers() -> None:
+def test_unregistered_device_is_expected() -> None:
+    """The device's vote counts toward the expected votes before the device registers."""
     assert (info(pair(), 1).node_expected_votes, info(pair(), 1).total_votes) == (3, 2)
 
 
-def test_registering_is_answered_ok_and_shows_on_its_node_only() -> None:
+def test_registered_flag_is_per_node() -> None:
     cluster = pair()
     assert error(cluster, 1, QdeviceRegister(DEVICE)) is CsErrorCode.OK
     assert InfoFlags.QDEVICE_REGISTERED in info(cluster, 1).flags
@@ -56,7 +57,7 @@ def test_registering_is_answered_ok_and_shows_on_its_node_only() -> None:
     assert InfoFlags.QDEVICE_REGISTERED in info(cluster, 2, of=1).flags
 
 
-def test_the_other_node_sees_a_vote_and_its_withdrawal_after_one_poll_each() -> None:
+def test_vote_change_is_visible_to_peer() -> None:
     cluster = pair()
     device = register(cluster, 1)
     for vote in (True, False):
@@ -64,32 +65,33 @@ def test_the_other_node_sees_a_vote_and_its_withdrawal_after_one_poll_each() -> 
         assert (InfoFlags.QDEVICE_CAST_VOTE in info(cluster, 2, of=1).flags) is vote
 
 
-def test_the_device_name_is_known_to_all_nodes() -> None:
+def test_device_name_reaches_all_nodes() -> None:
     cluster = pair()
     register(cluster, 1)
     assert info(cluster, 2).qdevice_name == DEVICE
 
 
-def test_registering_again_with_the_same_name_is_ok() -> None:
+def test_register_same_name_twice() -> None:
     cluster = pair()
     register(cluster, 1)
     assert error(cluster, 1, QdeviceRegister(DEVICE)) is CsErrorCode.OK
 
 
-def test_registering_another_name_is_refused_on_every_node() -> None:
+def test_register_second_name_is_rejected() -> None:
     cluster = pair()
     register(cluster, 1)
     for nodeid in (1, 2):
         assert error(cluster, nodeid, QdeviceRegister("other")) is CsErrorCode.EXIST
 
 
-def test_a_name_that_leaves_no_room_for_its_nul_is_refused() -> None:
+def test_device_name_length_limit() -> None:
+    """The name must leave space for its NUL terminator."""
     cluster = pair()
     assert error(cluster, 1, QdeviceRegister("n" * 255)) is CsErrorCode.INVALID_PARAM
     assert error(cluster, 1, QdeviceRegister("n" * 254)) is CsErrorCode.OK
 
 
-def test_a_poll_makes_the_device_alive_and_its_vote_count_on_that_node() -> None:
+def test_poll_adds_vote_on_own_node_only() -> None:
     cluster = pair()
     live_device(cluster, 1)
     flags = info(cluster, 1).flags
@@ -98,14 +100,15 @@ def test_a_poll_makes_the_device_alive_and_its_vote_count_on_that_node() -> None
     assert (info(cluster, 1).total_votes, info(cluster, 2).total_votes) == (3, 2)
 
 
-def test_a_device_that_a_reload_replaces_by_two_node_still_counts_as_a_third_member_where_it_votes() -> None:
+def test_reload_to_two_node_with_live_device() -> None:
+    """On the node where it votes, the removed device still counts as a third member."""
     cluster = pair()
     live_device(cluster, 1)
     cluster.reload(configuration(2, {"two_node": True}))
     assert [info(cluster, nodeid).quorum for nodeid in (1, 2)] == [2, 1]
 
 
-def test_the_device_saves_the_node_that_it_votes_for() -> None:
+def test_device_vote_keeps_node_quorate() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.partition({1}, {2})
@@ -113,7 +116,7 @@ def test_the_device_saves_the_node_that_it_votes_for() -> None:
     assert quorate(cluster) == {1}
 
 
-def test_a_poll_without_the_vote_only_keeps_the_device_alive() -> None:
+def test_poll_without_vote_keeps_alive() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     poll(cluster, conn, vote=False)
@@ -122,7 +125,7 @@ def test_a_poll_without_the_vote_only_keeps_the_device_alive() -> None:
     assert InfoFlags.QDEVICE_CAST_VOTE not in flags
 
 
-def test_a_device_that_falls_silent_loses_its_vote_after_the_timeout() -> None:
+def test_silent_device_vote_expires() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.kill(2)
@@ -134,7 +137,7 @@ def test_a_device_that_falls_silent_loses_its_vote_after_the_timeout() -> None:
     assert quorate(cluster) == set()
 
 
-def test_each_poll_restarts_the_timeout() -> None:
+def test_poll_restarts_timeout() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.advance(7)
@@ -142,13 +145,13 @@ def test_each_poll_restarts_the_timeout() -> None:
     assert cluster.next_deadline() == 17
 
 
-def test_the_timeout_is_configurable() -> None:
+def test_timeout_is_configurable() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1, timeout=1500))
     live_device(cluster, 1)
     assert cluster.next_deadline() == 1.5
 
 
-def test_a_poll_with_an_old_ring_id_is_a_message_error() -> None:
+def test_poll_with_stale_ring_id_fails() -> None:
     cluster = pair()
     old = cluster.node(1).ring_id
     register(cluster, 1)
@@ -156,7 +159,7 @@ def test_a_poll_with_an_old_ring_id_is_a_message_error() -> None:
     assert error(cluster, 1, QdevicePoll(DEVICE, True, old)) is CsErrorCode.MESSAGE_ERROR
 
 
-def test_device_calls_without_a_device_do_not_exist() -> None:
+def test_calls_without_device_fail() -> None:
     cluster = pair()
     for request in (
         QdevicePoll(DEVICE, True, RingId(9, 9)),
@@ -167,7 +170,7 @@ def test_device_calls_without_a_device_do_not_exist() -> None:
         assert error(cluster, 1, request) is CsErrorCode.NOT_EXIST
 
 
-def test_device_calls_with_another_name_are_invalid() -> None:
+def test_calls_with_wrong_name_fail() -> None:
     cluster = pair()
     register(cluster, 1)
     for request in (
@@ -179,7 +182,7 @@ def test_device_calls_with_another_name_are_invalid() -> None:
         assert error(cluster, 1, request) is CsErrorCode.INVALID_PARAM
 
 
-def test_unregistering_removes_the_vote_and_the_name() -> None:
+def test_unregister_clears_vote_and_name() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     assert answer(cluster.request(conn, QdeviceUnregister(DEVICE)), conn).error is CsErrorCode.OK
@@ -187,7 +190,7 @@ def test_unregistering_removes_the_vote_and_the_name() -> None:
     assert cluster.next_deadline() is None
 
 
-def test_the_name_stays_while_another_node_has_the_device() -> None:
+def test_name_kept_while_peer_has_device() -> None:
     cluster = pair()
     register(cluster, 1)
     register(cluster, 2)
@@ -195,21 +198,21 @@ def test_the_name_stays_while_another_node_has_the_device() -> None:
     assert info(cluster, 1).qdevice_name == DEVICE
 
 
-def test_a_device_can_be_renamed_everywhere() -> None:
+def test_rename_reaches_all_nodes() -> None:
     cluster = pair()
     register(cluster, 1)
     assert error(cluster, 1, QdeviceUpdate(DEVICE, "new")) is CsErrorCode.OK
     assert {info(cluster, nodeid).qdevice_name for nodeid in (1, 2)} == {"new"}
 
 
-def test_a_device_outlives_the_connection_that_registered_it() -> None:
+def test_device_outlives_its_connection() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.disconnect(conn)
     assert InfoFlags.QDEVICE_ALIVE in info(cluster, 1).flags
 
 
-def test_a_node_that_joins_learns_the_devices_name() -> None:
+def test_joining_node_learns_device_name() -> None:
     cluster = Cluster(ClusterConfig.of(2, device=ONE_VOTE))
     cluster.up(1)
     register(cluster, 1)
@@ -217,7 +220,7 @@ def test_a_node_that_joins_learns_the_devices_name() -> None:
     assert info(cluster, 2).qdevice_name == DEVICE
 
 
-def test_a_master_wins_device_makes_its_partition_quorate_without_a_majority() -> None:
+def test_master_wins_makes_minority_quorate() -> None:
     cluster = started(ClusterConfig.of(5, device=ONE_VOTE))
     conn = live_device(cluster, 1)
     cluster.kill(3, 4, 5)
@@ -237,7 +240,7 @@ def test_master_wins_can_be_withdrawn() -> None:
     assert quorate(cluster) == set()
 
 
-def test_master_wins_without_the_devices_vote_has_no_effect() -> None:
+def test_master_wins_needs_device_vote() -> None:
     cluster = started(ClusterConfig.of(5, device=ONE_VOTE))
     conn = live_device(cluster, 1)
     cluster.kill(2, 3, 4, 5)
@@ -246,7 +249,7 @@ def test_master_wins_without_the_devices_vote_has_no_effect() -> None:
     assert quorate(cluster) == set()
 
 
-def test_a_live_device_delays_the_membership_change_until_it_polls_with_the_new_ring() -> None:
+def test_sync_waits_for_poll() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     client = tracker(cluster, 1, context=5)
@@ -260,7 +263,7 @@ def test_a_live_device_delays_the_membership_change_until_it_polls_with_the_new_
     assert not cluster.is_synchronising(1)
 
 
-def test_a_device_on_one_node_delays_all_nodes_of_the_partition() -> None:
+def test_sync_delays_whole_partition() -> None:
     cluster = cluster_of(3, device=ONE_VOTE)
     live_device(cluster, 1)
     client = tracker(cluster, 2)
@@ -270,7 +273,7 @@ def test_a_device_on_one_node_delays_all_nodes_of_the_partition() -> None:
     assert [type(event) for event in done] == [QuorumNotification]
 
 
-def test_without_a_poll_the_change_completes_after_the_sync_timeout_and_the_device_is_lost() -> None:
+def test_sync_timeout_drops_device() -> None:
     cluster = pair()
     live_device(cluster, 1)
     cluster.kill(2)
@@ -282,14 +285,14 @@ def test_without_a_poll_the_change_completes_after_the_sync_timeout_and_the_devi
     assert InfoFlags.QDEVICE_ALIVE not in info(cluster, 1).flags
 
 
-def test_a_device_that_never_polled_delays_nothing() -> None:
+def test_sync_ignores_unpolled_device() -> None:
     cluster = pair()
     register(cluster, 1)
     cluster.kill(2)
     assert not cluster.is_synchronising(1)
 
 
-def test_unregistering_releases_the_membership_change() -> None:
+def test_unregister_completes_sync() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     cluster.kill(2)
@@ -297,7 +300,7 @@ def test_unregistering_releases_the_membership_change() -> None:
     assert not cluster.is_synchronising(1)
 
 
-def test_killing_the_node_with_the_device_releases_the_others() -> None:
+def test_killing_device_node_completes_sync() -> None:
     cluster = cluster_of(3, device=ONE_VOTE)
     live_device(cluster, 1)
     cluster.kill(3)
@@ -305,7 +308,7 @@ def test_killing_the_node_with_the_device_releases_the_others() -> None:
     assert not cluster.is_synchronising(2)
 
 
-def test_the_quorum_services_clients_are_answered_when_the_change_is_done() -> None:
+def test_getquorate_waits_for_sync() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     client = cluster.connect(1, ServiceKind.QUORUM)
@@ -314,7 +317,7 @@ def test_the_quorum_services_clients_are_answered_when_the_change_is_done() -> N
     assert sent_to(client, poll(cluster, conn)) == [Response(GetQuorate(), value=True)]
 
 
-def test_a_client_that_leaves_while_it_waits_is_not_answered() -> None:
+def test_disconnect_drops_pending_response() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
     client = cluster.connect(1, ServiceKind.QUORUM)
@@ -340,15 +343,18 @@ def device_votes(cluster: Cluster) -> list[int]:
     return [info(cluster, nodeid).qdevice_votes for nodeid in cluster.nodes]
 
 
-def test_a_node_learns_a_devices_votes_when_the_partition_heals() -> None:
+def test_device_votes_spread_on_heal() -> None:
     assert device_votes(split_and_set(1, to=2)) == [2, 2, 2, 2, 2]
 
 
-def test_a_device_gets_its_old_votes_back_from_a_node_that_was_away() -> None:
+def test_rejoining_node_restores_old_votes() -> None:
     """Node 3 speaks first, so node 1 is quorate when its own message arrives."""
     assert device_votes(split_and_set(2, to=1)) == [2, 2, 2, 2, 2]
 
 
-def test_a_devices_votes_fall_only_on_a_node_without_quorum_that_hears_from_a_quorate_one() -> None:
-    """Node 1 announces the old, higher votes, and quorate nodes always accept an increase."""
+def test_only_inquorate_node_lowers_votes() -> None:
+    """The device's votes decrease only on an inquorate node that hears from a quorate node.
+
+    Node 1 announces the old, higher votes, and quorate nodes always accept an increase.
+    """
     assert device_votes(split_and_set(2, to=1, speaks_first=1)) == [1, 2, 2, 2, 2]

@@ -62,7 +62,7 @@ def quorum_client(cluster: Cluster, nodeid: int, model: int) -> Conn:
 # -- getinfo, setexpected, setvotes ----------------------------------------------------------------------
 
 
-def test_getinfo_reports_the_node_and_the_cluster() -> None:
+def test_getinfo_fields() -> None:
     assert info(cluster_of(3), 2, of=3) == NodeInfo(
         node_id=3,
         node_state=MEMBER,
@@ -77,7 +77,7 @@ def test_getinfo_reports_the_node_and_the_cluster() -> None:
     )
 
 
-def test_getinfo_shows_the_options_as_flags() -> None:
+def test_getinfo_option_flags() -> None:
     cluster = cluster_of(
         4, wait_for_all=True, last_man_standing=True, auto_tie_breaker=TieBreaker.LOWEST, allow_downscale=True
     )
@@ -90,45 +90,45 @@ def test_getinfo_shows_the_options_as_flags() -> None:
     )
 
 
-def test_getinfo_of_a_node_never_seen_does_not_exist() -> None:
+def test_getinfo_unknown_node() -> None:
     assert error(cluster_of(3), 1, GetInfo(9)) is CsErrorCode.NOT_EXIST
 
 
-def test_setexpected_changes_quorum_on_every_node() -> None:
+def test_setexpected_reaches_all_nodes() -> None:
     cluster = cluster_of(3)
     assert error(cluster, 1, SetExpected(5)) is CsErrorCode.OK
     assert {info(cluster, nodeid).quorum for nodeid in (1, 2, 3)} == {3}
 
 
-def test_setexpected_can_make_a_minority_quorate() -> None:
+def test_setexpected_makes_minority_quorate() -> None:
     cluster = cluster_of(5)
     cluster.kill(3, 4, 5)
     assert error(cluster, 1, SetExpected(2)) is CsErrorCode.OK
     assert quorate(cluster) == {1, 2}
 
 
-def test_setvotes_can_give_a_node_most_of_the_votes() -> None:
+def test_setvotes_allows_dominant_node() -> None:
     """The new quorum is calculated from the votes that are present after the change."""
     cluster = cluster_of(3)
     assert error(cluster, 1, SetVotes(1, 100)) is CsErrorCode.OK
     assert (info(cluster, 2).total_votes, info(cluster, 2).quorum) == (102, 52)
 
 
-def test_setexpected_below_the_votes_present_is_refused() -> None:
+def test_setexpected_rejects_below_total() -> None:
     assert error(cluster_of(3), 1, SetExpected(2)) is CsErrorCode.INVALID_PARAM
 
 
-def test_setexpected_that_would_cost_quorum_is_refused() -> None:
+def test_setexpected_rejects_quorum_loss() -> None:
     assert error(cluster_of(3), 1, SetExpected(6)) is CsErrorCode.INVALID_PARAM
 
 
-def test_setexpected_may_raise_the_quorum_of_a_cluster_that_is_not_quorate() -> None:
+def test_setexpected_increase_when_inquorate() -> None:
     cluster = cluster_of(3)
     cluster.kill(2, 3)
     assert error(cluster, 1, SetExpected(9)) is CsErrorCode.OK
 
 
-def test_setexpected_answers_before_its_events() -> None:
+def test_setexpected_responds_before_events() -> None:
     cluster = cluster_of(3)
     client = tracker(cluster, 1, context=8)
     request = SetExpected(4)
@@ -138,37 +138,37 @@ def test_setexpected_answers_before_its_events() -> None:
     ]
 
 
-def test_setvotes_changes_a_nodes_votes_everywhere() -> None:
+def test_setvotes_reaches_all_nodes() -> None:
     cluster = cluster_of(3)
     assert error(cluster, 1, SetVotes(2, 3)) is CsErrorCode.OK
     assert {info(cluster, nodeid, of=2).node_votes for nodeid in (1, 2, 3)} == {3}
     assert info(cluster, 1).quorum == 3
 
 
-def test_setvotes_that_raise_the_total_raise_the_expected_votes() -> None:
+def test_setvotes_increases_expected_votes() -> None:
     cluster = cluster_of(3)
     client = tracker(cluster, 1, context=8)
     assert ExpectedVotesNotification(8, 5) in sent_to(client, cluster.request(client, SetVotes(2, 3)))
 
 
-def test_setvotes_of_a_node_never_seen_is_refused() -> None:
+def test_setvotes_unknown_node() -> None:
     assert error(cluster_of(3), 1, SetVotes(9, 1)) is CsErrorCode.NAME_NOT_FOUND
 
 
-def test_setvotes_that_put_quorum_out_of_reach_are_refused_and_dropped() -> None:
+def test_setvotes_rejects_quorum_loss() -> None:
     cluster = started(ClusterConfig((NodeConfig(1), NodeConfig(2, votes=3), NodeConfig(3))))
     assert error(cluster, 1, SetVotes(2, 0)) is CsErrorCode.INVALID_PARAM
     assert info(cluster, 1, of=2).node_votes == 3
 
 
-def test_setvotes_of_node_0_change_the_devices_votes() -> None:
+def test_setvotes_node_0_sets_device_votes() -> None:
     cluster = cluster_of(3, device=DeviceConfig(votes=1))
     assert error(cluster, 1, SetVotes(0, 2)) is CsErrorCode.OK
     assert info(cluster, 3).qdevice_votes == 2
 
 
 @pytest.mark.parametrize("request_", [Request(), GetQuorate()])
-def test_requests_that_votequorum_3_1_7_does_not_know_are_invalid(request_: Request) -> None:
+def test_votequorum_rejects_unknown_request(request_: Request) -> None:
     assert error(cluster_of(1), 1, request_) is CsErrorCode.INVALID_PARAM
 
 
@@ -176,7 +176,8 @@ def test_requests_that_votequorum_3_1_7_does_not_know_are_invalid(request_: Requ
 
 
 @pytest.mark.parametrize("flags", [TrackFlags.CURRENT, TrackFlags.CHANGES])
-def test_trackstart_sends_the_current_state_before_its_answer(flags: TrackFlags) -> None:
+def test_trackstart_sends_state_first(flags: TrackFlags) -> None:
+    """The current state precedes the response."""
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
     request = TrackStart(flags, 7)
@@ -187,20 +188,21 @@ def test_trackstart_sends_the_current_state_before_its_answer(flags: TrackFlags)
     ]
 
 
-def test_changes_only_sends_nothing_at_first() -> None:
+def test_changes_only_sends_no_initial_state() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.VOTEQUORUM)
     request = TrackStart(TrackFlags.CHANGES_ONLY, 7)
     assert cluster.request(conn, request) == [(conn, Response(request))]
 
 
-def test_current_does_not_follow_changes() -> None:
+def test_track_current_ignores_changes() -> None:
     cluster = cluster_of(2)
     client = tracker(cluster, 1, flags=TrackFlags.CURRENT)
     assert sent_to(client, cluster.kill(2)) == []
 
 
-def test_a_second_trackstart_sends_the_state_with_its_own_context_and_keeps_the_first() -> None:
+def test_second_trackstart_keeps_context() -> None:
+    """The state is resent with the new context, but later events carry the first context."""
     cluster = cluster_of(2)
     client = tracker(cluster, 1, context=1)
     outputs = sent_to(client, cluster.request(client, TrackStart(TrackFlags.CHANGES, 2)))
@@ -209,18 +211,19 @@ def test_a_second_trackstart_sends_the_state_with_its_own_context_and_keeps_the_
     assert {getattr(event, "context", None) for event in sent_to(client, cluster.kill(2))} == {1}
 
 
-def test_trackstop_ends_the_events() -> None:
+def test_trackstop_stops_events() -> None:
     cluster = cluster_of(2)
     client = tracker(cluster, 1)
     assert answer(cluster.request(client, TrackStop()), client).error is CsErrorCode.OK
     assert sent_to(client, cluster.kill(2)) == []
 
 
-def test_trackstop_without_trackstart_does_not_exist() -> None:
+def test_trackstop_without_trackstart() -> None:
     assert error(cluster_of(1), 1, TrackStop()) is CsErrorCode.NOT_EXIST
 
 
-def test_a_membership_change_sends_the_node_list_then_quorum_even_if_it_is_unchanged() -> None:
+def test_nodelist_event_precedes_quorum() -> None:
+    """The quorum notification is sent even if the quorum state is unchanged."""
     cluster = cluster_of(3)
     client = tracker(cluster, 1, context=7)
     assert sent_to(client, cluster.kill(3)) == [
@@ -229,19 +232,20 @@ def test_a_membership_change_sends_the_node_list_then_quorum_even_if_it_is_uncha
     ]
 
 
-def test_a_node_above_all_known_ones_is_listed_before_the_last() -> None:
+def test_node_order_in_notification() -> None:
+    """A node with a higher id than all known nodes is inserted before the last entry."""
     cluster = cluster_of(4)
     assert [node.nodeid for node in cluster.node(1).votequorum.db.states()] == [2, 3, 4, 1]
     assert [node.nodeid for node in cluster.node(4).votequorum.db.states()] == [1, 2, 3, 4]
 
 
-def test_the_newest_tracker_is_notified_first() -> None:
+def test_newest_tracker_is_notified_first() -> None:
     cluster = cluster_of(2)
     first, second = tracker(cluster, 1), tracker(cluster, 1)
     assert [conn for conn, _ in cluster.kill(2)] == [second, first, second, first]
 
 
-def test_the_two_services_events_come_in_corosyncs_order() -> None:
+def test_event_order_across_services() -> None:
     cluster = cluster_of(3)
     votes, model1 = tracker(cluster, 1), quorum_client(cluster, 1, model=1)
     assert [(conn, type(event)) for conn, event in cluster.kill(3)] == [
@@ -255,7 +259,7 @@ def test_the_two_services_events_come_in_corosyncs_order() -> None:
 # -- the quorum service ----------------------------------------------------------------------------------
 
 
-def test_the_quorum_service_reports_whether_the_node_is_quorate() -> None:
+def test_getquorate() -> None:
     cluster = cluster_of(3)
     conn = cluster.connect(3, ServiceKind.QUORUM)
     assert answer(cluster.request(conn, GetQuorate()), conn).value is True
@@ -263,19 +267,19 @@ def test_the_quorum_service_reports_whether_the_node_is_quorate() -> None:
     assert answer(cluster.request(conn, GetQuorate()), conn).value is False
 
 
-def test_the_quorum_type_is_set() -> None:
+def test_gettype_returns_quorum_set() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
     assert answer(cluster.request(conn, GetType()), conn).value is QuorumType.SET
 
 
-def test_model_0_gets_one_event_for_a_membership_change() -> None:
+def test_model_0_membership_events() -> None:
     cluster = cluster_of(3)
     conn = quorum_client(cluster, 1, model=0)
     assert sent_to(conn, cluster.kill(3)) == [QuorumV0Notification(True, 13, (1, 2))]
 
 
-def test_model_1_gets_the_node_list_and_then_quorum() -> None:
+def test_model_1_membership_events() -> None:
     cluster = cluster_of(3)
     conn = quorum_client(cluster, 1, model=1)
     assert sent_to(conn, cluster.kill(2, 3)) == [
@@ -296,7 +300,7 @@ def test_returning_nodes_count_as_joined() -> None:
     ]
 
 
-def test_a_change_overtaken_by_another_is_announced_but_not_decided() -> None:
+def test_superseded_change_skips_quorum_event() -> None:
     cluster = cluster_of(3, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     client = tracker(cluster, 1)
@@ -308,13 +312,14 @@ def test_a_change_overtaken_by_another_is_announced_but_not_decided() -> None:
     ]
 
 
-def test_another_model_is_refused() -> None:
+def test_unknown_quorum_model_is_rejected() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
     assert answer(cluster.request(conn, ModelGetType(2)), conn).error is CsErrorCode.INVALID_PARAM
 
 
-def test_trackstart_of_the_quorum_service_sends_the_state_without_joined_and_left() -> None:
+def test_quorum_trackstart_sends_state() -> None:
+    """The initial nodelist has no joined or left nodes."""
     cluster = cluster_of(2)
     conn = cluster.connect(1, ServiceKind.QUORUM)
     cluster.request(conn, ModelGetType(1))
@@ -326,20 +331,20 @@ def test_trackstart_of_the_quorum_service_sends_the_state_without_joined_and_lef
     ]
 
 
-def test_a_second_trackstart_of_the_quorum_service_is_refused() -> None:
+def test_quorum_second_trackstart_fails() -> None:
     cluster = cluster_of(1)
     conn = quorum_client(cluster, 1, model=0)
     outputs = cluster.request(conn, TrackStart(TrackFlags.CHANGES))
     assert answer(outputs, conn).error is CsErrorCode.EXIST
 
 
-def test_trackstop_of_the_quorum_service_is_always_ok() -> None:
+def test_quorum_trackstop_always_succeeds() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
     assert answer(cluster.request(conn, TrackStop()), conn).error is CsErrorCode.OK
 
 
-def test_requests_that_the_quorum_service_does_not_know_are_invalid() -> None:
+def test_quorum_rejects_unknown_request() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
     assert answer(cluster.request(conn, GetInfo()), conn).error is CsErrorCode.INVALID_PARAM
@@ -348,7 +353,7 @@ def test_requests_that_the_quorum_service_does_not_know_are_invalid() -> None:
 # -- connections -----------------------------------------------------------------------------------------
 
 
-def test_a_node_that_goes_down_closes_its_connections() -> None:
+def test_kill_closes_connections() -> None:
     cluster = cluster_of(2)
     conn = tracker(cluster, 1)
     assert sent_to(conn, cluster.kill(1)) == [ConnectionClosed()]
@@ -356,7 +361,7 @@ def test_a_node_that_goes_down_closes_its_connections() -> None:
         cluster.request(conn, GetInfo())
 
 
-def test_a_connection_does_not_come_back_with_its_node() -> None:
+def test_connection_stays_closed_on_restart() -> None:
     cluster = cluster_of(2)
     conn = tracker(cluster, 1)
     cluster.kill(1)
@@ -365,12 +370,12 @@ def test_a_connection_does_not_come_back_with_its_node() -> None:
         cluster.request(conn, GetInfo())
 
 
-def test_a_node_that_is_down_accepts_no_connection() -> None:
+def test_connect_to_down_node_fails() -> None:
     with pytest.raises(Library):
         Cluster(ClusterConfig.of(1)).connect(1, ServiceKind.QUORUM)
 
 
-def test_a_client_that_disconnected_gets_no_more() -> None:
+def test_no_events_after_disconnect() -> None:
     cluster = cluster_of(2)
     conn = tracker(cluster, 1)
     cluster.disconnect(conn)
@@ -381,13 +386,14 @@ def test_a_client_that_disconnected_gets_no_more() -> None:
 # -- rings -----------------------------------------------------------------------------------------------
 
 
-def test_the_first_ring_of_a_fresh_node_has_only_that_node() -> None:
+def test_first_ring_id() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(2)
     assert cluster.node(2).ring_id == RingId(2, 5)
 
 
-def test_a_ring_is_named_after_its_lowest_node_and_continues_from_the_highest_sequence() -> None:
+def test_ring_id_after_split_and_merge() -> None:
+    """A ring id has the lowest node id, and continues from the members' highest sequence number."""
     cluster = cluster_of(3)
     cluster.partition({1}, {2, 3})
     assert (cluster.node(1).ring_id, cluster.node(3).ring_id) == (RingId(1, 13), RingId(2, 13))
@@ -396,7 +402,7 @@ def test_a_ring_is_named_after_its_lowest_node_and_continues_from_the_highest_se
     assert cluster.node(1).ring_id == RingId(1, 21)
 
 
-def test_a_node_that_restarts_continues_from_its_stored_sequence() -> None:
+def test_ring_sequence_survives_restart() -> None:
     cluster = Cluster(ClusterConfig.of(1))
     cluster.up(1)
     cluster.kill(1)
@@ -404,7 +410,7 @@ def test_a_node_that_restarts_continues_from_its_stored_sequence() -> None:
     assert cluster.node(1).ring_id == RingId(1, 10)
 
 
-def test_a_partition_that_does_not_change_keeps_its_ring() -> None:
+def test_unchanged_partition_keeps_ring_id() -> None:
     cluster = cluster_of(4)
     cluster.partition({1, 2}, {3, 4})
     before = cluster.node(1).ring_id
@@ -412,41 +418,41 @@ def test_a_partition_that_does_not_change_keeps_its_ring() -> None:
     assert cluster.node(1).ring_id == before
 
 
-def test_a_lost_token_gives_the_same_members_a_new_ring() -> None:
+def test_token_loss_forms_new_ring() -> None:
     cluster = cluster_of(3)
     cluster.reform(2)
     assert (cluster.node(1).ring_id, cluster.node(1).members) == (RingId(1, 13), (1, 2, 3))
 
 
-def test_nodes_in_no_group_stay_together() -> None:
+def test_partition_groups_unlisted_nodes() -> None:
     cluster = cluster_of(4)
     cluster.partition({2})
     assert cluster.partitions() == [(1, 3, 4), (2,)]
 
 
-def test_a_node_starts_in_the_group_that_it_was_put_in() -> None:
+def test_partition_applies_before_start() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.partition({1}, {2, 3})
     cluster.up(1, 2, 3)
     assert cluster.partitions() == [(1,), (2, 3)]
 
 
-def test_a_node_cannot_be_in_two_groups() -> None:
+def test_partition_rejects_overlap() -> None:
     with pytest.raises(ValueError, match="more than one group"):
         cluster_of(3).partition({1, 2}, {2, 3})
 
 
-def test_a_node_that_is_not_configured_is_no_such_node() -> None:
+def test_unconfigured_node_is_rejected() -> None:
     with pytest.raises(ValueError, match="no such node: 4, 9"):
         cluster_of(3).up(9, 4)
 
 
-def test_time_does_not_run_backwards() -> None:
+def test_advance_rejects_negative_time() -> None:
     with pytest.raises(ValueError, match="must not be negative"):
         cluster_of(1).advance(-1)
 
 
-def test_time_adds_up_exactly() -> None:
+def test_advance_has_no_rounding_error() -> None:
     cluster = cluster_of(1)
     for _ in range(10):
         cluster.advance(0.1)
@@ -462,7 +468,7 @@ def runtime(cluster: Cluster, nodeid: int) -> dict[str, RuntimeValue]:
     return {key.removeprefix(prefix): value for key, value in cluster.node(nodeid).runtime.items()}
 
 
-def test_a_plain_node_publishes_what_votequorum_publishes() -> None:
+def test_runtime_keys_of_plain_node() -> None:
     assert runtime(cluster_of(3), 2) == {
         "this_node_id": RuntimeValue(ValueType.UINT32, 2),
         "ev_barrier": RuntimeValue(ValueType.UINT32, 3),
@@ -472,13 +478,13 @@ def test_a_plain_node_publishes_what_votequorum_publishes() -> None:
     }
 
 
-def test_a_node_that_was_never_quorate_knows_no_lowest_node() -> None:
+def test_lowest_node_id_key_needs_quorum() -> None:
     cluster = Cluster(ClusterConfig.of(3))
     cluster.up(1)
     assert "lowest_node_id" not in runtime(cluster, 1)
 
 
-def test_wait_for_all_publishes_whether_it_waits() -> None:
+def test_wait_for_all_status_key() -> None:
     cluster = Cluster(ClusterConfig.of(2, two_node=True))
     cluster.up(1)
     assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 1)
@@ -486,7 +492,7 @@ def test_wait_for_all_publishes_whether_it_waits() -> None:
     assert runtime(cluster, 1)["wait_for_all_status"] == RuntimeValue(ValueType.UINT8, 0)
 
 
-def test_the_other_options_publish_their_keys() -> None:
+def test_tie_breaker_and_device_keys() -> None:
     breaker = runtime(cluster_of(2, auto_tie_breaker=(2, 1), expected_votes_tracking=True), 1)
     assert breaker["atb_type"] == RuntimeValue(ValueType.UINT32, 3)
     assert breaker["ev_tracking_barrier"] == RuntimeValue(ValueType.UINT32, 2)
@@ -495,5 +501,5 @@ def test_the_other_options_publish_their_keys() -> None:
 
 
 @pytest.mark.parametrize("request_", [QdeviceGetExtraInfo(1), QdeviceSetExtraInfo(b"x"), UnknownRequest(99)])
-def test_requests_that_corosync_3_1_7_lacks_are_invalid(request_):
+def test_requests_newer_than_3_1_7_fail(request_):
     assert error(cluster_of(1), 1, request_) is CsErrorCode.INVALID_PARAM

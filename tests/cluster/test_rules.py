@@ -28,7 +28,7 @@ def value(cluster: Cluster, key: str) -> int | None:
     return None if found is None else int(found.value)
 
 
-def test_every_node_counts_the_votes_of_a_reloaded_configuration() -> None:
+def test_reload_updates_votes_on_all_nodes() -> None:
     cluster = cluster_of(3)
     cluster.reload(ClusterConfig((NodeConfig(1), NodeConfig(2, votes=3), NodeConfig(3))))
     assert [info(cluster, asked, of=2).node_votes for asked in (1, 2, 3)] == [3, 3, 3]
@@ -36,14 +36,14 @@ def test_every_node_counts_the_votes_of_a_reloaded_configuration() -> None:
     assert info(cluster, 1).quorum == 3
 
 
-def test_a_reload_publishes_two_node() -> None:
+def test_reload_publishes_two_node() -> None:
     cluster = cluster_of(2)
     assert value(cluster, "two_node") == 0
     cluster.reload(replace(cluster.config, two_node=True))
     assert value(cluster, "two_node") == 1
 
 
-def test_a_reload_publishes_whether_a_device_can_operate() -> None:
+def test_reload_publishes_can_operate() -> None:
     cluster = cluster_of(3)
     assert value(cluster, "qdevice_can_operate") is None
     cluster.reload(replace(cluster.config, device=DeviceConfig(votes=1)))
@@ -52,7 +52,7 @@ def test_a_reload_publishes_whether_a_device_can_operate() -> None:
     assert value(cluster, "qdevice_can_operate") == 0
 
 
-def test_a_node_that_waits_for_all_because_of_two_node_stops_when_a_reload_removes_two_node() -> None:
+def test_removing_two_node_ends_wait_for_all() -> None:
     cluster = Cluster(ClusterConfig.of(2, two_node=True))
     cluster.up(1)
     assert value(cluster, "wait_for_all_status") == 1
@@ -62,7 +62,7 @@ def test_a_node_that_waits_for_all_because_of_two_node_stops_when_a_reload_remov
     assert value(cluster, "wait_for_all_status") == 0
 
 
-def test_a_device_that_a_reload_excludes_may_only_unregister() -> None:
+def test_excluded_device_can_only_unregister() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     live_device(cluster, 1)
     cluster.reload(replace(cluster.config, expected_votes=2))
@@ -70,19 +70,19 @@ def test_a_device_that_a_reload_excludes_may_only_unregister() -> None:
     assert error(cluster, 1, QdeviceUnregister(DEVICE)) is CsErrorCode.OK
 
 
-def test_a_device_that_was_unregistered_can_register_again() -> None:
+def test_register_after_unregister() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     for _ in range(2):
         register(cluster, 1)
         assert error(cluster, 1, QdeviceUnregister(DEVICE)) is CsErrorCode.OK
 
 
-def test_with_two_node_the_votes_of_a_node_can_be_set() -> None:
+def test_setvotes_with_two_node() -> None:
     cluster = cluster_of(2, two_node=True)
     assert error(cluster, 1, SetVotes(2, 1)) is CsErrorCode.OK
 
 
-def test_a_client_that_leaves_takes_no_other_clients_answer_along() -> None:
+def test_disconnect_keeps_other_responses() -> None:
     cluster = cluster_of(2, device=DeviceConfig(votes=1))
     device = live_device(cluster, 1)
     clients = [cluster.connect(1, ServiceKind.QUORUM) for _ in range(2)]
@@ -94,7 +94,7 @@ def test_a_client_that_leaves_takes_no_other_clients_answer_along() -> None:
     assert [len(sent_to(client, outputs)) for client in clients] == [0, 1]
 
 
-def test_a_node_that_joins_a_quorate_partition_needs_no_more_votes_than_its_nodes() -> None:
+def test_joining_node_adopts_lower_quorum() -> None:
     cluster = cluster_of(9)
     cluster.kill(7, 8, 9)
     cluster.partition({1, 2, 3, 4, 5}, {6})

@@ -74,7 +74,7 @@ def flow_control(handle: Handle[Any]) -> int:
     return handle.connection._transport.flow_control()
 
 
-async def refused(error: type[Exception], call: Any) -> None:
+async def assert_raises(error: type[Exception], call: Any) -> None:
     with pytest.raises(error):
         await call
 
@@ -82,7 +82,7 @@ async def refused(error: type[Exception], call: Any) -> None:
 # --- votequorum ---
 
 
-async def test_getinfo_answers_for_each_node(cluster: SimulatedCluster) -> None:
+async def test_getinfo(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     info = await vq.getinfo()
     assert (info.node_id, info.node_state, info.node_votes) == (1, MEMBER, 1)
@@ -90,10 +90,10 @@ async def test_getinfo_answers_for_each_node(cluster: SimulatedCluster) -> None:
     assert info.flags == InfoFlags.QUORATE
     cluster.kill(3)
     assert (await vq.getinfo(3)).node_state is DEAD
-    await refused(NotExist, vq.getinfo(9))
+    await assert_raises(NotExist, vq.getinfo(9))
 
 
-async def test_votes_change_everywhere_and_trackers_are_notified(cluster: SimulatedCluster) -> None:
+async def test_vote_changes_notify_other_nodes(cluster: SimulatedCluster) -> None:
     one, two = await cluster.connect(1), await cluster.connect(2)
     await two.trackstart(flags=TrackFlags.CHANGES_ONLY, context=5)
     await one.setvotes(2, 4)
@@ -101,25 +101,25 @@ async def test_votes_change_everywhere_and_trackers_are_notified(cluster: Simula
     await one.setexpected(7)
     assert (await two.getinfo()).highest_expected == 7
     assert [event.expected_votes for event in delivered(two)] == [6, 7]
-    await refused(NameNotFound, one.setvotes(9, 1))
-    await refused(InvalidParam, one.setexpected(1))
+    await assert_raises(NameNotFound, one.setvotes(9, 1))
+    await assert_raises(InvalidParam, one.setexpected(1))
 
 
-async def test_tracking_begins_with_the_current_state_and_ends(cluster: SimulatedCluster) -> None:
+async def test_trackstart_and_trackstop(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
-    await refused(NotExist, vq.trackstop())
+    await assert_raises(NotExist, vq.trackstop())
     await vq.trackstart(context=7)
     nodelist, quorum = delivered(vq)
     assert (nodelist.context, nodelist.members) == (7, (1, 2, 3))
     assert (quorum.context, quorum.quorate) == (7, True)
-    await refused(Exist, vq.trackstart())
+    await assert_raises(Exist, vq.trackstart())
     assert len(delivered(vq)) == 2
     await vq.trackstop()
     cluster.kill(3)
     assert delivered(vq) == []
 
 
-async def test_a_cut_has_notified_every_client_when_it_returns(cluster: SimulatedCluster) -> None:
+async def test_partition_notifies_before_returning(cluster: SimulatedCluster) -> None:
     one, two = await cluster.connect(1), await cluster.connect(2)
     for vq in (one, two):
         await vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
@@ -137,7 +137,7 @@ async def test_a_cut_has_notified_every_client_when_it_returns(cluster: Simulate
     ]
 
 
-async def test_a_hundred_tasks_share_a_handle(cluster: SimulatedCluster) -> None:
+async def test_concurrent_tasks_share_handle(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     seen = []
 
@@ -152,7 +152,7 @@ async def test_a_hundred_tasks_share_a_handle(cluster: SimulatedCluster) -> None
     assert all(asked == answered for asked, answered in seen)
 
 
-async def test_cancelled_calls_leave_the_handle_usable(cluster: SimulatedCluster) -> None:
+async def test_handle_survives_cancellation(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     chance = random.Random(1)
 
@@ -168,12 +168,13 @@ async def test_cancelled_calls_leave_the_handle_usable(cluster: SimulatedCluster
         assert (await vq.getinfo(2)).node_id == 2
 
 
-async def test_a_call_newer_than_this_corosync_is_refused_like_any_unknown_message(
+async def test_extra_info_calls_are_rejected(
     cluster: SimulatedCluster,
 ) -> None:
+    """The simulated corosync predates these calls, and treats them like any unknown message."""
     vq = await cluster.connect(1)
-    await refused(InvalidParam, vq.qdevice_set_extra_info(b"x"))
-    await refused(InvalidParam, vq.qdevice_get_extra_info(1))
+    await assert_raises(InvalidParam, vq.qdevice_set_extra_info(b"x"))
+    await assert_raises(InvalidParam, vq.qdevice_get_extra_info(1))
     assert (await vq.getinfo()).node_id == 1
 
 
@@ -188,26 +189,26 @@ async def polled(vq: Votequorum, name: str = "D", cast_vote: bool = True) -> Rin
     return ring_id
 
 
-async def test_a_device_votes_until_it_is_silent_for_too_long(pair: SimulatedCluster) -> None:
+async def test_silent_device_vote_expires(pair: SimulatedCluster) -> None:
     vq = await pair.connect(1)
-    await refused(NotExist, vq.qdevice_unregister("D"))
+    await assert_raises(NotExist, vq.qdevice_unregister("D"))
     await vq.qdevice_register("D")
     ring_id = await polled(vq)
     info = await vq.getinfo()
     assert (info.total_votes, info.qdevice_name, info.qdevice_votes) == (3, "D", 1)
-    await refused(MessageError, vq.qdevice_poll("D", True, RingId(ring_id.nodeid, ring_id.seq + 1)))
+    await assert_raises(MessageError, vq.qdevice_poll("D", True, RingId(ring_id.nodeid, ring_id.seq + 1)))
     pair.advance(9.9)
     assert InfoFlags.QDEVICE_ALIVE in (await vq.getinfo()).flags
     pair.advance(0.2)
     assert InfoFlags.QDEVICE_ALIVE not in (await vq.getinfo()).flags
     await vq.qdevice_master_wins("D", True)
     await vq.qdevice_update("D", "E")
-    await refused(InvalidParam, vq.qdevice_unregister("D"))
+    await assert_raises(InvalidParam, vq.qdevice_unregister("D"))
     await vq.qdevice_unregister("E")
     assert (await vq.getinfo()).qdevice_name == ""
 
 
-async def test_with_keep_time_time_passes_with_the_clock(
+async def test_keep_time_follows_clock(
     pair: SimulatedCluster, autojump_clock: trio.testing.MockClock
 ) -> None:
     vq = await pair.connect(1)
@@ -223,7 +224,7 @@ async def test_with_keep_time_time_passes_with_the_clock(
         nursery.cancel_scope.cancel()
 
 
-async def test_while_a_device_delays_a_change_only_votequorum_answers(pair: SimulatedCluster) -> None:
+async def test_only_votequorum_responds_in_sync(pair: SimulatedCluster) -> None:
     vq, quorum = await pair.connect(1), await pair.connect_quorum(1)
     await vq.qdevice_register("D")
     await polled(vq)
@@ -248,7 +249,7 @@ async def test_while_a_device_delays_a_change_only_votequorum_answers(pair: Simu
 # --- quorum ---
 
 
-async def test_the_quorum_service_speaks_both_models(cluster: SimulatedCluster) -> None:
+async def test_quorum_models_0_and_1(cluster: SimulatedCluster) -> None:
     old, new = await cluster.connect_quorum(1, model=0), await cluster.connect_quorum(1, model=1)
     for quorum in (old, new):
         assert quorum.quorum_type is QuorumType.SET
@@ -271,7 +272,7 @@ async def test_the_quorum_service_speaks_both_models(cluster: SimulatedCluster) 
 # --- cmap and cfg ---
 
 
-async def test_keys_can_be_read_listed_and_followed(cluster: SimulatedCluster) -> None:
+async def test_cmap_get_keys_and_track(cluster: SimulatedCluster) -> None:
     async with await Cmap.initialize(address=cluster.address(2)) as cmap:
         assert await cmap.get("totem.cluster_name") == "simulated"
         assert await cmap.get("nodelist.local_node_pos") == 1
@@ -279,7 +280,7 @@ async def test_keys_can_be_read_listed_and_followed(cluster: SimulatedCluster) -
         assert await cmap.keys("nodelist.node.2.") == [
             f"nodelist.node.2.{name}" for name in ("name", "nodeid", "ring0_addr")
         ]
-        await refused(NotExist, cmap.get("no.such.key"))
+        await assert_raises(NotExist, cmap.get("no.such.key"))
         number = await cmap.track_add("runtime.members.", TrackType.MODIFY | TrackType.PREFIX)
         cluster.kill(3)
         key = "runtime.members.3.status"
@@ -289,7 +290,7 @@ async def test_keys_can_be_read_listed_and_followed(cluster: SimulatedCluster) -
         assert delivered(cmap) == []
 
 
-async def test_reading_a_key_always_gives_its_current_value(cluster: SimulatedCluster) -> None:
+async def test_cmap_get_is_never_stale(cluster: SimulatedCluster) -> None:
     async with await Cmap.initialize(address=cluster.address(1)) as cmap:
         for change, status in ((cluster.kill, "left"), (cluster.up, "joined")):
             change(3)
@@ -298,14 +299,14 @@ async def test_reading_a_key_always_gives_its_current_value(cluster: SimulatedCl
         assert await cmap.get("runtime.members.3.join_count") == 2
 
 
-async def test_only_flags_that_cmap_has_can_be_tracked(cluster: SimulatedCluster) -> None:
+async def test_cmap_rejects_unknown_track_flags(cluster: SimulatedCluster) -> None:
     async with await Cmap.initialize(address=cluster.address(1)) as cmap:
         for flags in (16, 32 | TrackType.ADD, 1 << 30):
-            await refused(InvalidParam, cmap.track_add("totem.", TrackType(flags)))
+            await assert_raises(InvalidParam, cmap.track_add("totem.", TrackType(flags)))
 
 
 @pytest.mark.parametrize("value", [1, 7])
-async def test_an_operator_can_end_the_wait_for_all(transport: TransportName, value: int) -> None:
+async def test_cancel_wait_for_all_key(transport: TransportName, value: int) -> None:
     from votequorum_ipc.ipc import connect
     from votequorum_ipc.wire import cmap as cmap_wire
 
@@ -320,48 +321,48 @@ async def test_an_operator_can_end_the_wait_for_all(transport: TransportName, va
         assert await quorum.getquorate()
 
 
-async def test_the_addresses_and_the_own_id_are_reported(cluster: SimulatedCluster) -> None:
+async def test_cfg_local_node_and_addresses(cluster: SimulatedCluster) -> None:
     async with await Cfg.initialize(address=cluster.address(2)) as cfg:
         assert await cfg.local_get() == 2
         assert await cfg.get_node_addrs(3) == [IPv4Address("127.0.0.3")]
         assert await cfg.get_node_addrs(0) == [IPv4Address("127.0.0.2")]
-        await refused(NotExist, cfg.get_node_addrs(9))
+        await assert_raises(NotExist, cfg.get_node_addrs(9))
 
 
 # --- nodes that come and go ---
 
 
 @pytest.mark.parametrize("end", ["kill", "leave"])
-async def test_a_node_that_leaves_disconnects_its_clients(cluster: SimulatedCluster, end: str) -> None:
+async def test_node_down_disconnects_clients(cluster: SimulatedCluster, end: str) -> None:
     vq = await cluster.connect(2)
     await vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
     getattr(cluster, end)(2)
-    await refused(Library, vq.getinfo())
-    await refused(Library, vq.next_event())
-    await refused(Library, cluster.connect(2))
+    await assert_raises(Library, vq.getinfo())
+    await assert_raises(Library, vq.next_event())
+    await assert_raises(Library, cluster.connect(2))
     assert (await (await cluster.connect(1)).getinfo(2)).node_state is DEAD
     cluster.up(2)
     assert (await (await cluster.connect(2)).getinfo()).node_id == 2
 
 
-async def test_a_call_under_way_ends_with_its_node(pair: SimulatedCluster) -> None:
+async def test_node_kill_fails_pending_call(pair: SimulatedCluster) -> None:
     vq, quorum = await pair.connect(1), await pair.connect_quorum(1)
     await vq.qdevice_register("D")
     await polled(vq)
     pair.kill(2)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(refused, Library, quorum.getquorate())
+        nursery.start_soon(assert_raises, Library, quorum.getquorate())
         await trio.testing.wait_all_tasks_blocked()
         pair.kill(1)
 
 
-async def test_handles_end_with_the_cluster(transport: TransportName) -> None:
+async def test_cluster_exit_closes_handles(transport: TransportName) -> None:
     async with simulated_cluster(2, transport=transport) as cluster:
         vq = await cluster.connect(1)
-    await refused(BadHandle, vq.getinfo())
+    await assert_raises(BadHandle, vq.getinfo())
 
 
-async def test_ten_clusters_run_side_by_side(transport: TransportName) -> None:
+async def test_ten_concurrent_clusters(transport: TransportName) -> None:
     async with contextlib.AsyncExitStack() as stack:
         clusters = [
             await stack.enter_async_context(simulated_cluster(2 + number % 3, transport=transport))
@@ -373,20 +374,20 @@ async def test_ten_clusters_run_side_by_side(transport: TransportName) -> None:
     assert votes == [2, 3, 4, 2, 2, 4, 2, 3, 4, 2]
 
 
-async def test_an_exception_in_the_block_is_raised_unchanged(transport: TransportName) -> None:
+async def test_exception_propagates_unwrapped(transport: TransportName) -> None:
     with pytest.raises(ZeroDivisionError):
         async with simulated_cluster(2, transport=transport):
             raise ZeroDivisionError
 
 
-async def test_votes_too_large_for_the_protocol_wrap_as_in_c(cluster: SimulatedCluster) -> None:
+async def test_total_votes_wrap_at_32_bits(cluster: SimulatedCluster) -> None:
     vq = await cluster.connect(1)
     for nodeid in (1, 2, 3):
         await vq.setvotes(nodeid, 0xFFFFFFFF)
     assert (await vq.getinfo()).total_votes == 3 * 0xFFFFFFFF & 0xFFFFFFFF
 
 
-async def test_a_device_name_may_have_any_bytes(pair: SimulatedCluster) -> None:
+async def test_non_utf_8_device_name(pair: SimulatedCluster) -> None:
     name = b"\xff\xfe".decode("utf-8", "surrogateescape")
     vq = await pair.connect(1)
     await vq.qdevice_register(name)

@@ -21,7 +21,7 @@ NOT_SIMULATED = "logging."
 """The prefix of the corosync.conf section that we don't simulate."""
 
 
-def said(client: Client, kind: Kind, raw: bytes) -> dict[str, Any]:
+def fields_of(client: Client, kind: Kind, raw: bytes) -> dict[str, Any]:
     """The fields of a message, or its error."""
     if kind is Kind.RESPONSE and reply_error(raw) != 1:
         return {"error": reply_error(raw)}
@@ -49,7 +49,7 @@ class Replay:
             for each in self.seen:
                 client = each.client
                 if isinstance(each, SeenEvent):
-                    told[client].append(said(client, Kind.EVENT, each.data))
+                    told[client].append(fields_of(client, Kind.EVENT, each.data))
                 if not isinstance(each, SeenCall):
                     continue
                 if client not in connections:
@@ -60,12 +60,12 @@ class Replay:
                     await connections[client].send(request)
                     continue
                 answer = await connections[client].request(request)
-                found += self.compared(each, said(client, Kind.RESPONSE, answer))
+                found += self.compared(each, fields_of(client, Kind.RESPONSE, answer))
             for client, events in told.items():
                 for event in events:
                     raw = await connections[client].next_event()
-                    if said(client, Kind.EVENT, raw) != event:
-                        found.append((client, event, said(client, Kind.EVENT, raw)))
+                    if fields_of(client, Kind.EVENT, raw) != event:
+                        found.append((client, event, fields_of(client, Kind.EVENT, raw)))
             for connection in connections.values():
                 await connection.aclose()
         return found
@@ -81,8 +81,8 @@ class Replay:
         )
 
     def compared(self, call: SeenCall, ours: dict[str, Any]) -> Iterator[Any]:
-        theirs = said(call.client, Kind.RESPONSE, call.answer)
-        request = said(call.client, Kind.REQUEST, call.request)
+        theirs = fields_of(call.client, Kind.RESPONSE, call.answer)
+        request = fields_of(call.client, Kind.REQUEST, call.request)
         for name in theirs.keys() & ours.keys():
             if name.endswith("_handle"):
                 self.handles[theirs[name]] = ours[name]
@@ -92,5 +92,5 @@ class Replay:
 
 
 @pytest.mark.parametrize("name", names())
-def test_the_embedded_daemon_answers_as_corosync_did(name: str) -> None:
+def test_replay_matches_corosync(name: str) -> None:
     assert not trio.run(Replay(name).differences)

@@ -18,7 +18,7 @@ from tests.conftest import StartDaemon
 from tests.daemon.test_hostile import Liar, words
 from votequorum_ipc.ipc.handshake import set_up
 
-DEADLY: dict[str, Callable[[Liar], Any]] = {
+FATAL_CORRUPTIONS: dict[str, Callable[[Liar], Any]] = {
     "a truncated ring": lambda liar: os.truncate(liar.file("response"), 0),
     "a semaphore with an impossible way to wake waiters": lambda liar: liar.poke(
         "response", "posted_sem", words(0, 1, 0x7FFFFFFF, 0x7FFFFFFF)
@@ -26,12 +26,12 @@ DEADLY: dict[str, Callable[[Liar], Any]] = {
 }
 
 
-@pytest.mark.parametrize("lie", DEADLY)
-async def test_a_client_can_end_a_real_corosync(start_daemon: StartDaemon, lie: str) -> None:
+@pytest.mark.parametrize("lie", FATAL_CORRUPTIONS)
+async def test_corrupt_ring_crashes_corosync(start_daemon: StartDaemon, lie: str) -> None:
     daemon = start_daemon(Config())
     with daemon.namespace():
         liar = Liar(await set_up("votequorum", 8192, None))
-    DEADLY[lie](liar)
+    FATAL_CORRUPTIONS[lie](liar)
     with contextlib.suppress(BrokenPipeError):
         liar.ask()
     await eventually_async(lambda: not daemon.alive)

@@ -37,7 +37,7 @@ from votequorum_ipc.wire import votequorum as wire
 from votequorum_ipc.wire.parts import offset_of
 from votequorum_ipc.wire.setup import CONNECTION_REQUEST, DISCONNECT, RING_HEADER, UCRED
 
-FAREWELL = struct.pack("=i4xi4x", DISCONNECT, 16)
+DISCONNECT_REQUEST = struct.pack("=i4xi4x", DISCONNECT, 16)
 REFUSAL = struct.pack("=i4xi4xi4x", 0, 24, 7)
 GETINFO = wire.GETINFO.encode(nodeid=0)
 WORD = struct.Struct("=I")
@@ -128,7 +128,7 @@ async def liar(cluster: SimulatedCluster) -> AsyncIterator[Liar]:
     shutil.rmtree(liar.directory, ignore_errors=True)
 
 
-async def is_served(vq: Votequorum) -> None:
+async def assert_served(vq: Votequorum) -> None:
     for _ in range(5):
         assert (await vq.getinfo()).node_id == 1
 
@@ -144,7 +144,7 @@ def announce(liar: Liar, size: int, magic: int = 0xA1A1A1A1) -> None:
     liar.poke("request", "posted_sem", words(1))
 
 
-LIES: dict[str, Callable[[Liar], Any]] = {
+CORRUPTIONS: dict[str, Callable[[Liar], Any]] = {
     "write pointer beyond the ring": lambda liar: liar.ask().poke(
         "request", "write_pt", words(ring_words(8192))
     ),
@@ -169,16 +169,16 @@ LIES: dict[str, Callable[[Liar], Any]] = {
 """Kinds of corruption that make the server close the connection as soon as it is notified."""
 
 
-@pytest.mark.parametrize("lie", LIES)
-async def test_a_lying_ring_ends_only_its_own_connection(honest: Votequorum, liar: Liar, lie: str) -> None:
-    await is_served(honest)
-    LIES[lie](liar)
+@pytest.mark.parametrize("lie", CORRUPTIONS)
+async def test_corrupt_ring_drops_only_its_client(honest: Votequorum, liar: Liar, lie: str) -> None:
+    await assert_served(honest)
+    CORRUPTIONS[lie](liar)
     liar.ring()
     await liar.ended()
-    await is_served(honest)
+    await assert_served(honest)
 
 
-WHIMS: dict[str, Callable[[Liar], Any]] = {
+HARMLESS_CHANGES: dict[str, Callable[[Liar], Any]] = {
     "another word size": lambda liar: liar.poke("request", "word_size", words(1)),
     "false waiters, and an impossible way to wake them": lambda liar: liar.poke(
         "response", "posted_sem", words(0, 1, 0x7FFFFFFF, 0x7FFFFFFF)
@@ -199,32 +199,30 @@ WHIMS: dict[str, Callable[[Liar], Any]] = {
 """Changes that a client can make without breaking anything, not even its own connection."""
 
 
-@pytest.mark.parametrize("whim", WHIMS)
-async def test_a_harmless_change_has_no_effect(honest: Votequorum, liar: Liar, whim: str) -> None:
+@pytest.mark.parametrize("whim", HARMLESS_CHANGES)
+async def test_harmless_tampering_is_ignored(honest: Votequorum, liar: Liar, whim: str) -> None:
     ring = Ring.open(liar.response.request, 8192)
     responses = Ring.open(liar.response.response, 8192)
     try:
-        WHIMS[whim](liar)
+        HARMLESS_CHANGES[whim](liar)
         for _ in range(3):
             assert ring.write(GETINFO)
             liar.ring()
-            await is_served(honest)
+            await assert_served(honest)
             assert wire.GETINFO_RESPONSE.decode(responses.read() or b"").nodeid == 1
     finally:
         ring.close()
         responses.close()
 
 
-async def test_requests_without_a_doorbell_are_answered_at_the_next_one(
-    liar: Liar, honest: Votequorum
-) -> None:
+async def test_one_doorbell_serves_all_requests(liar: Liar, honest: Votequorum) -> None:
     ring = Ring.open(liar.response.request, 8192)
     responses = Ring.open(liar.response.response, 8192)
     try:
         for _ in range(60):
             assert ring.write(GETINFO)
         liar.ring()
-        await is_served(honest)
+        await assert_served(honest)
         with trio.fail_after(DEADLINE):
             answers = 0
             while answers < 60:
@@ -236,7 +234,7 @@ async def test_requests_without_a_doorbell_are_answered_at_the_next_one(
         responses.close()
 
 
-async def test_responses_that_are_not_taken_are_given_later(liar: Liar, honest: Votequorum) -> None:
+async def test_full_response_ring_is_retried(liar: Liar, honest: Votequorum) -> None:
     """The server isn't notified when the response ring has space again, so it has to retry periodically."""
     ring = Ring.open(liar.response.request, 8192)
     responses = Ring.open(liar.response.response, 8192)
@@ -247,7 +245,7 @@ async def test_responses_that_are_not_taken_are_given_later(liar: Liar, honest: 
             liar.ring()
             if asked == 100:
                 break
-        await is_served(honest)
+        await assert_served(honest)
         with trio.fail_after(DEADLINE):
             while answered < asked:
                 await trio.sleep(0.001)
@@ -258,12 +256,13 @@ async def test_responses_that_are_not_taken_are_given_later(liar: Liar, honest: 
         responses.close()
 
 
-async def test_events_into_a_truncated_ring_end_only_its_own_connection(
+async def test_truncated_event_ring_drops_client(
     cluster: SimulatedCluster, honest: Votequorum, liar: Liar
 ) -> None:
+    """Other clients still receive the event."""
     await honest.trackstart()
     liar.ask(wire.TRACKSTART.encode(context=0, track_flags=2))
-    await is_served(honest)
+    await assert_served(honest)
     os.truncate(liar.file("event", "data"), 0)
     cluster.kill(3)
     await liar.ended()
@@ -273,13 +272,13 @@ async def test_events_into_a_truncated_ring_end_only_its_own_connection(
     ]
 
 
-async def test_a_client_may_leave_in_mid_request(cluster: SimulatedCluster, honest: Votequorum) -> None:
+async def test_disconnect_during_request(cluster: SimulatedCluster, honest: Votequorum) -> None:
     for _ in range(20):
         liar = await Liar.of(cluster)
         liar.ask(wire.TRACKSTART.encode(context=0, track_flags=2))
         liar.close()
     cluster.kill(3)
-    await is_served(honest)
+    await assert_served(honest)
     await trio.testing.wait_all_tasks_blocked(0.01)
     assert cluster.server.admission.connections == 1
 
@@ -298,19 +297,19 @@ HANDSHAKES = {
 
 
 @pytest.mark.parametrize("opening", HANDSHAKES)
-async def test_an_invalid_handshake_does_not_affect_other_clients(
+async def test_invalid_handshake_is_isolated(
     cluster: SimulatedCluster, honest: Votequorum, opening: str
 ) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
         sock.connect(abstract(cluster.address(1)[1:].format(service="votequorum")))
         sock.send(HANDSHAKES[opening])
-        await is_served(honest)
-    await is_served(honest)
+        await assert_served(honest)
+    await assert_served(honest)
     await trio.testing.wait_all_tasks_blocked(0.01)
     assert cluster.server.admission.connections == 1
 
 
-async def test_silent_clients_keep_no_other_client_out(
+async def test_idle_handshakes_do_not_block_others(
     cluster: SimulatedCluster, honest: Votequorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listener, "MAX_HANDSHAKES", 8)
@@ -319,9 +318,9 @@ async def test_silent_clients_keep_no_other_client_out(
     for _ in range(16):
         silent.append(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         silent[-1].connect(address)
-        await is_served(honest)
+        await assert_served(honest)
     async with await Votequorum.initialize(address=cluster.address(1)) as another:
-        await is_served(another)
+        await assert_served(another)
     # The oldest handshakes were dropped to make space for newer ones.
     assert silent[0].recv(1) == b""
     for sock in silent:
@@ -361,42 +360,41 @@ CONTROLS: dict[str, Callable[[str], Any]] = {
 
 
 @pytest.mark.parametrize("lie", CONTROLS)
-async def test_lies_in_the_control_file_have_no_effect(sockets: SimulatedCluster, lie: str) -> None:
+async def test_corrupt_control_file_is_ignored(sockets: SimulatedCluster, lie: str) -> None:
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     with datagram(liar) as sock:
         CONTROLS[lie](liar.response.request)
         sock.send(GETINFO)
-        await is_served(honest)
+        await assert_served(honest)
         assert wire.GETINFO_RESPONSE.decode(sock.recv(9000)).nodeid == 1
     liar.close()
 
 
-async def test_a_truncated_control_file_ends_only_its_own_connection(sockets: SimulatedCluster) -> None:
+async def test_truncated_control_file_drops_client(sockets: SimulatedCluster) -> None:
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     with datagram(liar) as sock:
         os.truncate(liar.response.request, 0)
         sock.send(GETINFO)
         await liar.ended()
-    await is_served(honest)
+    await assert_served(honest)
     liar.close()
 
 
 @pytest.mark.parametrize("size", [0, 8193, 100_000])
-async def test_a_datagram_of_an_impossible_size_ends_only_its_own_connection(
-    sockets: SimulatedCluster, size: int
-) -> None:
+async def test_invalid_datagram_size_drops_client(sockets: SimulatedCluster, size: int) -> None:
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     with datagram(liar) as sock:
         sock.send(bytes(size))
         await liar.ended()
-    await is_served(honest)
+    await assert_served(honest)
     liar.close()
 
 
 @pytest.mark.real_root
-async def test_datagrams_of_another_user_are_dropped_and_do_not_delay_the_client(
+async def test_other_users_datagrams_are_dropped(
     sockets: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """They must not delay the client's own requests."""
     # Make a batch smaller than the kernel's queue, so that datagrams from other users can fill several
     # batches.
     monkeypatch.setattr("votequorum_ipc.daemon.datagram.MAX_BATCH", 2)
@@ -406,38 +404,41 @@ async def test_datagrams_of_another_user_are_dropped_and_do_not_delay_the_client
     with datagram(liar) as sock:
         for _ in range(5):
             for _ in range(5):
-                sock.sendmsg([FAREWELL], credentials)
+                sock.sendmsg([DISCONNECT_REQUEST], credentials)
             sock.send(GETINFO)
-            await is_served(honest)
+            await assert_served(honest)
             assert wire.GETINFO_RESPONSE.decode(sock.recv(9000)).nodeid == 1
     liar.close()
 
 
-async def test_bytes_on_the_setup_socket_are_no_requests(sockets: SimulatedCluster) -> None:
+async def test_setup_socket_bytes_are_ignored(sockets: SimulatedCluster) -> None:
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     liar.ring(200)
-    await is_served(honest)
+    await assert_served(honest)
     with datagram(liar) as sock:
         sock.send(GETINFO)
-        await is_served(honest)
+        await assert_served(honest)
         assert sock.recv(9000)
     liar.close()
 
 
-async def test_a_client_without_its_sockets_ends_alone(sockets: SimulatedCluster) -> None:
+async def test_missing_event_socket_drops_client(sockets: SimulatedCluster) -> None:
     """The client subscribes to events, but never creates its event socket."""
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     with datagram(liar) as sock:
         sock.send(wire.TRACKSTART.encode(context=0, track_flags=2))
         await liar.ended()
-    await is_served(honest)
+    await assert_served(honest)
     liar.close()
 
 
-async def test_a_client_that_leaves_an_unread_event_for_another_socket_ends_at_the_next(
+async def test_redirected_event_socket_drops_client(
     sockets: SimulatedCluster,
 ) -> None:
-    """This leaves a pending error on the server's event socket, which the server never reads from."""
+    """The client connects its event socket elsewhere while an event is unread.
+
+    This leaves a pending error on the server's event socket, which the server never reads from.
+    """
     honest, liar = await sockets.connect(1), await Liar.of(sockets)
     elsewhere = abstract(f"{liar.response.response}-elsewhere")
     with datagram(liar) as sock, datagram(liar, "event") as events, bound(elsewhere):
@@ -447,10 +448,10 @@ async def test_a_client_that_leaves_an_unread_event_for_another_socket_ends_at_t
         with trio.fail_after(DEADLINE):
             # The server waits; it does not spin on the error.
             await trio.testing.wait_all_tasks_blocked()
-        await is_served(honest)
+        await assert_served(honest)
         sockets.partition({1}, {2, 3})
         await liar.ended()
-    await is_served(honest)
+    await assert_served(honest)
     liar.close()
 
 
@@ -478,7 +479,9 @@ def requests(service: str) -> st.SearchStrategy[bytes]:
     ("service", "transport"),
     [("votequorum", "shm"), ("quorum", "socket"), ("cmap", "shm"), ("cfg", "socket")],
 )
-def test_whatever_a_client_sends_is_answered_once_or_ends_it(service: str, transport: TransportName) -> None:
+def test_fuzzed_requests(service: str, transport: TransportName) -> None:
+    """Each request gets one response, unless it closes the connection or stops the node."""
+
     @settings(max_examples=15, deadline=None, suppress_health_check=list(HealthCheck))
     @given(sent=st.lists(requests(service), max_size=12))
     def holds(sent: list[bytes]) -> None:
@@ -510,7 +513,7 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
             honest = await cluster.connect(1)
         cluster.partition({1}, {2, 3})
         cluster.heal()
-        await is_served(honest)
+        await assert_served(honest)
 
 
 @settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
@@ -523,34 +526,36 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
     data=st.binary(max_size=200),
     way=st.sampled_from(["request", "response", "event"]),
 )
-def test_whatever_a_client_writes_into_its_rings_others_are_served(
+def test_fuzzed_rings_do_not_affect_others(
     header: list[tuple[int, int]], fields: dict[str, int], data: bytes, way: str
 ) -> None:
-    trio.run(_scribble, header, fields, data, way)
+    trio.run(_corrupt_rings, header, fields, data, way)
 
 
-async def _scribble(header: list[tuple[int, int]], fields: dict[str, int], data: bytes, way: str) -> None:
+async def _corrupt_rings(
+    header: list[tuple[int, int]], fields: dict[str, int], data: bytes, way: str
+) -> None:
     async with simulated_cluster(3) as cluster:
         honest, liar = await cluster.connect(1), await Liar.of(cluster)
         liar.ask(wire.TRACKSTART.encode(context=0, track_flags=2))
-        await is_served(honest)
+        await assert_served(honest)
         for at, value in header:
             liar.write(liar.file(way), at * 4, words(value))
         for field, value in fields.items():
             liar.poke(way, field, words(value))
         liar.write(liar.file(way, "data"), 0, data)
         liar.ring()
-        await is_served(honest)
+        await assert_served(honest)
         cluster.kill(3)
-        await is_served(honest)
+        await assert_served(honest)
         liar.close()
-        await is_served(honest)
+        await assert_served(honest)
         await trio.testing.wait_all_tasks_blocked()
         assert cluster.server.admission.connections == 1
 
 
 @pytest.mark.parametrize("service", ["votequorum", "quorum"])
-async def test_unknown_track_flags_take_no_memory(cluster: SimulatedCluster, service: str) -> None:
+async def test_unknown_track_flags_do_not_leak(cluster: SimulatedCluster, service: str) -> None:
     """A flag enum permanently caches each unknown value that it sees, at about 400 bytes per value."""
     rounds = 100
 
@@ -578,7 +583,7 @@ def unread(sock: socket.socket) -> int:
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
-async def test_the_late_doorbell_of_an_answered_request_is_taken(liar: Liar) -> None:
+async def test_late_doorbell_is_consumed(liar: Liar) -> None:
     """The server handles both requests on the first notification byte, so the second byte arrives late."""
     ring = Ring.open(liar.response.request, liar.response.max_msg_size)
     assert ring.write(GETINFO)

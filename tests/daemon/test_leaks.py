@@ -27,7 +27,7 @@ def transport(request: pytest.FixtureRequest) -> TransportName:
     return name
 
 
-def held() -> tuple[int, int, list[str]]:
+def open_resources() -> tuple[int, int, list[str]]:
     """Return this process's file descriptor count, its ring mapping count, and its files in /dev/shm."""
     descriptors = len(list(Path("/proc/self/fd").iterdir()))
     mappings = Path("/proc/self/maps").read_text().count("/dev/shm/qb-")
@@ -41,12 +41,12 @@ async def connects(cluster: SimulatedCluster) -> None:
             pass
 
 
-async def tracks_and_goes(cluster: SimulatedCluster) -> None:
+async def tracks_and_disconnects(cluster: SimulatedCluster) -> None:
     async with await Votequorum.initialize(address=cluster.address(1)) as vq:
         await vq.trackstart(flags=TrackFlags.CHANGES)
 
 
-async def shakes_hands_only(cluster: SimulatedCluster) -> None:
+async def handshake_only(cluster: SimulatedCluster) -> None:
     (await set_up("votequorum", 8192, cluster.address(1))).socket.close()
 
 
@@ -63,49 +63,49 @@ async def is_cancelled(cluster: SimulatedCluster) -> None:
 
 ENDS: list[Callable[[SimulatedCluster], Awaitable[None]]] = [
     connects,
-    tracks_and_goes,
-    shakes_hands_only,
+    tracks_and_disconnects,
+    handshake_only,
     loses_its_node,
     is_cancelled,
 ]
 
 
 @pytest.mark.parametrize("end", ENDS)
-async def test_nothing_remains_of_connections(
+async def test_no_leak_after_disconnect(
     transport: TransportName, end: Callable[[SimulatedCluster], Awaitable[None]]
 ) -> None:
     # A killed process with the same id may have left files.
-    old_files = held()[2]
+    old_files = open_resources()[2]
     async with simulated_cluster(3, transport=transport) as cluster:
         await end(cluster)
         await trio.testing.wait_all_tasks_blocked(0.01)
-        before = held()
+        before = open_resources()
         for _ in range(10):
             await end(cluster)
             # The server's own task closes the server's end.
             await trio.testing.wait_all_tasks_blocked(0.01)
-        assert held() == before
+        assert open_resources() == before
         assert before[2] == old_files
 
 
-async def test_nothing_remains_of_a_cluster(transport: TransportName) -> None:
-    before = held()
+async def test_no_leak_after_cluster_exit(transport: TransportName) -> None:
+    before = open_resources()
     for _ in range(5):
         async with simulated_cluster(3, transport=transport) as cluster:
             await (await cluster.connect(1)).trackstart()
             bare = await set_up("cmap", 8192, cluster.address(2))
         bare.socket.close()
-    assert held() == before
+    assert open_resources() == before
 
 
-async def test_nothing_remains_of_a_cancelled_cluster(transport: TransportName) -> None:
-    before = held()
+async def test_no_leak_after_cancellation(transport: TransportName) -> None:
+    before = open_resources()
     with trio.CancelScope() as scope:
         async with simulated_cluster(3, transport=transport) as cluster:
             await cluster.connect(1)
             scope.cancel()
             await trio.sleep_forever()
-    assert held() == before
+    assert open_resources() == before
 
 
 CLIENT = """
@@ -130,9 +130,9 @@ def started(address: str) -> subprocess.Popen[bytes]:
     return subprocess.Popen(command, stdout=subprocess.PIPE, cwd=Path(__file__).parents[2])
 
 
-async def test_nothing_remains_of_a_killed_client(transport: TransportName) -> None:
+async def test_no_leak_after_killed_client(transport: TransportName) -> None:
     async with simulated_cluster(3, transport=transport) as cluster:
-        before = held()
+        before = open_resources()
         with started(cluster.address(1)) as process:
             assert process.stdout
             try:
@@ -143,12 +143,10 @@ async def test_nothing_remains_of_a_killed_client(transport: TransportName) -> N
             finally:
                 process.kill()
         await eventually_async(lambda: cluster.server.admission.connections == 0)
-        assert held() == before
+        assert open_resources() == before
 
 
-async def test_nothing_remains_of_clients_that_could_not_be_accepted(
-    transport: TransportName, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_no_leak_after_failed_accept(transport: TransportName, monkeypatch: pytest.MonkeyPatch) -> None:
     """Simulate running out of space while creating a connection's files."""
     from votequorum_ipc import CsError
 
@@ -156,11 +154,11 @@ async def test_nothing_remains_of_clients_that_could_not_be_accepted(
         raise OSError(28, "No space left on device")
 
     async with simulated_cluster(1, transport=transport) as cluster:
-        before = held()
+        before = open_resources()
         monkeypatch.setattr(os, "posix_fallocate", refuse)
         for _ in range(3):
             with pytest.raises(CsError):
                 await cluster.connect(1)
         monkeypatch.undo()
-        assert held() == before
+        assert open_resources() == before
         assert (await (await cluster.connect(1)).getinfo()).node_id == 1

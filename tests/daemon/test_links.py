@@ -42,9 +42,10 @@ async def connected(cluster: SimulatedCluster, node: int, peer: int) -> list[boo
         return [each.connected for each in status.link_status if each.enabled]
 
 
-async def test_both_nodes_report_a_failed_link_and_the_membership_stays(
+async def test_redundant_link_failure(
     cluster: SimulatedCluster,
 ) -> None:
+    """Both nodes report the failed link, and the membership is unchanged."""
     cluster.link(1, 2, 1, connected=False)
     assert await connected(cluster, 1, 2) == [True, False]
     assert await connected(cluster, 2, 1) == [True, False]
@@ -57,7 +58,7 @@ async def test_both_nodes_report_a_failed_link_and_the_membership_stays(
     assert (values["connected"], values["up_count"], values["down_count"]) == (1, 1, 1)
 
 
-async def test_a_link_counts_on_after_more_changes_than_a_node_remembers(
+async def test_counters_outlive_history_limit(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(knet, "_MAX_SNAPSHOTS", 4)
@@ -72,7 +73,7 @@ async def test_a_link_counts_on_after_more_changes_than_a_node_remembers(
         assert (values["connected"], values["up_count"], values["down_count"]) == (1, times, times)
 
 
-async def test_a_link_has_its_number_although_the_nodes_have_no_lower_one() -> None:
+async def test_link_1_without_link_0() -> None:
     config = ClusterConfig(nodes=tuple(NodeConfig(n, addresses=("", f"192.0.2.{n}")) for n in (1, 2)))
     async with simulated_cluster(config=config) as cluster:
         assert (await link(cluster, 1, 2, 1))["connected"] == 1
@@ -82,13 +83,13 @@ async def test_a_link_has_its_number_although_the_nodes_have_no_lower_one() -> N
             assert [each.interface_name for each in await cfg.ring_status_get()] == ["1 192.0.2.1"]
 
 
-async def test_if_a_link_fails_one_way_only_one_node_sees_the_change(cluster: SimulatedCluster) -> None:
+async def test_one_way_link_failure(cluster: SimulatedCluster) -> None:
     cluster.link(1, 2, 1, connected=False, one_way=True)
     assert await connected(cluster, 1, 2) == [True, False]
     assert await connected(cluster, 2, 1) == [True, True]
 
 
-async def test_nodes_without_a_link_do_not_hear_each_other_until_one_is_back(
+async def test_losing_all_links_partitions_nodes(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.link(1, 3, connected=False)
@@ -100,7 +101,7 @@ async def test_nodes_without_a_link_do_not_hear_each_other_until_one_is_back(
     assert await connected(cluster, 1, 3) == [False, True]
 
 
-async def test_a_cut_network_takes_its_links_down_and_healing_brings_every_link_up(
+async def test_partition_and_heal_update_links(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.partition({1}, {2, 3})
@@ -114,7 +115,7 @@ async def test_a_cut_network_takes_its_links_down_and_healing_brings_every_link_
         assert (values["connected"], values["down_count"]) == (1, 2)
 
 
-async def test_healing_brings_up_a_link_between_nodes_that_still_heard_each_other(
+async def test_heal_restores_redundant_link(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.link(1, 2, 1, connected=False)
@@ -122,7 +123,7 @@ async def test_healing_brings_up_a_link_between_nodes_that_still_heard_each_othe
     assert await connected(cluster, 1, 2) == [True, True]
 
 
-async def test_latency_loss_and_mtu_are_as_set(cluster: SimulatedCluster) -> None:
+async def test_latency_loss_and_mtu_statistics(cluster: SimulatedCluster) -> None:
     cluster.link(1, 2, 0, latency=0.2, loss=0.25, mtu=1200)
     cluster.advance(75)
     values = await link(cluster, 1, 2)
@@ -134,7 +135,7 @@ async def test_latency_loss_and_mtu_are_as_set(cluster: SimulatedCluster) -> Non
     assert (other["latency_ave"], other["tx_ping_packets"], other["rx_pong_packets"]) == (200, 100, 100)
 
 
-async def test_a_restarted_node_counts_from_0_and_the_others_saw_it_leave(
+async def test_restart_resets_only_own_counters(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.advance(60)
@@ -147,7 +148,7 @@ async def test_a_restarted_node_counts_from_0_and_the_others_saw_it_leave(
         assert await stats.get("stats.srp.operational_token_lost") == 1
 
 
-async def test_statistics_can_be_set_and_cleared(cluster: SimulatedCluster) -> None:
+async def test_set_and_clear_statistics(cluster: SimulatedCluster) -> None:
     async with await Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
         number = await stats.track_add("stats.srp.mcast_retx", TrackType.MODIFY)
         cluster.set_statistic(1, "stats.srp.mcast_retx", 7)
@@ -165,7 +166,7 @@ async def test_statistics_can_be_set_and_cleared(cluster: SimulatedCluster) -> N
         assert await stats.keys("stats.schedmiss.") == []
 
 
-async def test_an_invalid_link_change_is_refused(cluster: SimulatedCluster) -> None:
+async def test_invalid_arguments_are_rejected(cluster: SimulatedCluster) -> None:
     wrongs: list[Callable[[], None]] = [
         lambda: cluster.link(1, 9, connected=False),
         lambda: cluster.link(1, 1, connected=False),
@@ -186,9 +187,7 @@ async def test_an_invalid_link_change_is_refused(cluster: SimulatedCluster) -> N
 # --- effects of cfg's clients ---
 
 
-async def test_a_client_reloads_the_file_that_a_test_has_written(
-    cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_cfg_reloads_written_config(cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("votequorum_ipc.cfg._REASON_TIMEOUT", DEADLINE)
     async with (
         await Cfg.initialize(address=cluster.address(1)) as cfg,
@@ -206,7 +205,7 @@ async def test_a_client_reloads_the_file_that_a_test_has_written(
         assert await cmap.get("config.reload_in_progress") == 0
 
 
-async def test_a_node_is_killed_by_another_or_by_itself(cluster: SimulatedCluster) -> None:
+async def test_cfg_kill_node(cluster: SimulatedCluster) -> None:
     async with contextlib.AsyncExitStack() as stack:
         cfg = await stack.enter_async_context(await Cfg.initialize(address=cluster.address(1)))
         await cfg.kill_node(3, "for a test")
@@ -215,9 +214,10 @@ async def test_a_node_is_killed_by_another_or_by_itself(cluster: SimulatedCluste
         assert cluster.model.partitions() == [(2,)]
 
 
-async def test_a_shutdown_without_answers_is_called_off_in_virtual_time(
+async def test_cfg_shutdown_timeout(
     cluster: SimulatedCluster,
 ) -> None:
+    """An unanswered shutdown request is canceled after five seconds of virtual time."""
     async with (
         await Cfg.initialize(address=cluster.address(1)) as asking,
         await Cfg.initialize(address=cluster.address(1)) as tracking,

@@ -9,7 +9,7 @@ from votequorum_ipc.testing import DeviceConfig, Latency, simulated_cluster
 
 
 @pytest.mark.parametrize("latency", [None, Latency(seed=1)])
-async def test_it_votes_until_it_is_told_otherwise(latency: Latency | None) -> None:
+async def test_device_votes_until_changed(latency: Latency | None) -> None:
     async with simulated_cluster(3, device=DeviceConfig(votes=2), latency=latency) as cluster:
         votequorum = await cluster.connect(1)
 
@@ -32,7 +32,8 @@ async def test_it_votes_until_it_is_told_otherwise(latency: Latency | None) -> N
         assert InfoFlags.QDEVICE_REGISTERED not in (await votequorum.getinfo()).flags
 
 
-async def test_it_ends_with_its_node_and_can_be_started_again() -> None:
+async def test_device_restarts_after_node_kill() -> None:
+    """The device stops with its node, and can be started again."""
     async with simulated_cluster(2, device=DeviceConfig(votes=1)) as cluster:
         cluster.qdevice(1)
         cluster.kill(1)
@@ -45,7 +46,7 @@ async def test_it_ends_with_its_node_and_can_be_started_again() -> None:
         assert (await votequorum.getinfo()).total_votes == 3
 
 
-async def test_without_a_device_in_the_configuration_there_is_none() -> None:
+async def test_device_requires_configuration() -> None:
     async with simulated_cluster(2) as cluster:
         with pytest.raises(Access, match="model is not set"):
             cluster.qdevice(1)

@@ -80,7 +80,7 @@ def echo(server: Server) -> Echo:
     return service
 
 
-async def test_every_size_of_message_goes_through(echo: Echo, transport: TransportName) -> None:
+async def test_echo_various_message_sizes(echo: Echo, transport: TransportName) -> None:
     async with await connect("echo", address=ADDRESS, max_msg_size=100_000) as connection:
         assert connection.transport == transport
         for size in (24, 25, 4095, 8192, 8193, 50_000, 100_000, 24):
@@ -98,19 +98,19 @@ async def test_every_size_of_message_goes_through(echo: Echo, transport: Transpo
         (0xFFFFFFFF, 1 << 20),
     ],
 )
-async def test_a_message_size_is_granted_within_limits(echo: Echo, asked: int, granted: int) -> None:
+async def test_max_msg_size_is_clamped(echo: Echo, asked: int, granted: int) -> None:
     async with await connect("echo", address=ADDRESS, max_msg_size=asked) as connection:
         assert connection.max_msg_size == granted
 
 
-async def test_a_client_is_known_by_its_credentials(echo: Echo) -> None:
+async def test_client_credentials(echo: Echo) -> None:
     async with await connect("echo", address=ADDRESS) as connection:
         assert connection.server_pid == os.getpid()
         (client,) = echo.clients
         assert client.credentials == Credentials(os.getpid(), os.getuid(), os.getgid())
 
 
-async def test_events_wait_for_a_client_that_does_not_read_and_keep_their_order(echo: Echo) -> None:
+async def test_unread_events_are_queued_in_order(echo: Echo) -> None:
     async with await connect("echo", address=ADDRESS) as connection:
         sent = [message(4000, number) for number in range(200)]
         for event in sent:
@@ -120,7 +120,7 @@ async def test_events_wait_for_a_client_that_does_not_read_and_keep_their_order(
             assert [await connection.next_event() for _ in sent] == sent
 
 
-async def test_the_doorbells_of_events_come_when_the_client_takes_them_one_by_one() -> None:
+async def test_event_doorbells_are_not_lost() -> None:
     """Read events the way C clients do, by consuming one notification byte before each event.
 
     The socket only has space for about 300 notification bytes, while the ring holds many more events.
@@ -145,7 +145,7 @@ async def test_the_doorbells_of_events_come_when_the_client_takes_them_one_by_on
             setup.socket.close()
 
 
-async def test_only_a_client_with_too_many_unread_events_is_dropped(echo: Echo) -> None:
+async def test_outbox_overflow_drops_client(echo: Echo) -> None:
     async with (
         await connect("echo", address=ADDRESS) as lazy,
         await connect("echo", address=ADDRESS) as other,
@@ -159,7 +159,7 @@ async def test_only_a_client_with_too_many_unread_events_is_dropped(echo: Echo) 
         assert await other.request(message(24)) == message(24)
 
 
-async def test_a_flood_from_one_client_lets_another_through(echo: Echo) -> None:
+async def test_flood_does_not_starve_other_client(echo: Echo) -> None:
     async with (
         await connect("echo", address=ADDRESS) as busy,
         await connect("echo", address=ADDRESS) as other,
@@ -178,7 +178,9 @@ async def test_a_flood_from_one_client_lets_another_through(echo: Echo) -> None:
             flooding = False
 
 
-async def test_unknown_and_malformed_requests_get_corosyncs_refusal(server: Server) -> None:
+async def test_invalid_requests_are_rejected(server: Server) -> None:
+    """The response is the same as corosync's."""
+
     class Nothing(Service):
         name = "nothing"
 
@@ -189,7 +191,7 @@ async def test_unknown_and_malformed_requests_get_corosyncs_refusal(server: Serv
             assert await connection.request(request) == refusal
 
 
-async def test_a_response_waits_until_there_is_room_for_it(echo: Echo) -> None:
+async def test_event_bursts_wait_for_ring_space(echo: Echo) -> None:
     class Flood(Echo):
         name = "flood"
 
@@ -211,7 +213,7 @@ async def test_a_response_waits_until_there_is_room_for_it(echo: Echo) -> None:
 # --- access ---
 
 
-async def test_while_the_server_starts_clients_are_told_to_try_again(server: Server, echo: Echo) -> None:
+async def test_starting_server_returns_try_again(server: Server, echo: Echo) -> None:
     server.admission.ready = False
     with pytest.raises(TryAgain):
         await connect("echo", address=ADDRESS)
@@ -220,7 +222,7 @@ async def test_while_the_server_starts_clients_are_told_to_try_again(server: Ser
         pass
 
 
-async def test_beyond_the_limit_clients_are_refused(server: Server, echo: Echo) -> None:
+async def test_connection_limit(server: Server, echo: Echo) -> None:
     server.admission.connections = limits.MAX_CONNECTIONS
     with pytest.raises(Library, match="descriptors"):
         await connect("echo", address=ADDRESS)
@@ -240,16 +242,14 @@ async def test_beyond_the_limit_clients_are_refused(server: Server, echo: Echo) 
         (Credentials(1, 8, 7), False),
     ],
 )
-def test_the_access_rule_is_corosyncs(credentials: Credentials, allowed: bool) -> None:
+def test_access_rule_matches_corosync(credentials: Credentials, allowed: bool) -> None:
     assert AccessRule(frozenset([7]), frozenset([8])).allows(credentials) is allowed
 
 
 # --- addresses ---
 
 
-async def test_a_service_at_a_path_works_and_the_socket_is_removed_at_the_end(
-    transport: TransportName, tmp_path: Path
-) -> None:
+async def test_socket_file_is_removed_on_close(transport: TransportName, tmp_path: Path) -> None:
     address = f"{tmp_path}/{{service}}"
     async with open_server(transport=transport) as server:
         server.listen(Echo(), address)
@@ -258,7 +258,7 @@ async def test_a_service_at_a_path_works_and_the_socket_is_removed_at_the_end(
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_the_socket_of_a_dead_server_is_replaced(server: Server, tmp_path: Path) -> None:
+async def test_stale_socket_file_is_replaced(server: Server, tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(tmp_path / "echo"))
     server.listen(Echo(), tmp_path / "echo")
@@ -266,7 +266,7 @@ async def test_the_socket_of_a_dead_server_is_replaced(server: Server, tmp_path:
         pass
 
 
-async def test_an_address_in_use_is_a_clear_error(server: Server, tmp_path: Path) -> None:
+async def test_address_in_use_raises_busy(server: Server, tmp_path: Path) -> None:
     for address in (ADDRESS, f"{tmp_path}/{{service}}"):
         server.listen(Echo(), address)
         with pytest.raises(Busy, match="in use: is corosync"):
@@ -275,21 +275,21 @@ async def test_an_address_in_use_is_a_clear_error(server: Server, tmp_path: Path
             pass
 
 
-async def test_a_file_in_the_way_is_not_removed(server: Server, tmp_path: Path) -> None:
+async def test_regular_file_is_not_replaced(server: Server, tmp_path: Path) -> None:
     (tmp_path / "echo").write_text("precious")
     with pytest.raises(Busy):
         server.listen(Echo(), tmp_path / "echo")
     assert (tmp_path / "echo").read_text() == "precious"
 
 
-async def test_an_invalid_address_is_an_error(server: Server) -> None:
+async def test_invalid_address_is_rejected(server: Server) -> None:
     with pytest.raises(InvalidParam):
         server.listen(Echo(), "@" + "x" * 200)
     with pytest.raises(NotExist):
         server.listen(Echo(), "/no/such/directory/{service}")
 
 
-async def test_a_withdrawn_service_is_gone_at_once(server: Server) -> None:
+async def test_withdraw_disconnects_immediately(server: Server) -> None:
     listener = server.listen(Echo(), ADDRESS)
     async with await connect("echo", address=ADDRESS) as connection:
         server.withdraw(listener)
@@ -325,7 +325,8 @@ def forked(end: Callable[[], object] = lambda: None) -> Iterator[None]:
         os.waitpid(pid, 0)
 
 
-async def test_a_forked_child_keeps_neither_the_clients_nor_the_address(server: Server) -> None:
+async def test_forked_child_releases_sockets(server: Server) -> None:
+    """The child keeps neither the clients' connections nor the listening address."""
     listener = server.listen(Echo(), ADDRESS)
     async with await connect("echo", address=ADDRESS) as connection:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as undecided:
@@ -342,7 +343,7 @@ async def test_a_forked_child_keeps_neither_the_clients_nor_the_address(server: 
                     assert await again.request(message(24)) == message(24)
 
 
-async def test_closing_in_a_forked_child_does_not_affect_the_parent(server: Server, tmp_path: Path) -> None:
+async def test_close_in_child_spares_parent(server: Server, tmp_path: Path) -> None:
     server.listen(Echo(), tmp_path / "echo")
     async with await connect("echo", address=tmp_path / "echo") as connection:
         before = connections_files()
@@ -357,7 +358,7 @@ def connections_files() -> set[Path]:
     return set(Path("/dev/shm").glob(f"qb-{os.getpid()}-*/*"))
 
 
-async def test_a_client_notices_the_end_even_if_a_copy_of_its_socket_exists(echo: Echo) -> None:
+async def test_close_works_with_duplicated_socket(echo: Echo) -> None:
     """This can happen if C code forks, because the child then keeps its copy of the socket."""
     async with await connect("echo", address=ADDRESS) as connection:
         with echo.clients[0]._setup.dup(), trio.fail_after(DEADLINE):
@@ -369,16 +370,14 @@ async def test_a_client_notices_the_end_even_if_a_copy_of_its_socket_exists(echo
 # --- what a C client would see ---
 
 
-def test_the_refusal_of_a_connection_is_zero_after_its_header() -> None:
+def test_refusal_is_zero_after_header() -> None:
     raw = status(CONNECTION_RESPONSE, -13)
     assert len(raw) == 12328
     assert struct.unpack_from("=i4xi4xi", raw) == (-1, 12328, -13)
     assert not any(raw[20:])
 
 
-async def test_the_files_of_a_connection_are_where_libqb_puts_them(
-    echo: Echo, transport: TransportName
-) -> None:
+async def test_connection_files_match_libqb(echo: Echo, transport: TransportName) -> None:
     """Check the name, mode and size of each of a connection's files in /dev/shm."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
         sock.connect(abstract(ADDRESS[1:].format(service="echo")))
@@ -409,7 +408,7 @@ class Greeter(Service):
         client.notify(message(64, 7))
 
 
-async def test_an_event_sent_when_a_client_connects_reaches_it(server: Server) -> None:
+async def test_event_on_connect_is_delivered(server: Server) -> None:
     """libqb calls connection_created after sending the setup response."""
     server.listen(Greeter(), ADDRESS)
     async with await connect("greeter", address=ADDRESS) as connection:
@@ -418,7 +417,7 @@ async def test_an_event_sent_when_a_client_connects_reaches_it(server: Server) -
             assert await connection.request(message(24)) == REFUSED
 
 
-class Register(Service):
+class CallbackRecorder(Service):
     """Records the connect and disconnect callbacks that it receives."""
 
     name = "register"
@@ -433,9 +432,9 @@ class Register(Service):
         self.heard.append("disconnected")
 
 
-async def test_a_client_that_goes_away_during_the_setup_is_never_connected(server: Server) -> None:
+async def test_aborted_setup_skips_callbacks(server: Server) -> None:
     """`connected` and `disconnected` are only called for clients that received their setup response."""
-    service = Register()
+    service = CallbackRecorder()
     server.listen(service, ADDRESS)
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as client:
         client.connect(abstract(ADDRESS[1:].format(service="register")))

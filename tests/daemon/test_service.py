@@ -36,7 +36,7 @@ async def ping(service):
 @pytest.mark.parametrize(
     ("name", "value"), [("busy", {"worker"}), ("busy", 1), ("busy", print), ("is_paused_for", 1.5)]
 )
-async def test_own_attribute(name, value):
+async def test_subclass_may_shadow_new_attributes(name, value):
     """The base class took these names after it had been released."""
     service = Ping()
     setattr(service, name, value)

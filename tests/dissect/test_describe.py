@@ -32,12 +32,12 @@ from votequorum_ipc.wire import SERVICES, cmap, cpg, votequorum
         ("setup", "connection response", "refused", "EACCES"),
     ],
 )
-def test_a_recorded_message_is_told_in_words(service, message, case, words):
+def test_describe_recorded_message(service, message, case, words):
     frame = find(service, message, case)
     assert describe(layout_of(service, frame), frame.data).removeprefix("quorum_notification: ") == words
 
 
-def test_every_recorded_message_has_one_printable_line():
+def test_descriptions_are_printable():
     for service in SERVICES:
         for frame in load(service):
             if layout := layout_of(service, frame):
@@ -54,16 +54,16 @@ def test_every_recorded_message_has_one_printable_line():
     ],
     ids=str,
 )
-def test_control_characters_of_a_peer_do_nothing(layout, fields):
+def test_control_characters_are_escaped(layout, fields):
     assert describe(layout, layout.encode(**fields)).isprintable()
 
 
-def test_a_malformed_message_says_what_is_wrong():
+def test_malformed_message_names_problem():
     assert describe(votequorum.GETINFO, b"\0" * 24).startswith("malformed: getinfo request.size: ")
     assert describe(votequorum.GETINFO_RESPONSE, b"").startswith("malformed: ")
 
 
-def test_only_requests_that_change_something_are_changes():
+def test_changes_matches_mutating_requests():
     assert changes(votequorum.SETVOTES)
     assert not changes(votequorum.GETINFO)
     assert not changes(cmap.SET_RESPONSE)
@@ -71,6 +71,6 @@ def test_only_requests_that_change_something_are_changes():
     assert named == {f"{name} request" for name in _MUTATING_REQUESTS}
 
 
-def test_the_first_text_in_long_bytes_tells_them_apart():
+def test_long_payload_shows_first_string():
     mcast = cpg.MCAST.encode(guarantee=2, message=bytes(100) + b"<cib_command t='cib'>\xff" + b"x" * 99)
     assert describe(cpg.MCAST, mcast) == """mcast(221 bytes with "<cib_command t='cib'>")"""

@@ -109,7 +109,7 @@ def wrapped(text, width):
         pytest.param(wrapped(f"{REQUEST!r}", 70), id="wrapped Python"),
     ],
 )
-def test_a_message_is_found(text):
+def test_dump_formats_are_parsed(text):
     assert [found.data for found in pasted(text)] == [REQUEST]
 
 
@@ -138,17 +138,17 @@ $1 = {0x2, 0x0, 0x0, 0x0, 0x0, 0x0, 0x0, 0x0, 0x18, 0x0, 0x0, 0x0, 0x0, 0x0,
 
 @pytest.mark.parametrize("command", GDB)
 @pytest.mark.parametrize("paste", [str, str.expandtabs])
-def test_the_output_of_gdb_is_read(command, paste):
+def test_gdb_output_is_parsed(command, paste):
     text = paste(f"(gdb) {command} buf\n{GDB[command]}\n(gdb) ")
     assert [found.data for found in pasted(text)] == [votequorum.SETVOTES.encode(votes=3, nodeid=0xAB)]
 
 
 @given(st.binary(min_size=1, max_size=40) | st.text("0123abc .|", min_size=1, max_size=40).map(str.encode))
-def test_collapsed_xxd_is_read_even_if_its_text_column_looks_like_hex(data):
+def test_collapsed_xxd_with_hexlike_text(data):
     assert [found.data for found in pasted(collapsed(xxd(data)))] == [data]
 
 
-def test_times_and_mac_addresses_are_not_bytes():
+def test_times_and_mac_addresses_are_ignored():
     text = f"12:30:00\n02:42:ac:11:00:02\n{SETVOTES.hex(':')}\n"
     assert [found.data for found in pasted(text)] == [SETVOTES]
 
@@ -163,7 +163,7 @@ def test_times_and_mac_addresses_are_not_bytes():
         ('sendto(3, "', r"\x00", '"'),
     ],
 )
-def test_a_long_line_needs_little_more_memory_than_its_text(start, byte, end):
+def test_long_line_memory_is_bounded(start, byte, end):
     text = start + byte * 40_000 + end
     tracemalloc.start()
     try:
@@ -175,7 +175,7 @@ def test_a_long_line_needs_little_more_memory_than_its_text(start, byte, end):
     assert peak < 8 * len(text)
 
 
-def test_strace_tells_who_sent_what():
+def test_strace_output_has_direction():
     address = f'{{sa_family=AF_UNIX, sun_path=@"{escaped(b"another text of some length")}"}}'
     text = f"""\
 [pid 7] connect(3, {address}, 110) = 0
@@ -197,13 +197,13 @@ def test_strace_tells_who_sent_what():
         pytest.param("{:06x} {}", "{:06x}", id="od -A x -t x1"),
     ],
 )
-def test_repeated_rows_may_reach_the_end(form, size):
+def test_repeat_marker_at_end_of_dump(form, size):
     data = REQUEST[:32] + bytes(288)
     rows = [form.format(start, data[start:][:16].hex(" ")) for start in (0, 16, 32)]
     assert [found.data for found in pasted("\n".join([*rows, "*", size.format(320)]))] == [data]
 
 
-def test_text_that_looks_like_hex_beside_a_short_row_is_left_out():
+def test_hexlike_text_column_is_ignored():
     text = "00000000  63 61 66 65 63 61 66 65                           |cafecafe|\n00000008\n"
     assert [found.data for found in pasted(text)] == [b"cafecafe"]
 
@@ -240,22 +240,23 @@ CALL = f'sendto(5, "{escaped(SETVOTES)}", 24, MSG_NOSIGNAL, NULL, 0) = 24'
         (CALL.replace("x03", "xO3"), r"line 1: unterminated or invalid string near \x00\xO3"),
     ],
 )
-def test_a_mistake_is_named_and_does_not_make_another_message(text, problem):
+def test_malformed_dump_error_names_line(text, problem):
+    """A typo must raise an error instead of yielding a different message."""
     with pytest.raises(MessageError) as raised:
         pasted(text)
     assert str(raised.value).startswith(problem)
 
 
-def test_an_offset_that_does_not_go_on_begins_another_dump():
+def test_offset_restart_begins_new_dump():
     assert [found.data for found in pasted(HEXDUMP + HEXDUMP)] == [REQUEST, REQUEST]
 
 
-def test_repeated_lines_cost_no_more_memory_than_a_long_text():
+def test_repeat_expansion_is_bounded():
     found = pasted("00000000  01 02 03 04 05 06 07 08\n*\nffffffffff  01 02\n")
     assert sum(len(each.data) for each in found) < MAX_BYTES
 
 
 @given(st.text(alphabet=st.sampled_from("0189abcfx*:|>… \\'\"\n\t,b=()sendrecv"), max_size=200) | st.text())
-def test_any_text_can_be_read(text):
+def test_fuzzed_text_does_not_crash(text):
     with contextlib.suppress(MessageError):
         assert all(found.data for found in pasted(text))

@@ -35,7 +35,7 @@ def prompts(monkeypatch):
     return prompts
 
 
-def test_the_passphrase_is_entered_once_and_reused_after_a_renewal(renew, prompts):
+def test_passphrase_reused_after_renewal(renew, prompts):
     warnings = []
     certificates = Certificates(*renew("example"), None, warnings.append)
     first = certificates.context()
@@ -46,7 +46,8 @@ def test_the_passphrase_is_entered_once_and_reused_after_a_renewal(renew, prompt
 
 
 @pytest.mark.parametrize("passphrase", ["example", None])
-def test_a_renewed_key_with_an_unknown_passphrase_causes_a_warning_and_no_prompt(renew, prompts, passphrase):
+def test_unknown_passphrase_keeps_old_cert(renew, prompts, passphrase):
+    """A renewed key that cannot be decrypted causes one warning and no prompt."""
     warnings = []
     certificates = Certificates(*renew(passphrase), None, warnings.append)
     first = certificates.context()

@@ -40,7 +40,8 @@ from .scraping import Scrape, exporter, parsed, scraped, text_of, value
 in_thread = trio.to_thread.run_sync
 
 
-async def test_a_scrape_has_the_metrics_that_ha_cluster_exporter_has() -> None:
+async def test_ha_cluster_exporter_metrics() -> None:
+    """The metrics are compatible with those of ha_cluster_exporter."""
     async with simulated_cluster(nodes=3, device=DeviceConfig(votes=1), expected_votes=4) as cluster:
         device = await cluster.connect(1)
         await device.qdevice_register("witness")
@@ -66,14 +67,14 @@ async def test_a_scrape_has_the_metrics_that_ha_cluster_exporter_has() -> None:
     assert value(scrape, "ha_cluster_scrape_success", collector="corosync") == 1
 
 
-async def test_the_label_ring_id_is_back_on_request() -> None:
+async def test_ring_id_option_adds_label() -> None:
     async with simulated_cluster(nodes=2) as cluster:
         arguments = ("exporter", "--once", "--ring-id", "--address", cluster.address(1))
         scrape = parsed((await in_thread(partial(without_daemon, *arguments))).stdout)
     assert [labels for name, labels in scrape if name.endswith("_rings") and "ring_id" in dict(labels)]
 
 
-async def test_not_quorate_and_unknown_differ() -> None:
+async def test_not_quorate_differs_from_unknown() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         changes: list[Callable[[], None]] = [
             lambda: None,
@@ -111,7 +112,8 @@ HOURS = 16 * 3600.0
 
 
 @pytest.mark.parametrize("seed", range(2))
-async def test_through_hours_of_changes_it_never_reports_quorate_if_the_model_is_not(seed: int) -> None:
+async def test_quorate_metric_matches_model(seed: int) -> None:
+    """Apply random faults for 16 virtual hours. Only a synchronizing node may report unknown."""
     choose = random.Random(seed)
     told: collections.Counter[float | None] = collections.Counter()
     async with (
@@ -123,10 +125,10 @@ async def test_through_hours_of_changes_it_never_reports_quorate_if_the_model_is
             latency=Latency(seed=seed),
         ) as cluster,
         Observer(cluster.address(1), seconds=2 * DEADLINE) as patient,
-        Observer(cluster.address(1), seconds=_SHORT) as hasty,
+        Observer(cluster.address(1), seconds=_SHORT_TIMEOUT) as hasty,
     ):
         while cluster.model.now < HOURS:
-            _change_something(cluster, choose)
+            _inject_random_fault(cluster, choose)
             # With wait_for_all, quorum is only gained while the device votes yes.
             if choose.random() < 0.7:
                 await _vote(cluster, choose.random() < 0.8)
@@ -143,11 +145,11 @@ async def test_through_hours_of_changes_it_never_reports_quorate_if_the_model_is
     assert min(told[0], told[1], told[None]) >= 3, told
 
 
-_SHORT = 0.1
+_SHORT_TIMEOUT = 0.1
 """The timeout to use when we don't expect a response, in seconds."""
 
 
-def _change_something(cluster: SimulatedCluster, choose: random.Random) -> None:
+def _inject_random_fault(cluster: SimulatedCluster, choose: random.Random) -> None:
     node = choose.choice([1, 2, 3, 4])
     group = [n for n in (1, 2, 3, 4) if choose.random() < 0.5]
     changes: list[Callable[[], None]] = [
@@ -188,9 +190,10 @@ async def _register_and_poll(cluster: SimulatedCluster, vote: bool) -> None:
             await device.qdevice_poll("witness", int(vote), RingId(ring_id.nodeid, ring_id.seq))
 
 
-def test_a_frozen_daemon_costs_a_scrape_its_deadline_and_links_are_reported(
+def test_link_metrics_and_frozen_daemon(
     start_cluster: StartCluster,
 ) -> None:
+    """A frozen daemon makes quorum unknown, and a failed link counts as a ring error."""
     nodes = (Node(1, second_link=True), Node(2, second_link=True))
     pair = start_cluster(Config(nodes=nodes, totem={"token": 20000}, quorum={"two_node": 1}))
     node = pair[1]
@@ -240,14 +243,14 @@ def test_a_frozen_daemon_costs_a_scrape_its_deadline_and_links_are_reported(
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-async def test_the_file_is_written_and_removed_at_the_end(tmp_path: Path, number: signal.Signals) -> None:
+async def test_textfile_removed_on_signal(tmp_path: Path, number: signal.Signals) -> None:
     path = tmp_path / "corosync.prom"
     async with simulated_cluster(nodes=1) as cluster:
         await in_thread(_write_until, number, path, cluster.address(1))
     assert not path.exists()
 
 
-def test_without_a_terminal_a_hangup_does_not_end_the_server() -> None:
+def test_sighup_ignored_without_terminal() -> None:
     words = ("exporter", "--listen", "127.0.0.1:0", "--address", "@nothing-here-{service}")
     with start(*words, stdout=subprocess.PIPE) as process:
         assert process.stdout
@@ -257,9 +260,10 @@ def test_without_a_terminal_a_hangup_does_not_end_the_server() -> None:
             assert value(scraped(url), "ha_cluster_scrape_success", collector="corosync") == 0
 
 
-def test_a_malformed_request_is_refused_and_the_next_one_is_answered(
+def test_malformed_request_gets_400(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
+    """The server must keep serving afterwards."""
     with exporter("--address", "@nothing-here-{service}") as url:
         where = "127.0.0.1", urllib.parse.urlsplit(url).port
         with socket.create_connection(where, timeout=DEADLINE) as client, client.makefile("rb") as answer:
@@ -269,9 +273,10 @@ def test_a_malformed_request_is_refused_and_the_next_one_is_answered(
     assert "127.0.0.1: malformed request: Invalid IPv6 URL" in capfd.readouterr().err
 
 
-async def test_a_file_that_cannot_be_written_for_a_while_is_not_left_as_it_was(
+async def test_textfile_removed_on_write_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
+    """A stale file must not remain. The error is logged once, and writing is retried."""
     path = tmp_path / "corosync.prom"
     complaints: list[str] = []
     exists = []
@@ -296,14 +301,15 @@ async def test_a_file_that_cannot_be_written_for_a_while_is_not_left_as_it_was(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_device_or_a_pipe_is_not_replaced(tmp_path: Path) -> None:
+def test_textfile_refuses_fifo(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     result = without_daemon("exporter", "--textfile", str(pipe))
     assert (result.returncode, pipe.is_fifo()) == (64, True)
 
 
-def test_ended_before_it_knows_quorum_it_does_not_report_success() -> None:
+def test_once_fails_on_early_sigterm() -> None:
+    """`--once` must not exit with status 0 before it knows the quorum state."""
     address = f"@hangs-{os.getpid()}-{{service}}"
     with contextlib.ExitStack() as stack:
         silent = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in KNOWN_SERVICES]
@@ -324,12 +330,12 @@ def _write_until(number: signal.Signals, path: Path, address: str) -> None:
         assert process.wait(DEADLINE) == 0
 
 
-def test_an_address_of_one_service_is_one_line_and_exit_code_1() -> None:
+def test_single_service_address_exits_1() -> None:
     result = without_daemon("exporter", "--address", "@leads-to-one-service")
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
 
 
-def test_a_port_in_use_is_one_line_and_exit_code_1() -> None:
+def test_port_in_use_exits_1() -> None:
     with exporter("--address", "@nothing-here-{service}") as url:
         port = url.split(":")[2].split("/")[0]
         result = without_daemon("exporter", "--listen", f"127.0.0.1:{port}")
@@ -339,9 +345,9 @@ def test_a_port_in_use_is_one_line_and_exit_code_1() -> None:
 @pytest.mark.skipif(
     shutil.which("promtool") is None, reason="promtool, of Debian's prometheus, is not installed"
 )
-async def test_promtool_finds_nothing_wrong_with_the_metrics() -> None:
+async def test_promtool_accepts_metrics() -> None:
     async with simulated_cluster(nodes=3) as cluster:
-        text = await in_thread(_served, cluster.address(1))
+        text = await in_thread(_fetch_metrics, cluster.address(1))
     await in_thread(_check_metrics, text)
 
 
@@ -351,12 +357,14 @@ def _check_metrics(text: str) -> None:
     assert (checked.returncode, checked.stdout, checked.stderr) == (0, "", "")
 
 
-def _served(address: str) -> str:
+def _fetch_metrics(address: str) -> str:
     with exporter("--address", address) as url:
         return text_of(url)
 
 
-async def test_without_cfg_no_link_is_reported_as_healthy(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cfg_failure_omits_ring_errors(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without the cfg service, links must not be reported as healthy."""
+
     async def refuses(*_: object) -> NoReturn:
         raise TryAgain("not now")
 
@@ -394,9 +402,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory
 
 
-def test_https_requires_a_client_certificate_of_the_authority(
-    certificates: Path, capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_tls_requires_client_certificate(certificates: Path, capfd: pytest.CaptureFixture[str]) -> None:
     options = {"--tls-cert": "server.crt", "--tls-key": "server.key", "--tls-client-ca": "ca.crt"}
     arguments = [word for option, file in options.items() for word in (option, str(certificates / file))]
     context = ssl.create_default_context(cafile=str(certificates / "ca.crt"))
@@ -417,9 +423,11 @@ def test_https_requires_a_client_certificate_of_the_authority(
     assert value(scrape, "ha_cluster_scrape_success", collector="corosync") == 0
 
 
-def test_a_renewed_certificate_is_used_from_the_next_connection_on(
+def test_tls_certificate_is_reloaded(
     certificates: Path, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
+    """A partly written file is ignored, and the previous certificate stays in use."""
+
     def install(name: str) -> str:
         for kind in ("key", "crt"):
             shutil.copy(certificates / f"{name}.{kind}", tmp_path / f"used.{kind}")
@@ -437,9 +445,10 @@ def test_a_renewed_certificate_is_used_from_the_next_connection_on(
     assert capfd.readouterr().err.count("still using the previous certificate") == 1
 
 
-def test_clients_that_begin_no_handshake_delay_neither_other_scrapes_nor_the_end(
+def test_idle_tls_clients_do_not_block(
     certificates: Path,
 ) -> None:
+    """Clients that never start a handshake must delay neither scrapes nor shutdown."""
     files = ["--tls-cert", str(certificates / "server.crt"), "--tls-key", str(certificates / "server.key")]
     context = ssl.create_default_context(cafile=str(certificates / "ca.crt"))
     with contextlib.ExitStack() as silent, exporter("--address", "@nothing-here-{service}", *files) as url:
@@ -451,7 +460,7 @@ def test_clients_that_begin_no_handshake_delay_neither_other_scrapes_nor_the_end
 
 
 @pytest.mark.parametrize("admitted", [True, False])
-def test_a_user_without_privileges_needs_a_uidgid_entry(start_daemon: StartDaemon, admitted: bool) -> None:
+def test_unprivileged_user_needs_uidgid(start_daemon: StartDaemon, admitted: bool) -> None:
     daemon = start_daemon(Config(uids=(NOBODY,) if admitted else ()))
     done = as_nobody(daemon, "exporter", "--once")
     scrape = parsed(done.stdout)

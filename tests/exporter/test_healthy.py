@@ -36,7 +36,7 @@ KINDS = {
 
 @needs_prometheus
 @pytest.mark.parametrize("kind", KINDS)
-async def test_no_alert_fires_on_a_healthy_cluster(
+async def test_healthy_cluster_fires_no_alerts(
     kind: str, start_cluster: StartCluster, tmp_path: Path
 ) -> None:
     config = KINDS[kind]

@@ -37,11 +37,11 @@ needs_prometheus = pytest.mark.skipif(
 )
 
 
-def test_the_table_of_metrics_is_up_to_date() -> None:
+def test_metrics_table_is_up_to_date() -> None:
     assert DOCUMENT.read_text() == document(), "run: python -m tools.monitoring.document"
 
 
-def test_alerts_and_dashboard_use_existing_metrics() -> None:
+def test_queries_use_existing_metrics() -> None:
     known = {metric.name for metric in METRICS}
     assert alerts()
     assert ALERTS.count("- alert:") == len(alerts())
@@ -52,14 +52,14 @@ def test_alerts_and_dashboard_use_existing_metrics() -> None:
 
 @needs_prometheus
 @pytest.mark.parametrize(("what", "file"), [("check", "alerts.yml"), ("test", "alerts_test.yml")])
-def test_promtool_accepts_the_rules_and_their_tests(what: str, file: str) -> None:
+def test_promtool_accepts_alert_rules(what: str, file: str) -> None:
     done = subprocess.run(
         ["promtool", what, "rules", str(DIRECTORY / file)], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_every_alert_has_a_unit_test() -> None:
+def test_all_alerts_have_unit_tests() -> None:
     tested = (DIRECTORY / "alerts_test.yml").read_text()
     assert [name for name in alerts() if f"alertname: {name}" not in tested] == []
 
@@ -128,7 +128,7 @@ def prometheus(
             process.terminate()
 
 
-def _day(cluster: SimulatedCluster, directory: Path) -> dict[str, bool]:
+def _run_outage_scenario(cluster: SimulatedCluster, directory: Path) -> dict[str, bool]:
     """Take the cluster through a loss of quorum, a corosync outage and a recovery.
 
     Return whether each dashboard expression produced any series.
@@ -162,7 +162,7 @@ def _day(cluster: SimulatedCluster, directory: Path) -> dict[str, bool]:
             }
 
 
-async def test_the_day_in_the_picture_shows_its_events(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_screenshot_data_has_outages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(day, "STEP", 3600)
     monkeypatch.setattr(day, "STEPS", 24)
     text = await day.told()
@@ -174,8 +174,9 @@ async def test_the_day_in_the_picture_shows_its_events(monkeypatch: pytest.Monke
 
 
 @needs_prometheus
-async def test_a_real_prometheus_sees_the_day_and_evaluates_every_expression(tmp_path: Path) -> None:
+async def test_dashboard_on_real_prometheus(tmp_path: Path) -> None:
+    """Every dashboard expression must return data after a quorum loss, an outage and a recovery."""
     device = DeviceConfig(votes=1)
     async with simulated_cluster(nodes=3, device=device, expected_votes=4) as cluster:
-        has_series = await trio.to_thread.run_sync(partial(_day, cluster, tmp_path))
+        has_series = await trio.to_thread.run_sync(partial(_run_outage_scenario, cluster, tmp_path))
     assert [expression for expression, found in has_series.items() if not found] == []

@@ -24,7 +24,7 @@ from tests.conftest import StartCluster, StartDaemon, pytest_pyfunc_call
 NOBODY = 65534
 
 
-async def test_a_daemon_answers_the_c_libraries_over_its_transport(daemon: Daemon) -> None:
+async def test_daemon_serves_c_libraries(daemon: Daemon) -> None:
     with CVotequorum() as votequorum, CQuorum() as quorum, CMap() as cmap:
         error, info = await in_thread(votequorum.getinfo, 0)
         assert error == CS_OK
@@ -35,12 +35,12 @@ async def test_a_daemon_answers_the_c_libraries_over_its_transport(daemon: Daemo
     await eventually_async(lambda: not daemon.connections(), otherwise="connections are gone")
 
 
-def test_corosyncs_own_tools_run_on_the_host(daemon: Daemon) -> None:
+def test_quorumtool_runs_on_host(daemon: Daemon) -> None:
     shown = daemon.run(["corosync-quorumtool", "-s"], check=True)
     assert "Quorate:          Yes" in shown.stdout
 
 
-def test_both_models_of_the_c_quorum_library_report_the_membership(shm_daemon: Daemon) -> None:
+def test_libquorum_models_report_members(shm_daemon: Daemon) -> None:
     ring = (1, ring_seq(shm_daemon))
     with CQuorum(model=0) as model0, CQuorum(model=1) as model1:
         assert (model0.trackstart(), model1.trackstart()) == (CS_OK, CS_OK)
@@ -48,14 +48,14 @@ def test_both_models_of_the_c_quorum_library_report_the_membership(shm_daemon: D
         assert model1.take() == [("nodelist", ring, (1,), (), ()), ("quorum", ring, 1, (1,))]
 
 
-def test_the_c_votequorum_library_reports_what_its_callbacks_receive(shm_daemon: Daemon) -> None:
+def test_libvotequorum_callbacks(shm_daemon: Daemon) -> None:
     ring = (1, ring_seq(shm_daemon))
     with CVotequorum() as votequorum:
         assert votequorum.trackstart(context=7) == CS_OK
         assert votequorum.take() == [("nodelist", 7, ring, (1,)), ("quorum", 7, 1, ((1, 1),))]
 
 
-def test_the_c_map_library_lists_names_and_reads_values(shm_daemon: Daemon) -> None:
+def test_libcmap_items_and_get(shm_daemon: Daemon) -> None:
     with CMap() as cmap:
         error, found = cmap.items("nodelist.node.0.")
         assert error == CS_OK
@@ -65,7 +65,7 @@ def test_the_c_map_library_lists_names_and_reads_values(shm_daemon: Daemon) -> N
         assert cmap.get("nodelist.node.9.name")[0] == 12
 
 
-def test_the_c_map_library_sets_what_it_then_reads(start_daemon: StartDaemon) -> None:
+def test_libcmap_set_and_get(start_daemon: StartDaemon) -> None:
     # We need a separate daemon, because the pool doesn't detect changes to a shared daemon's cmap.
     with start_daemon(Config()).namespace(), CMap() as cmap:
         assert cmap.set("test.word", "set") == CS_OK
@@ -80,9 +80,7 @@ def ring_seq(daemon: Daemon) -> int:
 
 
 @pytest.mark.parametrize("change", ["votes", "death", "client"])
-def test_a_shared_daemon_is_handed_out_as_configured_whatever_the_test_before_did(
-    change: str, request: pytest.FixtureRequest
-) -> None:
+def test_pool_restores_shared_daemon(change: str, request: pytest.FixtureRequest) -> None:
     pool = request.getfixturevalue("daemon_pool")
     daemon: Daemon = pool.one_node("shm")
     with daemon.namespace():
@@ -103,7 +101,7 @@ def test_a_shared_daemon_is_handed_out_as_configured_whatever_the_test_before_di
         client.finalize()
 
 
-async def test_three_nodes_lose_and_regain_each_other(cluster3: Cluster) -> None:
+async def test_cluster_partition_and_heal(cluster3: Cluster) -> None:
     cluster3.isolate(3)
     await cluster3.until_agreed()
     statuses = cluster3.statuses()
@@ -120,9 +118,7 @@ async def test_three_nodes_lose_and_regain_each_other(cluster3: Cluster) -> None
     assert all(status and status.quorate for status in cluster3.statuses().values())
 
 
-def test_the_shared_cluster_comes_back_from_a_cut_and_a_killed_node(
-    cluster3: Cluster, request: pytest.FixtureRequest
-) -> None:
+def test_pool_restores_shared_cluster(cluster3: Cluster, request: pytest.FixtureRequest) -> None:
     cluster3[2].kill()
     cluster3.isolate(1)
     restored: Cluster = request.getfixturevalue("daemon_pool").cluster3()
@@ -132,14 +128,14 @@ def test_the_shared_cluster_comes_back_from_a_cut_and_a_killed_node(
     ] * 3
 
 
-def test_two_nodes_of_a_two_node_cluster_stay_quorate_alone(start_cluster: StartCluster) -> None:
+def test_two_node_quorate_after_split(start_cluster: StartCluster) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1, "wait_for_all": 0}))
     pair.isolate(2)
     pair.wait_agreed()
     assert [status and status.quorate for status in pair.statuses().values()] == [True, True]
 
 
-def test_a_configured_device_may_vote(start_daemon: StartDaemon) -> None:
+def test_configured_device_can_vote(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     ring_id = (1, ring_seq(daemon))
     with daemon.namespace(), CVotequorum() as device:
@@ -155,7 +151,9 @@ def test_a_configured_device_may_vote(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_a_user_must_be_listed(start_daemon: StartDaemon, transport: Literal["shm", "socket"]) -> None:
+def test_unprivileged_user_needs_uidgid(
+    start_daemon: StartDaemon, transport: Literal["shm", "socket"]
+) -> None:
     show = ["corosync-quorumtool", "-s"]
     closed = start_daemon(Config(transport=transport))
     listed = start_daemon(Config(transport=transport, uids=(NOBODY,)))
@@ -163,14 +161,14 @@ def test_a_user_must_be_listed(start_daemon: StartDaemon, transport: Literal["sh
     assert "Quorate" in listed.run(show, uid=NOBODY, gid=NOBODY, check=True).stdout
 
 
-def test_services_may_listen_in_the_file_system(start_daemon: StartDaemon) -> None:
+def test_filesystem_sockets(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
     assert daemon.socket_path("votequorum").is_socket()
     assert daemon.handshake("votequorum") == 0
     daemon.run(["corosync-quorumtool", "-s"], check=True)
 
 
-def test_a_clean_stop_removes_everything(start_daemon: StartDaemon) -> None:
+def test_stop_removes_shm_files(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     pid = daemon.pid
     daemon.stop()
@@ -178,14 +176,14 @@ def test_a_clean_stop_removes_everything(start_daemon: StartDaemon) -> None:
     assert left_by([pid]) == []
 
 
-def test_a_frozen_daemon_answers_again_afterwards(start_daemon: StartDaemon) -> None:
+def test_frozen_daemon_resumes(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with daemon.frozen():
         assert not daemon.answers()
     eventually(daemon.answers, otherwise=lambda: f"the daemon answers{daemon.log_tail()}")
 
 
-def test_a_daemon_that_cannot_start_shows_its_log(start_daemon: StartDaemon) -> None:
+def test_startup_failure_shows_log(start_daemon: StartDaemon) -> None:
     with pytest.raises(AssertionError, match=r"(?s)exited with status 8.*may not be less than"):
         start_daemon(Config(totem={"join": 1}))
 
@@ -218,7 +216,7 @@ assert leftovers.connections(pid) == []
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_a_visit_ends_where_it_began(real_corosync: None, start_daemon: StartDaemon) -> None:
+def test_namespace_restored_on_exception(real_corosync: None, start_daemon: StartDaemon) -> None:
     home = namespace.current()
     daemon = start_daemon(Config())
     with contextlib.suppress(ZeroDivisionError), daemon.namespace():
@@ -227,7 +225,7 @@ def test_a_visit_ends_where_it_began(real_corosync: None, start_daemon: StartDae
     assert namespace.current() == home
 
 
-def test_overlapping_visits_that_are_not_nested_are_detected(start_daemon: StartDaemon) -> None:
+def test_interleaved_namespaces_raise(start_daemon: StartDaemon) -> None:
     home = namespace.current()
     one, two = (start_daemon(Config()).host.network.visit() for _ in range(2))
     one.__enter__()
@@ -254,7 +252,7 @@ with cluster(Config(nodes=three_nodes()), pathlib.Path(sys.argv[1])) as whole:
 
 
 @pytest.mark.parametrize("victim", ["run", "keepers"])
-def test_a_killed_run_leaves_nothing(
+def test_killed_run_leaves_no_resources(
     real_corosync: None, tmp_path: Path, victim: str, request: pytest.FixtureRequest
 ) -> None:
     with subprocess.Popen(
@@ -299,7 +297,7 @@ def left_by(daemons: list[int]) -> list[Path]:
     return [path for pid in daemons for path in leftovers.SHARED_MEMORY.glob(f"*[-.]{pid}[-.]*")]
 
 
-def test_leftovers_of_a_process_id_with_a_new_owner_are_not_touched() -> None:
+def test_reap_skips_reused_pid() -> None:
     record = leftovers.SHARED_MEMORY / f"{leftovers.MARKER}.{os.getpid()}.1.{os.getpid()}.1"
     file = leftovers.SHARED_MEMORY / f"qb-{os.getpid()}-0-0-test"
     record.touch()
@@ -313,14 +311,14 @@ def test_leftovers_of_a_process_id_with_a_new_owner_are_not_touched() -> None:
         record.unlink(missing_ok=True)
 
 
-async def test_waiting_ends_with_the_value_or_with_the_expectation() -> None:
+async def test_eventually_returns_or_times_out() -> None:
     values = iter([0, 0, 3])
     assert await eventually_async(lambda: next(values)) == 3
     with pytest.raises(DeadlineError, match="never: it stays 0"):
         eventually(lambda: 0, within=0, otherwise=lambda: "never: it stays 0")
 
 
-def test_ctrl_c_ends_the_run_also_from_a_test_under_trio() -> None:
+def test_ctrl_c_under_trio_aborts_run() -> None:
     call = pytest_pyfunc_call()
     next(call)
     with pytest.raises(KeyboardInterrupt):

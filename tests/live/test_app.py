@@ -30,9 +30,10 @@ from .stage import NOON, Stage, in_asyncio, rows_of, staged
 
 
 @in_asyncio
-async def test_the_arrows_select_a_node_and_show_what_its_failure_would_do(
+async def test_arrow_keys_select_node(
     three: SimulatedClusterProxy,
 ) -> None:
+    """The screen predicts the effect of a failure of the selected node."""
     three.kill(3)
     async with staged(three.address(1)) as stage:
         assert "If alpha fails, the cluster LOSES quorum (1 of 3 votes, 2 needed)" in stage.rows()
@@ -46,7 +47,7 @@ async def test_the_arrows_select_a_node_and_show_what_its_failure_would_do(
 
 
 @in_asyncio
-async def test_pages_scroll_the_timeline(three: SimulatedClusterProxy) -> None:
+async def test_page_keys_scroll_timeline(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1)) as stage:
         for _ in range(5):
             three.kill(3)
@@ -70,7 +71,7 @@ def _timeline(rows: list[str]) -> list[str]:
 
 
 @in_asyncio
-async def test_t_changes_the_length_of_time_shown(three: SimulatedClusterProxy) -> None:
+async def test_t_key_cycles_time_span(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1)) as stage:
         titles = []
         for _ in SPANS:
@@ -81,7 +82,7 @@ async def test_t_changes_the_length_of_time_shown(three: SimulatedClusterProxy) 
 
 @pytest.mark.parametrize("key", ["q", "ctrl+c"])
 @in_asyncio
-async def test_the_quit_keys_end_it(key: str) -> None:
+async def test_quit_keys_exit(key: str) -> None:
     app = LiveApp(None, timeout=1)
     async with app.run_test() as pilot:
         await pilot.press(key)
@@ -91,7 +92,7 @@ async def test_the_quit_keys_end_it(key: str) -> None:
 
 
 @in_asyncio
-async def test_s_saves_the_timeline_and_shows_where(three: SimulatedClusterProxy, tmp_path: Path) -> None:
+async def test_s_key_saves_timeline(three: SimulatedClusterProxy, tmp_path: Path) -> None:
     async with staged(three.address(1), directory=tmp_path) as stage:
         await stage.press("s", "s")
         saved = sorted(path.name for path in tmp_path.iterdir())
@@ -105,7 +106,8 @@ async def test_s_saves_the_timeline_and_shows_where(three: SimulatedClusterProxy
 
 
 @in_asyncio
-async def test_the_saved_picture_is_xml_and_loads_nothing_from_the_network(tmp_path: Path) -> None:
+async def test_saved_svg_is_self_contained(tmp_path: Path) -> None:
+    """The file must be valid XML with escaped text, and must load nothing from the network."""
     async with staged(directory=tmp_path) as stage:
         lost = Lost(Library("\x1b[2J<b>&\x00\udcff<script>"))
         stage.app.update_view(QuorumView(QuorumState.UNKNOWN, 0.0, None, (lost,), 0, lost.error))
@@ -119,7 +121,7 @@ async def test_the_saved_picture_is_xml_and_loads_nothing_from_the_network(tmp_p
 
 
 @in_asyncio
-async def test_if_nothing_can_be_written_it_says_so_and_continues(tmp_path: Path) -> None:
+async def test_save_error_is_displayed(tmp_path: Path) -> None:
     async with staged(directory=tmp_path / "missing") as stage:
         await stage.press("s")
         assert "Cannot save the timeline: [Errno 2] No such file or directory" in " ".join(stage.rows())
@@ -129,20 +131,21 @@ async def test_if_nothing_can_be_written_it_says_so_and_continues(tmp_path: Path
 
 
 @in_asyncio
-async def test_an_old_answer_is_not_shown_as_quorate(three: SimulatedClusterProxy) -> None:
+async def test_stale_response_shows_unknown(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1), patience=5) as stage:
         await stage.pass_time(3)
         assert stage.rows()[0].startswith(" QUORATE  since 12:00:00  (no response for 3 s)")
         await stage.pass_time(5 + 2 * POLL_INTERVAL - 3 + 0.1)
-        assert_nothing_reads_as_quorate(stage)
+        assert_shows_unknown(stage)
         assert "Why     retrying: no response for 7 s; last state: quorate" in stage.rows()
         assert "If alpha fails, the outcome is unknown" in stage.rows()
 
 
 @in_asyncio
-async def test_unknown_begins_at_the_last_answer_and_ends_with_the_next(
+async def test_unknown_starts_at_last_response(
     three: SimulatedClusterProxy,
 ) -> None:
+    """The period ends with the next response."""
     async with staged(three.address(1), patience=5) as stage:
         await stage.pass_time(1)
         await stage.ask()
@@ -158,7 +161,7 @@ async def test_unknown_begins_at_the_last_answer_and_ends_with_the_next(
 
 
 @in_asyncio
-async def test_the_time_in_which_the_screen_was_suspended_is_unknown(three: SimulatedClusterProxy) -> None:
+async def test_suspended_time_is_unknown(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1), patience=5) as stage:
         # Skip the redraw, so that the next thing the app sees is a new response.
         stage.clock.pass_time(3600)
@@ -170,7 +173,7 @@ async def test_the_time_in_which_the_screen_was_suspended_is_unknown(three: Simu
     ]
 
 
-def assert_nothing_reads_as_quorate(stage: Stage) -> None:
+def assert_shows_unknown(stage: Stage) -> None:
     """Assert that nothing on the screen suggests quorum, apart from the history at the bottom."""
     above = "\n".join(stage.rows()).split("Last ")[0].replace("last state: quorate", "")
     assert above.startswith(" UNKNOWN ")
@@ -210,7 +213,7 @@ class SignallingApp(LiveApp):
 
 
 @contextlib.asynccontextmanager
-async def following(address: str | None, *, patience: float = 20) -> AsyncIterator[SignallingApp]:
+async def running_app(address: str | None, *, patience: float = 20) -> AsyncIterator[SignallingApp]:
     """Run an app that watches a node on its own, as it would in production."""
     app = SignallingApp(address, patience=patience)
     async with app.run_test(size=(100, 40)):
@@ -218,10 +221,10 @@ async def following(address: str | None, *, patience: float = 20) -> AsyncIterat
 
 
 @in_asyncio
-async def test_it_follows_a_cluster_through_the_daemons_death_and_restart(
+async def test_tracks_partition_and_restart(
     three: SimulatedClusterProxy,
 ) -> None:
-    async with following(three.address(1)) as app:
+    async with running_app(three.address(1)) as app:
         await app.until(QuorumState.QUORATE, "3 of 3, 2 needed")
         three.partition({1}, {2, 3})
         await app.until(QuorumState.NOT_QUORATE, "beta, gamma are missing")
@@ -243,8 +246,8 @@ async def test_it_follows_a_cluster_through_the_daemons_death_and_restart(
 
 
 @in_asyncio
-async def test_a_broken_link_is_in_the_table_and_in_the_timeline(three: SimulatedClusterProxy) -> None:
-    async with following(three.address(1)) as app:
+async def test_link_failure_is_displayed(three: SimulatedClusterProxy) -> None:
+    async with running_app(three.address(1)) as app:
         await app.until(QuorumState.QUORATE, "2 up, 0.2 ms")
         three.link(1, 2, 1, connected=False)
         rows = await app.until(QuorumState.QUORATE, "link 1 to beta is down")
@@ -252,16 +255,16 @@ async def test_a_broken_link_is_in_the_table_and_in_the_timeline(three: Simulate
 
 
 @in_asyncio
-async def test_without_a_provider_quorum_is_unknown() -> None:
+async def test_no_provider_shows_unknown() -> None:
     with simulated_cluster_in_thread(2, provider="") as cluster:
-        async with following(cluster.address(1)) as app:
+        async with running_app(cluster.address(1)) as app:
             await app.until(QuorumState.UNKNOWN, "without a quorum provider")
 
 
-def test_it_says_unknown_while_a_real_corosync_is_frozen(shm_daemon: Daemon) -> None:
+def test_frozen_corosync_shows_unknown(shm_daemon: Daemon) -> None:
     @in_asyncio
     async def see() -> None:
-        async with following(None, patience=0.5) as app:
+        async with running_app(None, patience=0.5) as app:
             rows = await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")
             assert any("does not survive the loss of node1" in row for row in rows)
             with shm_daemon.frozen():
@@ -276,9 +279,7 @@ def test_it_says_unknown_while_a_real_corosync_is_frozen(shm_daemon: Daemon) -> 
 
 @pytest.mark.parametrize("width", [1, 10])
 @in_asyncio
-async def test_a_terminal_may_be_narrower_than_any_line(
-    three: SimulatedClusterProxy, tmp_path: Path, width: int
-) -> None:
+async def test_very_narrow_terminal(three: SimulatedClusterProxy, tmp_path: Path, width: int) -> None:
     three.kill(2, 3)
     async with staged(three.address(1), size=(width, 40), directory=tmp_path) as stage:
         await stage.press("s")
@@ -286,19 +287,19 @@ async def test_a_terminal_may_be_narrower_than_any_line(
 
 
 @in_asyncio
-async def test_every_scene_of_the_demo_can_be_seen() -> None:
+async def test_demo_shows_all_scenes() -> None:
     with demo_cluster() as cluster:
-        async with following(cluster.address(1)) as app:
+        async with running_app(cluster.address(1)) as app:
             await app.until(QuorumState.QUORATE, "5 of 5, 3 needed")
             played = scenes(cluster)
             sentences = []
-            for state, text in _SEEN:
+            for state, text in _EXPECTED_SCREENS:
                 sentences.append(next(played))
                 await app.until(state, text)
             assert next(played) == sentences[0]
 
 
-_SEEN = (
+_EXPECTED_SCREENS = (
     (QuorumState.QUORATE, "4 of 5, 3 needed"),
     (QuorumState.QUORATE, "3 of 5, 3 needed"),
     (QuorumState.NOT_QUORATE, "device witness          votes no"),
@@ -314,7 +315,7 @@ _SEEN = (
 
 
 @in_asyncio
-async def test_the_screen_tells_the_story() -> None:
+async def test_demo_shows_captions() -> None:
     app = LiveApp(None, timeout=1, scenes=(f"sentence {number}." for number in itertools.count()))
     app.scene_interval = 0.01
     async with app.run_test() as pilot:

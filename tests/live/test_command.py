@@ -23,7 +23,7 @@ from tests.cli.command import start, without_daemon
 from tests.cli.forkserver import Started
 from votequorum_ipc.cli.monitor import live
 
-LEAVES_SCREEN = b"\x1b[?1049l"
+EXIT_ALTERNATE_SCREEN = b"\x1b[?1049l"
 """The escape sequence that leaves the alternate screen and restores the terminal's previous contents."""
 
 
@@ -81,20 +81,20 @@ def terminal(*arguments: str, kind: str = "xterm-256color") -> Iterator[Terminal
 
 
 @pytest.mark.parametrize("end", ["q", "SIGTERM"])
-def test_the_demo_runs_on_a_terminal_and_leaves_it_as_it_was(end: str) -> None:
+def test_terminal_restored_on_exit(end: str) -> None:
     with terminal("monitor", "--live", "--demo") as there:
         there.read_until(b" QUORATE ")
         if end == "q":
             there.press(b"q")
         else:
             there.process.send_signal(signal.SIGTERM)
-        there.read_until(LEAVES_SCREEN)
+        there.read_until(EXIT_ALTERNATE_SCREEN)
         assert there.process.wait(DEADLINE) == 0
 
 
 @pytest.mark.parametrize("stop", [signal.SIGSTOP, signal.SIGTSTP], ids=["SIGSTOP", "SIGTSTP"])
 @pytest.mark.parametrize("under_a_shell", [False, True])
-def test_the_terminal_is_restored_after_stop_and_continue(stop, under_a_shell) -> None:
+def test_terminal_restored_after_sigcont(stop, under_a_shell) -> None:
     with terminal("monitor", "--live", "--demo") as there:
         there.read_until(b" QUORATE ")
         there.process.send_signal(stop)
@@ -118,19 +118,19 @@ def test_the_terminal_is_restored_after_stop_and_continue(stop, under_a_shell) -
         (("--demo",), "--demo requires --live"),
     ],
 )
-def test_wrong_usage_is_one_line_with_the_next_step(arguments: tuple[str, ...], said: str) -> None:
+def test_invalid_options_are_usage_errors(arguments: tuple[str, ...], said: str) -> None:
     result = without_daemon("monitor", *arguments)
     assert result.returncode == os.EX_USAGE
     assert said in " ".join(result.stderr.split())
 
 
-def test_a_dumb_terminal_is_refused_with_the_variable_to_set() -> None:
+def test_dumb_terminal_is_refused() -> None:
     with terminal("monitor", "--live", kind="dumb") as there:
         there.read_until(b"TERM=xterm")
         assert there.process.wait(DEADLINE) == os.EX_USAGE
 
 
-def test_without_textual_it_says_what_to_install(
+def test_missing_textual_has_install_hint(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(live, "find_spec", lambda name: None)
@@ -142,7 +142,7 @@ def test_without_textual_it_says_what_to_install(
     assert "pip install 'votequorum-ipc[live]'" in capsys.readouterr().err
 
 
-def test_help_names_the_key_to_quit() -> None:
+def test_help_mentions_quit_key() -> None:
     text = " ".join(without_daemon("monitor", "--help").stdout.split())
     assert re.search(r"--live Show a full-screen .* q to quit\.", text)
     assert re.search(r"--demo .*simulated cluster", text)

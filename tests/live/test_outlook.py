@@ -26,7 +26,7 @@ def status_of(cluster: SimulatedClusterProxy, node: int = 1) -> ClusterStatus:
 
 
 @pytest.mark.parametrize("config", CONFIGURATIONS.values(), ids=CONFIGURATIONS)
-def test_the_sentence_comes_true(config: ClusterConfig) -> None:
+def test_prediction_matches_simulator(config: ClusterConfig) -> None:
     with simulated_cluster_in_thread(config=config) as cluster:
         status = status_of(cluster)
         for lost in config.nodeids:
@@ -38,14 +38,14 @@ def test_the_sentence_comes_true(config: ClusterConfig) -> None:
             cluster.up(lost)
 
 
-def test_if_the_margin_is_unknown_the_sentence_says_so() -> None:
+def test_prediction_with_unknown_margin() -> None:
     with simulated_cluster_in_thread(2) as cluster:
         status = status_of(cluster)
     assert outlook(replace(status, margin=None), 2, status.names) == "If node2 fails, the outcome is unknown"
     assert outlook(None, 2, {}) == "If node 2 fails, the outcome is unknown"
 
 
-def test_without_quorum_there_is_nothing_to_lose() -> None:
+def test_prediction_without_quorum() -> None:
     with simulated_cluster_in_thread(3) as cluster:
         cluster.kill(2, 3)
         status = status_of(cluster)

@@ -21,7 +21,7 @@ from .stage import Stage, TestDevice, in_asyncio, rows_of, staged
 SCREENS = Path(__file__).parent / "screens"
 
 
-def assert_shows(name: str, stage: Stage) -> None:
+def assert_matches_snapshot(name: str, stage: Stage) -> None:
     """Assert that the screen matches the snapshot called `name`."""
     text = stage.text()
     assert all(len(row) <= stage.app.size.width for row in text.splitlines())
@@ -33,19 +33,19 @@ def assert_shows(name: str, stage: Stage) -> None:
 
 
 @in_asyncio
-async def test_before_the_first_answer_quorum_is_unknown() -> None:
+async def test_unknown_before_first_response() -> None:
     async with staged() as stage:
-        assert_shows("nothing-known", stage)
+        assert_matches_snapshot("nothing-known", stage)
 
 
 @in_asyncio
-async def test_three_nodes_and_their_links(three: SimulatedClusterProxy) -> None:
+async def test_three_nodes_with_links(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1)) as stage:
-        assert_shows("three-nodes", stage)
+        assert_matches_snapshot("three-nodes", stage)
 
 
 @in_asyncio
-async def test_a_partition_and_its_end_are_in_the_timeline_with_their_causes(
+async def test_partition_and_heal(
     three: SimulatedClusterProxy,
 ) -> None:
     async with staged(three.address(1)) as stage:
@@ -54,15 +54,15 @@ async def test_a_partition_and_its_end_are_in_the_timeline_with_their_causes(
         stage.clock.pass_time(1)
         three.partition({1}, {2, 3})
         await stage.ask()
-        assert_shows("alone", stage)
+        assert_matches_snapshot("alone", stage)
         stage.clock.pass_time(300)
         three.heal()
         await stage.ask()
-        assert_shows("together-again", stage)
+        assert_matches_snapshot("together-again", stage)
 
 
 @in_asyncio
-async def test_a_device_that_votes_no(with_device: SimulatedClusterProxy) -> None:
+async def test_device_votes_no(with_device: SimulatedClusterProxy) -> None:
     with contextlib.closing(TestDevice(with_device.address(1))) as device:
         device.votes(True)
         async with staged(with_device.address(1)) as stage:
@@ -75,44 +75,42 @@ async def test_a_device_that_votes_no(with_device: SimulatedClusterProxy) -> Non
             device.votes_on_change(False)
             await stage.ask()
             await stage.press("down", "down", "down")
-            assert_shows("device-votes-no", stage)
+            assert_matches_snapshot("device-votes-no", stage)
 
 
 @in_asyncio
-async def test_after_corosync_has_died_quorum_is_unknown(three: SimulatedClusterProxy) -> None:
+async def test_daemon_death_and_restart(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1)) as stage:
         stage.clock.pass_time(5)
         three.kill(1)
         await stage.ask()
-        assert_shows("daemon-gone", stage)
+        assert_matches_snapshot("daemon-gone", stage)
         stage.clock.pass_time(5)
         three.up(1)
         await stage.ask()
-        assert_shows("daemon-back", stage)
+        assert_matches_snapshot("daemon-back", stage)
 
 
 @in_asyncio
-async def test_sixteen_nodes_scroll_with_the_selected_one() -> None:
+async def test_node_list_scrolls_to_selection() -> None:
     with simulated_cluster_in_thread(16) as cluster:
         cluster.kill(7)
         async with staged(cluster.address(1)) as stage:
             await stage.press(*["down"] * 11)
-            assert_shows("sixteen-nodes", stage)
+            assert_matches_snapshot("sixteen-nodes", stage)
 
 
 @in_asyncio
-async def test_a_large_terminal_has_a_legend(three: SimulatedClusterProxy) -> None:
+async def test_large_terminal_has_legend(three: SimulatedClusterProxy) -> None:
     async with staged(three.address(1), size=(120, 32)) as stage:
-        assert_shows("large", stage)
+        assert_matches_snapshot("large", stage)
 
 
-def test_without_colour_the_words_and_signs_are_the_same(
-    three: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    coloured = asyncio.run(_pictures(three))
+def test_no_color_keeps_same_text(three: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch) -> None:
+    coloured = asyncio.run(_screenshots(three))
     monkeypatch.setenv("NO_COLOR", "1")
     three.up(2, 3)
-    plain = asyncio.run(_pictures(three))
+    plain = asyncio.run(_screenshots(three))
     for (word, with_colour), without in zip(coloured.items(), plain.values(), strict=True):
         assert rows_of(without)[0].startswith(f" {word} ")
         assert _without_rings(with_colour) == _without_rings(without)
@@ -122,7 +120,7 @@ def test_without_colour_the_words_and_signs_are_the_same(
             assert _fill(without, "MISSING") == _fill(without, "Timeline")
 
 
-async def _pictures(cluster: SimulatedClusterProxy) -> dict[str, str]:
+async def _screenshots(cluster: SimulatedClusterProxy) -> dict[str, str]:
     """Return a screenshot for each quorum state, keyed by the name of the state."""
     async with staged(cluster.address(1)) as stage:
         pictures = {"QUORATE": stage.app.export_screenshot()}

@@ -94,12 +94,12 @@ def unknown(*changes: Change) -> QuorumView:
         "nothing told",
     ],
 )
-def test_the_cause_of_a_change_of_quorum_is_the_change_that_led_to_it(told: QuorumView, cause: str) -> None:
+def test_cause_of_quorum_change(told: QuorumView, cause: str) -> None:
     position = next(at for at, change in enumerate(told.changes) if isinstance(change, QuorumChanged))
     assert cause_of(position, told, NAMES) == cause
 
 
-def test_each_of_two_changes_of_quorum_has_its_own_cause() -> None:
+def test_each_quorum_change_has_own_cause() -> None:
     told = view(LEFT, QuorumChanged(False), JOINED, QuorumChanged(True))
     assert [cause_of(at, told, NAMES) for at in (1, 3)] == ["beta, gamma left", "beta, gamma joined"]
 
@@ -117,14 +117,14 @@ def test_each_of_two_changes_of_quorum_has_its_own_cause() -> None:
         (ExpectedVotesChanged(3), Severity.NOTE),
     ],
 )
-def test_good_news_and_bad_news_have_different_signs(change: Change, gravity: Severity) -> None:
+def test_change_severity(change: Change, gravity: Severity) -> None:
     assert change_notice(change, NAMES).severity is gravity
 
 
 # --- what is kept ---
 
 
-def test_the_oldest_lines_are_dropped_and_counted() -> None:
+def test_line_limit_drops_oldest() -> None:
     timeline = Timeline(limit=10)
     for number in range(25):
         timeline.record_view(view(ExpectedVotesChanged(number)), NOON + number)
@@ -133,7 +133,7 @@ def test_the_oldest_lines_are_dropped_and_counted() -> None:
     assert [line.text for line in timeline.lines] == [f"expected votes: {number}" for number in range(15, 25)]
 
 
-def test_periods_are_limited_too() -> None:
+def test_period_limit_drops_oldest() -> None:
     timeline = Timeline(limit=10)
     for number in range(50):
         timeline.record_view(view(members=(1, 2, 3) if number % 2 else (1,)), NOON + number)
@@ -146,13 +146,13 @@ def test_periods_are_limited_too() -> None:
     ]
 
 
-def test_changes_that_the_watcher_dropped_are_reported() -> None:
+def test_dropped_changes_are_reported() -> None:
     timeline = Timeline()
     timeline.record_view(view(dropped=7), NOON)
     assert timeline.lines[0].text == "7 changes dropped: too many were queued"
 
 
-def test_a_restart_between_two_queries_is_a_loss_and_a_new_state() -> None:
+def test_restart_between_polls_is_logged() -> None:
     timeline = Timeline()
     timeline.record_view(view(Connected()), NOON)
     timeline.record_view(view(Lost(Library("gone")), Connected()), NOON + 1)
@@ -163,7 +163,7 @@ def test_a_restart_between_two_queries_is_a_loss_and_a_new_state() -> None:
     ]
 
 
-def test_a_daemon_that_stays_down_is_reported_once() -> None:
+def test_outage_is_logged_once() -> None:
     timeline = Timeline()
     timeline.record_view(unknown(Lost(Library("gone"))), NOON)
     timeline.record_view(unknown(), NOON + 1)
@@ -171,7 +171,7 @@ def test_a_daemon_that_stays_down_is_reported_once() -> None:
     assert [line.text for line in timeline.lines] == ["quorum unknown: gone"]
 
 
-def test_a_cell_shows_the_worst_state_of_its_time() -> None:
+def test_cell_shows_worst_state() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON)
     timeline.record_view(unknown(), NOON + 15)
@@ -188,7 +188,7 @@ def test_a_cell_shows_the_worst_state_of_its_time() -> None:
     ]
 
 
-def test_a_loss_of_quorum_that_is_over_before_a_query_is_on_the_strip() -> None:
+def test_cell_shows_loss_between_polls() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON)
     timeline.record_view(view(LEFT, QuorumChanged(False), JOINED, QuorumChanged(True)), NOON + 15)
@@ -201,7 +201,7 @@ def test_a_loss_of_quorum_that_is_over_before_a_query_is_on_the_strip() -> None:
     ]
 
 
-def test_a_period_never_begins_before_the_one_that_it_follows() -> None:
+def test_period_starts_are_monotonic() -> None:
     timeline = Timeline()
     timeline.record_view(view(), NOON + 3)
     timeline.record_silence(NOON)
@@ -212,7 +212,7 @@ def test_a_period_never_begins_before_the_one_that_it_follows() -> None:
 # --- what is saved ---
 
 
-def hostile() -> Timeline:
+def timeline_with_markup() -> Timeline:
     """A timeline with names and errors that contain markup and control characters."""
     timeline = Timeline()
     timeline.record_view(unknown(Lost(Library("\x1b[2J<b>&\x00\udcff"))), NOON)
@@ -220,8 +220,9 @@ def hostile() -> Timeline:
     return timeline
 
 
-def test_the_json_has_every_change_as_monitor_prints_it(tmp_path: Path) -> None:
-    timeline = hostile()
+def test_saved_json_has_all_changes(tmp_path: Path) -> None:
+    """Changes are saved in the format of `monitor --json`."""
+    timeline = timeline_with_markup()
     timeline.record_view(view(LEFT, QuorumChanged(False), members=(1,)), NOON + 2)
     _, file = save(timeline, tmp_path, NOON + 2.5, 3600)
     saved: dict[str, Any] = json.loads(file.read_text())
@@ -243,30 +244,31 @@ def test_the_json_has_every_change_as_monitor_prints_it(tmp_path: Path) -> None:
     assert [period["state"] for period in saved["periods"]] == ["UNKNOWN", "QUORATE", "NOT_QUORATE"]
 
 
-def test_nothing_is_overwritten_not_even_through_a_link(tmp_path: Path) -> None:
+def test_save_never_overwrites(tmp_path: Path) -> None:
+    """A dangling symbolic link also counts as an existing file."""
     name = "votequorum-timeline-20261120-120000"
     target = tmp_path / "precious"
     (tmp_path / f"{name}.svg").symlink_to(target)
     (tmp_path / f"{name}-2.json").write_text("mine")
-    svg, _ = save(hostile(), tmp_path, NOON, 3600)
+    svg, _ = save(timeline_with_markup(), tmp_path, NOON, 3600)
     assert svg.name == f"{name}-3.svg"
     assert not target.exists()
     assert (tmp_path / f"{name}-2.json").read_text() == "mine"
     assert not (tmp_path / f"{name}.json").exists()
 
 
-def test_what_cannot_be_written_completely_is_removed(tmp_path: Path) -> None:
+def test_failed_save_removes_partial_file(tmp_path: Path) -> None:
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (1000, limits[1]))
     try:
         with pytest.raises(OSError, match="File too large"):
-            save(hostile(), tmp_path, NOON, 3600)
+            save(timeline_with_markup(), tmp_path, NOON, 3600)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_the_picture_has_every_line_of_a_long_timeline(tmp_path: Path) -> None:
+def test_saved_svg_has_all_lines(tmp_path: Path) -> None:
     timeline = Timeline()
     for number in range(30):
         timeline.record_view(view(LEFT, QuorumChanged(False), members=(1,)), NOON + 2 * number)
@@ -275,7 +277,9 @@ def test_the_picture_has_every_line_of_a_long_timeline(tmp_path: Path) -> None:
     assert sum("quorum lost" in row for row in rows_of(svg.read_text())) == 30
 
 
-def test_links_to_one_node_share_a_line_but_are_saved_separately(tmp_path: Path) -> None:
+def test_links_grouped_by_node(tmp_path: Path) -> None:
+    """Links to one node share a line on the screen, but are saved as separate changes."""
+
     def links(*down: tuple[int, int]) -> list[Link]:
         return [
             Link(node, number, LinkStatus(True, (node, number) not in down, False, 1397, "", ""), None)

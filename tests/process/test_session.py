@@ -43,7 +43,8 @@ async def read_pid(directory):
 
 
 @pytest.mark.parametrize("status", [0, 3])
-async def test_a_daemon_survives_its_command_and_the_timeout_of_a_later_run(run, tmp_path, status):
+async def test_daemon_outlives_command(run, tmp_path, status):
+    """The timeout of a later run must not kill the daemon either."""
     assert await run(f"{DAEMON}; exit {status}") == f"exit status {status}"
     pid = await read_pid(tmp_path)
     assert await run("sleep 60", timeout=0.05) == "timed out and was killed"
@@ -51,7 +52,7 @@ async def test_a_daemon_survives_its_command_and_the_timeout_of_a_later_run(run,
     os.kill(pid, signal.SIGKILL)
 
 
-async def test_a_daemon_may_detach_after_its_command_has_exited(run, tmp_path, monkeypatch):
+async def test_daemon_can_detach_after_exit(run, tmp_path, monkeypatch):
     monkeypatch.setattr("votequorum_ipc._process.supervisor._DETACH_TIMEOUT", DEADLINE)
     wait_for_parent = "while kill -0 $$ 2>/dev/null; do sleep 0.01; done"
     assert await run(f"({wait_for_parent}; exec setsid sleep 60) & echo $! > pid") == "exit status 0"
@@ -61,12 +62,12 @@ async def test_a_daemon_may_detach_after_its_command_has_exited(run, tmp_path, m
 
 
 @pytest.mark.parametrize("job", ["sleep 60", "timeout 60 sleep 60"], ids=["same group", "own group"])
-async def test_a_background_job_in_the_commands_session_is_terminated(run, tmp_path, job):
+async def test_background_job_is_terminated(run, tmp_path, job):
     assert await run(f"{job} & echo $! > pid") == "exit status 0"
     assert not alive(await read_pid(tmp_path))
 
 
-async def test_a_cancelled_command_is_terminated_with_its_daemon(run, tmp_path):
+async def test_cancel_kills_command_and_daemon(run, tmp_path):
     assert await run("true") == "exit status 0"
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run, f"{DAEMON}; sleep 60")
@@ -76,7 +77,9 @@ async def test_a_cancelled_command_is_terminated_with_its_daemon(run, tmp_path):
     assert await run("exit 4") == "exit status 4"
 
 
-async def test_a_command_dies_with_its_supervisor_and_runs_again(run, tmp_path):
+async def test_supervisor_death_kills_command(run, tmp_path):
+    """The next run must still work."""
+
     async def hang():
         assert await run("echo $$ > command; echo $PPID > pid; exec sleep 60") == "the supervisor was killed"
 
@@ -90,7 +93,8 @@ async def test_a_command_dies_with_its_supervisor_and_runs_again(run, tmp_path):
     assert await run("true") == "exit status 0"
 
 
-async def test_a_reused_supervisor_is_replaced_if_it_dies_and_reaped_after_the_block(tmp_path):
+async def test_dead_supervisor_is_replaced(tmp_path):
+    """Both supervisors must have been reaped when the block exits."""
     command = SessionCommand(f"echo $PPID > {tmp_path}/pid", shell=True)
 
     async def supervisor():
@@ -108,7 +112,7 @@ async def test_a_reused_supervisor_is_replaced_if_it_dies_and_reaped_after_the_b
             os.kill(pid, 0)
 
 
-async def test_a_command_does_not_inherit_ignored_signals(run):
+async def test_ignored_signals_not_inherited(run):
     previous = signal.signal(signal.SIGALRM, signal.SIG_IGN)
     try:
         assert await run("kill -ALRM $$") == "killed by SIGALRM"
@@ -117,7 +121,7 @@ async def test_a_command_does_not_inherit_ignored_signals(run):
         signal.signal(signal.SIGALRM, previous)
 
 
-async def test_commands_run_and_are_terminated_if_prctl_is_denied(run, tmp_path, monkeypatch):
+async def test_run_and_cancel_without_prctl(run, tmp_path, monkeypatch):
     def denied(*_):
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 
@@ -169,7 +173,8 @@ EMPTY_PROC = ["sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "sh"]
     [([], DAEMON), (EMPTY_PROC, "(sleep 60 & echo $! > pid)")],
     ids=["outer /proc", "no /proc"],
 )
-def test_commands_run_and_are_terminated_without_their_own_proc(options, script, tmp_path):
+def test_run_and_cancel_without_procfs(options, script, tmp_path):
+    """/proc is either missing or belongs to an outer pid namespace."""
     program = CANCEL_A_COMMAND.format(script=script)
     assert run_in_namespaces(options, program, tmp_path) == ["exit status 0", "gone"]
 
@@ -189,11 +194,11 @@ trio.run(main)
 """
 
 
-def test_daemons_do_not_become_zombies_if_the_program_is_pid_1(tmp_path):
+def test_no_zombies_as_pid_1(tmp_path):
     assert run_in_namespaces(["--mount-proc"], DAEMON_UNDER_PID_1, tmp_path) == ["no zombies"]
 
 
-def test_the_former_modules_keep_their_names():
+def test_old_module_names_still_work():
     from votequorum_ipc import commands, qdevice, sessions
 
     for module in (commands, sessions):

@@ -7,7 +7,8 @@ import pytest
 from votequorum_ipc._process.supervisor import receive_message, send_message
 
 
-def test_a_result_arrives_although_the_supervisor_exited_with_an_unread_message():
+def test_result_readable_after_peer_exit():
+    """The supervisor exits with an unread message, which must not hide its result."""
     parent, supervisor = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with parent:
         with supervisor:

@@ -66,20 +66,19 @@ def text_of(path: Path) -> str:
         ("test -n $HOME", True, True, "exit status 0"),
     ],
 )
-async def test_the_outcome_of_a_command(text: str, shell: bool, succeeded: bool, detail: str) -> None:
+async def test_command_outcome(text: str, shell: bool, succeeded: bool, detail: str) -> None:
     outcome = await Command(text, timeout=30, shell=shell).run(view())
     assert (outcome.command, outcome.succeeded, outcome.detail) == (text, succeeded, detail)
 
 
 @pytest.mark.parametrize("text", ["", "  ", "'unclosed"])
-def test_an_invalid_command_is_refused(text: str) -> None:
+def test_invalid_command_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"empty|quotation"):
         Command(text, timeout=1)
 
 
-async def test_a_command_gets_the_membership_and_no_variables_of_the_service_manager(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_command_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The command gets the QDEVICE_ variables, but not the service manager's variables."""
     monkeypatch.setenv("NOTIFY_SOCKET", "/run/notify")
     await Command(f"env > {tmp_path}/env", timeout=30, shell=True).run(view())
     environment = (tmp_path / "env").read_text().splitlines()
@@ -94,9 +93,7 @@ async def test_a_command_gets_the_membership_and_no_variables_of_the_service_man
     assert not any(line.startswith("NOTIFY_SOCKET") for line in environment)
 
 
-async def test_a_late_command_is_killed_with_its_children(
-    mock_clock: trio.testing.MockClock, tmp_path: Path
-) -> None:
+async def test_timeout_kills_children(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
     text = f"sleep 1000 & echo $! > {tmp_path}/child; echo $$ > {tmp_path}/parent; wait"
     command = Command(text, timeout=DEADLINE, shell=True)
     outcome = await time_out(command, mock_clock, lambda: text_of(tmp_path / "parent"))
@@ -106,7 +103,7 @@ async def test_a_late_command_is_killed_with_its_children(
         await eventually_async(lambda pid=pid: not alive(pid))  # type: ignore[misc]
 
 
-async def test_a_command_that_ignores_sigterm_is_killed_anyway(
+async def test_timeout_escalates_to_sigkill(
     mock_clock: trio.testing.MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # On a busy machine, the supervisor may send SIGKILL late.
@@ -118,7 +115,7 @@ async def test_a_command_that_ignores_sigterm_is_killed_anyway(
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_a_late_commands_children_in_other_process_groups_are_killed_too(tmp_path: Path) -> None:
+async def test_cancel_kills_other_process_groups(tmp_path: Path) -> None:
     text = f"timeout 60 sh -c 'echo $$ > {tmp_path}/child; exec sleep 60'; true"
     command = Command(text, timeout=60, shell=True)
     async with trio.open_nursery() as nursery:
@@ -128,7 +125,7 @@ async def test_a_late_commands_children_in_other_process_groups_are_killed_too(t
     await eventually_async(lambda: not alive(int((tmp_path / "child").read_text())))
 
 
-async def test_a_cancelled_command_is_gone_when_the_cancellation_completes(tmp_path: Path) -> None:
+async def test_cancel_waits_for_exit(tmp_path: Path) -> None:
     async with trio.open_nursery() as nursery:
         command = Command(f"echo $$ > {tmp_path}/pid; sleep 1000", timeout=1000, shell=True)
         nursery.start_soon(command.run, view(4000))
@@ -137,9 +134,9 @@ async def test_a_cancelled_command_is_gone_when_the_cancellation_completes(tmp_p
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
-async def test_a_success_that_is_noticed_only_after_a_blocked_loop_is_checked_again(
-    mock_clock: trio.testing.MockClock, tmp_path: Path
-) -> None:
+async def test_stale_success_is_rechecked(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+    """A success that is noticed only after the event loop was blocked may be out of date."""
+
     async def block_until_the_command_has_exited() -> None:
         (tmp_path / "blocked").touch()
         eventually((tmp_path / "once").exists)
@@ -155,12 +152,13 @@ async def test_a_success_that_is_noticed_only_after_a_blocked_loop_is_checked_ag
     assert outcome.detail == "exit status 1"
 
 
-async def test_a_command_gets_at_most_half_of_the_time_that_is_left() -> None:
+async def test_timeout_capped_by_vote_deadline() -> None:
+    """A command gets at most half of the remaining time."""
     outcome = await Command("sleep 1000", timeout=1000).run(view(0.2))
     assert outcome.detail == "timed out and was killed"
 
 
-async def test_a_command_that_cannot_be_killed_is_not_started_again(
+async def test_unkillable_command_not_restarted(
     mock_clock: trio.testing.MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """We disable `send_signal` to simulate a process that is stuck on a hung file system."""
@@ -189,7 +187,7 @@ async def test_a_command_that_cannot_be_killed_is_not_started_again(
     assert (tmp_path / "runs").read_text().startswith("started\nstarted\n")
 
 
-async def test_a_command_is_waited_for_though_it_cannot_be_watched_for_a_moment(
+async def test_transient_wait_error_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def full(_: object) -> None:
@@ -200,7 +198,7 @@ async def test_a_command_is_waited_for_though_it_cannot_be_watched_for_a_moment(
     assert (await Command("sleep 0.01", timeout=30).run(view())).succeeded
 
 
-async def test_a_command_has_failed_where_no_process_can_be_started(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fork_error_fails_command(monkeypatch: pytest.MonkeyPatch) -> None:
     def full() -> int:
         raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
 
@@ -209,7 +207,7 @@ async def test_a_command_has_failed_where_no_process_can_be_started(monkeypatch:
     assert outcome.detail == "cannot be started: Resource temporarily unavailable"
 
 
-async def test_a_command_whose_supervisor_is_killed_has_failed() -> None:
+async def test_killed_supervisor_fails_command() -> None:
     outcome = await Command("kill -KILL $PPID; exec sleep 1000", timeout=1000, shell=True).run(view(4000))
     assert (outcome.succeeded, outcome.detail) == (False, "the supervisor was killed")
 
@@ -231,11 +229,11 @@ def _strange_signals() -> Iterator[None]:
     ("text", "detail"),
     [("true", "exit status 0"), ("false", "exit status 1"), ("kill -TERM $$; true", "killed by SIGTERM")],
 )
-async def test_a_command_does_not_depend_on_its_programs_signals(text: str, detail: str) -> None:
+async def test_signal_state_not_inherited(text: str, detail: str) -> None:
     assert (await Command(text, timeout=30, shell=True).run(view())).detail == detail
 
 
-class Known(Command):
+class FakeCommand(Command):
     """A fake command that succeeds if its text is "true"."""
 
     async def run(self, view: View) -> Outcome:
@@ -253,22 +251,20 @@ class Known(Command):
         (2, ["true", "false", "false"], False),
     ],
 )
-async def test_the_required_number_of_commands_must_succeed(
-    require: int | None, texts: list[str], answer: bool
-) -> None:
-    commands = Commands([Known(text, timeout=30) for text in texts], require)
+async def test_required_success_count(require: int | None, texts: list[str], answer: bool) -> None:
+    commands = Commands([FakeCommand(text, timeout=30) for text in texts], require)
     assert await commands(view()) is answer
     assert sorted(outcome.command for outcome in commands.outcomes) == sorted(texts)
     assert f"{texts.count('true')} of {len(texts)} commands succeeded" in commands.summary()
 
 
 @pytest.mark.parametrize("require", [0, 3])
-def test_a_required_number_above_that_of_the_commands_is_refused(require: int) -> None:
+def test_require_out_of_range(require: int) -> None:
     with pytest.raises(ValueError, match="require must be between 1 and"):
         Commands([Command("true", timeout=1)] * 2, require)
 
 
-async def test_commands_run_at_the_same_time(tmp_path: Path) -> None:
+async def test_commands_run_concurrently(tmp_path: Path) -> None:
     """Each command blocks on the FIFO until the other one opens it."""
     await trio.run_process(["mkfifo", str(tmp_path / "fifo")])
     texts = [f"echo > {tmp_path}/fifo", f"cat {tmp_path}/fifo"]

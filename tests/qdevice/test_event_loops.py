@@ -35,7 +35,7 @@ async def until_flag(cluster, flag, is_set=True):
 
 @in_each_loop
 @pytest.mark.parametrize("vote", [yes, lambda view: view.members == (1, 2)], ids=["async", "plain"])
-async def test_a_device_votes_until_it_is_cancelled(vote, pair):
+async def test_device_votes_until_cancelled(vote, pair):
     async with task_group() as group:
         group.start(partial(run_qdevice, "device", vote, 0.01, address=pair.address()))
         await until_flag(pair, CAST)
@@ -44,7 +44,7 @@ async def test_a_device_votes_until_it_is_cancelled(vote, pair):
 
 
 @in_each_loop
-async def test_commands_decide_and_end_with_the_device(pair, tmp_path):
+async def test_commands_vote_and_cancel(pair, tmp_path):
     started = tmp_path / "started"
     commands = Commands([Command("true", timeout=5), Command(f"touch {started}", timeout=5)])
     hanging = Commands([Command("sleep 1000", timeout=1000)])
@@ -61,7 +61,7 @@ async def test_commands_decide_and_end_with_the_device(pair, tmp_path):
 
 
 @in_each_loop
-async def test_a_membership_change_ends_the_decision_and_begins_another(pair):
+async def test_ring_change_restarts_callback(pair):
     asked = []
 
     async def vote(view):
@@ -81,7 +81,7 @@ async def test_a_membership_change_ends_the_decision_and_begins_another(pair):
 
 
 @in_each_loop
-async def test_a_device_can_be_driven_by_a_loop_of_its_own(pair, tmp_path):
+async def test_manual_vote_loop(pair, tmp_path):
     lease = Lease(tmp_path)
     async with QuorumDevice("device", address=pair.address()) as device:
         view = await device.next_view()
@@ -91,7 +91,7 @@ async def test_a_device_can_be_driven_by_a_loop_of_its_own(pair, tmp_path):
     await until_flag(pair, REGISTERED, is_set=False)
 
 
-def test_asyncio_withdraws_the_vote_of_a_device_that_nobody_cancelled(pair):
+def test_asyncio_shutdown_withdraws_vote(pair):
     async def main():
         task = asyncio.create_task(run_qdevice("device", yes, address=pair.address()))
         await until_flag(pair, CAST)
@@ -101,7 +101,8 @@ def test_asyncio_withdraws_the_vote_of_a_device_that_nobody_cancelled(pair):
     asyncio.run(until_flag(pair, REGISTERED, is_set=False))
 
 
-def test_a_yes_is_discarded_if_another_task_blocks_the_loop_right_after_it(pair, monkeypatch):
+def test_blocked_loop_discards_vote(pair, monkeypatch):
+    """Another task blocks the event loop right after the callback returns True."""
     monkeypatch.setattr("votequorum_ipc.qdevice.run.MAX_VOTE_AGE", 0.05)
 
     async def vote(view):
@@ -121,6 +122,6 @@ def test_a_yes_is_discarded_if_another_task_blocks_the_loop_right_after_it(pair,
     assert (ballot.vote, ballot.reason) == (None, "the decision took too long")
 
 
-def test_asyncio_run_raises_why_a_device_is_refused():
+def test_asyncio_run_raises_access_error():
     with simulated_cluster_in_thread(2, two_node=True) as cluster, pytest.raises(Access):
         asyncio.run(run_qdevice("device", yes, address=cluster.address()))

@@ -36,7 +36,7 @@ from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulate
 
 from .support import ALIVE, CAST, REGISTERED, need
 
-Leases = Callable[..., Lease]
+LeaseFactory = Callable[..., Lease]
 
 
 @pytest.fixture(autouse=True)
@@ -61,7 +61,7 @@ def view(node: int, *members: int) -> View:
 
 
 @pytest.fixture(params=["directory", "redis"])
-def leases(request: pytest.FixtureRequest, tmp_path: Path) -> Leases:
+def leases(request: pytest.FixtureRequest, tmp_path: Path) -> LeaseFactory:
     """Return a factory for `Lease` objects that all share one store."""
     if request.param == "directory":
         return partial(Lease, tmp_path)
@@ -131,13 +131,13 @@ def redis(tmp_path: Path) -> Iterator[int]:
 # --- individual callbacks ---
 
 
-async def test_only_a_gateway_that_answers_is_a_vote() -> None:
+async def test_ping_vote_requires_reply() -> None:
     need("ping", "iputils-ping")
     assert await ping_gateway("127.0.0.1", view(1))
     assert not await ping_gateway("no-such-host.invalid", view(1))
 
 
-async def test_only_a_service_that_answers_200_is_a_vote(witness: Service) -> None:
+async def test_http_vote_requires_200(witness: Service) -> None:
     decision = Endpoint(witness.url)
     assert await decision(view(2, 1, 2))
     assert witness.asked == ["/alive?node=2&members=1%2C2"]
@@ -146,7 +146,7 @@ async def test_only_a_service_that_answers_200_is_a_vote(witness: Service) -> No
         assert not await decision(view(2))
 
 
-async def test_a_service_that_is_not_there_raises() -> None:
+async def test_http_unreachable_or_invalid_url() -> None:
     with socket.socket() as reserved:  # Bind without listening, to reserve the port.
         reserved.bind(("127.0.0.1", 0))
         port = reserved.getsockname()[1]
@@ -156,7 +156,7 @@ async def test_a_service_that_is_not_there_raises() -> None:
         Endpoint("file:///etc/passwd")
 
 
-async def test_a_lease_is_for_the_part_that_its_holder_is_in(leases: Leases) -> None:
+async def test_lease_covers_holder_partition(leases: LeaseFactory) -> None:
     first, second, third = (leases() for _ in range(3))
     assert await first(view(1, 1, 2))
     assert await second(view(2, 1, 2))
@@ -167,7 +167,7 @@ async def test_a_lease_is_for_the_part_that_its_holder_is_in(leases: Leases) -> 
     assert await first(view(1))
 
 
-async def test_a_silent_holder_loses_its_lease_and_notices(leases: Leases, lease_time) -> None:
+async def test_lease_taken_from_silent_holder(leases: LeaseFactory, lease_time) -> None:
     async def take_over(lease: Lease, node: int) -> None:
         assert not await lease(view(node))
         lease_time(10.5)  # The holder has been silent for too long.
@@ -184,9 +184,8 @@ async def test_a_silent_holder_loses_its_lease_and_notices(leases: Leases, lease
     assert not await second(view(2))
 
 
-async def test_a_new_holder_has_no_vote_until_the_old_ones_votes_have_expired(
-    leases: Leases, lease_time
-) -> None:
+async def test_lease_waits_for_old_votes(leases: LeaseFactory, lease_time) -> None:
+    """A new holder must not vote until the previous holder's votes have expired."""
     first, second = leases(), leases(silence=0.0)
     assert await first(view(1))
     assert not await second(view(2))  # The first call only reads the record.
@@ -198,7 +197,7 @@ async def test_a_new_holder_has_no_vote_until_the_old_ones_votes_have_expired(
     assert not await leases()(view(2))
 
 
-async def test_of_many_nodes_that_take_a_lease_at_once_one_gets_it(leases: Leases) -> None:
+async def test_lease_race_has_one_winner(leases: LeaseFactory) -> None:
     answers: dict[int, bool] = {}
 
     async def ask(node: int) -> None:
@@ -210,7 +209,7 @@ async def test_of_many_nodes_that_take_a_lease_at_once_one_gets_it(leases: Lease
     assert sum(answers.values()) == 1
 
 
-async def test_a_store_that_is_slow_gives_no_vote(lease_time) -> None:
+async def test_slow_store_raises_timeout(lease_time) -> None:
     class Slow:
         async def read(self) -> tuple[int, bytes] | None:
             lease_time(5)
@@ -224,7 +223,7 @@ async def test_a_store_that_is_slow_gives_no_vote(lease_time) -> None:
         await Lease(Slow())(view(1))
 
 
-async def test_a_directory_keeps_the_last_two_records(tmp_path: Path) -> None:
+async def test_directory_keeps_two_records(tmp_path: Path) -> None:
     lease = Lease(tmp_path)
     for _ in range(5):
         assert await lease(view(1))
@@ -235,7 +234,7 @@ async def test_a_directory_keeps_the_last_two_records(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["{", "{}", "[]", '{"format": 2}'])
-async def test_a_record_that_cannot_be_read_raises(tmp_path: Path, text: str) -> None:
+async def test_invalid_record_raises(tmp_path: Path, text: str) -> None:
     (tmp_path / "lease.7").write_text(text)
     with pytest.raises(OSError, match=r"record 7 is invalid|unsupported lease format 2"):
         await Lease(tmp_path)(view(1))
@@ -248,13 +247,13 @@ async def test_dangling_record_raises(tmp_path: Path) -> None:
         await LeaseDirectory(tmp_path).read()
 
 
-async def test_a_directory_that_is_not_there_raises(tmp_path: Path) -> None:
+async def test_missing_directory_raises(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         await Lease(tmp_path / "gone")(view(1))
 
 
 @pytest.mark.parametrize("reply", [b"", b"-NOAUTH no\r\n", b"*1\r\n", b"*2\r\n:1\r\n", b"x" * 4096])
-async def test_an_invalid_answer_from_redis_raises(reply: bytes) -> None:
+async def test_invalid_redis_reply_raises(reply: bytes) -> None:
     async def serve(stream: trio.SocketStream) -> None:
         with contextlib.suppress(trio.BrokenResourceError):
             await stream.receive_some()
@@ -269,11 +268,11 @@ async def test_an_invalid_answer_from_redis_raises(reply: bytes) -> None:
 
 # --- split brain ---
 
-Decisions = Callable[[int], Vote]
+VoteFactory = Callable[[int], Vote]
 
 
 @pytest.fixture
-async def decisions(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Decisions]:
+async def decisions(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[VoteFactory]:
     """Yield a function that creates a node's vote callback, for the example named by the parameter."""
     match request.param:
         case "ping_gateway":
@@ -309,9 +308,8 @@ async def next_votes(ballots: dict[int, list[Ballot]], after: set[RingId | None]
     ],
     indirect=["decisions"],
 )
-async def test_the_number_of_sides_that_survive_a_two_node_split(
-    decisions: Decisions, survivors: list[int]
-) -> None:
+async def test_two_node_split_survivors(decisions: VoteFactory, survivors: list[int]) -> None:
+    """Only the lease examples prevent split brain."""
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,
         trio.open_nursery() as nursery,
@@ -364,7 +362,7 @@ async def until_flags(cluster: SimulatedCluster, process: trio.Process, wanted: 
                 await trio.sleep(0.01)
 
 
-def run_here(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) -> None:
+def run_in_process(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) -> None:
     """Run an example as `__main__` in this process. Exceptions, including `SystemExit`, propagate."""
     path, *words = program(name, *arguments)[1:]
     monkeypatch.setattr(sys, "argv", [path, *words])
@@ -373,7 +371,7 @@ def run_here(monkeypatch: pytest.MonkeyPatch, name: str, *arguments: str) -> Non
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_each_program_votes_and_withdraws_when_it_is_stopped(
+def test_example_withdraws_on_sigterm(
     name: str, witness: Service, redis: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     argument = {
@@ -394,12 +392,13 @@ def test_each_program_votes_and_withdraws_when_it_is_stopped(
 
         with concurrent.futures.ThreadPoolExecutor() as threads:
             stopped = threads.submit(stop)
-            run_here(monkeypatch, name, argument, "--address", cluster.address(1))
+            run_in_process(monkeypatch, name, argument, "--address", cluster.address(1))
             stopped.result()
         assert not flags() & (REGISTERED | ALIVE | CAST)
 
 
-async def test_a_failing_decision_casts_no_vote_and_prints_one_line(tmp_path: Path) -> None:
+async def test_callback_error_is_logged_once(tmp_path: Path) -> None:
+    """The device casts no vote until the callback succeeds."""
     directory = tmp_path / "gone"
     async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
         command = program("lease_file", str(directory), "--address", cluster.address(1))
@@ -430,7 +429,7 @@ async def test_a_failing_decision_casts_no_vote_and_prints_one_line(tmp_path: Pa
     ],
     ids=["no argument", "no daemon"],
 )
-def test_each_program_reports_what_is_missing(
+def test_example_startup_errors(
     name: str,
     arguments: list[str],
     code: int,
@@ -441,7 +440,7 @@ def test_each_program_reports_what_is_missing(
     if name == "redis_lease":
         arguments = [argument.replace("http://", "") for argument in arguments]
     with pytest.raises(SystemExit) as ended:
-        run_here(monkeypatch, name, *arguments)
+        run_in_process(monkeypatch, name, *arguments)
     if code == 1:  # sys.exit(message) prints the message and exits with status 1.
         assert re.search(told, str(ended.value.code))
     else:
@@ -449,7 +448,7 @@ def test_each_program_reports_what_is_missing(
         assert re.match(told, capsys.readouterr().err, re.DOTALL)
 
 
-def test_each_program_says_what_it_protects_from_and_what_not() -> None:
+def test_examples_document_guarantees() -> None:
     examples = sorted((ROOT / "examples" / "qdevice").glob("[!_]*.py"))
     assert len(examples) == 4
     for example in examples:

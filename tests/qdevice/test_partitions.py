@@ -59,11 +59,11 @@ class Store:
     def holders(self) -> set[int]:
         return {json.loads(record)["holder"] for record in self.records}
 
-    def seen_by(self, node: int) -> SeenStore:
-        return SeenStore(self, node)
+    def seen_by(self, node: int) -> StoreConnection:
+        return StoreConnection(self, node)
 
 
-class SeenStore:
+class StoreConnection:
     """One node's connection to the `Store`."""
 
     def __init__(self, store: Store, node: int) -> None:
@@ -90,7 +90,7 @@ class SeenStore:
         return True
 
 
-class Walk:
+class RandomWalk:
     """A cluster, its devices, and a source of randomness."""
 
     def __init__(
@@ -157,7 +157,7 @@ class Walk:
 @contextlib.asynccontextmanager
 async def walk(
     nodes: int, votes: int, store: Store, vote: Callable[[int], Vote], seed: int = 7
-) -> AsyncIterator[Walk]:
+) -> AsyncIterator[RandomWalk]:
     clock = trio.lowlevel.current_clock()
     assert isinstance(clock, trio.testing.MockClock)
     async with (
@@ -167,7 +167,7 @@ async def walk(
         for node in cluster.config.nodeids:
             run = partial(run_qdevice, "device", vote(node), address=cluster.address(node))
             await nursery.start(run)
-        yield Walk(cluster, clock, store, seed)
+        yield RandomWalk(cluster, clock, store, seed)
         nursery.cancel_scope.cancel()
 
 
@@ -180,7 +180,7 @@ async def walk(
         pytest.param(4, 3, 40, 0.3, marks=pytest.mark.thorough),
     ],
 )
-async def test_with_a_lease_two_parts_never_both_continue(
+async def test_lease_prevents_split_brain(
     mock_clock: trio.testing.MockClock, nodes: int, votes: int, partitions: int, long: float
 ) -> None:
     store = Store()
@@ -191,16 +191,17 @@ async def test_with_a_lease_two_parts_never_both_continue(
     assert len(store.holders()) > 1
 
 
-async def test_with_a_decision_that_both_can_make_two_parts_both_continue(
+async def test_always_yes_causes_split_brain(
     mock_clock: trio.testing.MockClock,
 ) -> None:
     async with walk(2, 1, Store(), lambda _: yes) as whole:
         assert await whole.go(20, long=0) == [(1,), (2,)]
 
 
-async def test_with_a_lease_that_ignores_old_votes_two_parts_both_continue(
+async def test_unsafe_lease_causes_split_brain(
     mock_clock: trio.testing.MockClock,
 ) -> None:
+    """A lease that does not wait for the previous holder's votes to expire is unsafe."""
     store = Store()
 
     def unsafe_vote(node: int) -> Vote:

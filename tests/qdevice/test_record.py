@@ -20,7 +20,7 @@ from votequorum_ipc.qdevice.record import open_recorder, read_record, runtime_di
 BALLOT = Ballot(True, "because", RingId(1, 2**63), time=12.5)
 
 
-def test_the_last_ballot_can_be_read_while_the_device_runs(tmp_path: Path) -> None:
+def test_ballot_readable_while_running(tmp_path: Path) -> None:
     with open_recorder(tmp_path / "new", "device", None) as record_ballot:
         assert read_record(tmp_path / "new", "device", None) is None
         record_ballot(Ballot(False, "not yet"))
@@ -37,7 +37,7 @@ RELEASED = (
 )
 
 
-def test_the_file_has_the_format_that_was_released(tmp_path: Path) -> None:
+def test_file_format_is_stable(tmp_path: Path) -> None:
     """The file format must stay compatible with earlier releases, in both directions."""
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(replace(BALLOT, pid=7))
@@ -47,7 +47,7 @@ def test_the_file_has_the_format_that_was_released(tmp_path: Path) -> None:
         assert read_record(tmp_path, "device", None) == replace(BALLOT, pid=7)
 
 
-def test_a_record_left_by_a_killed_device_is_ignored(tmp_path: Path) -> None:
+def test_killed_device_record_is_ignored(tmp_path: Path) -> None:
     pid = os.fork()
     if pid == 0:
         with open_recorder(tmp_path, "device", None) as record_ballot:
@@ -60,7 +60,7 @@ def test_a_record_left_by_a_killed_device_is_ignored(tmp_path: Path) -> None:
         pass
 
 
-def test_a_second_device_with_the_same_name_is_refused(tmp_path: Path) -> None:
+def test_duplicate_name_raises_busy(tmp_path: Path) -> None:
     with open_recorder(tmp_path, "device", None):
         with pytest.raises(Busy), open_recorder(tmp_path, "device", None):
             pass
@@ -68,7 +68,7 @@ def test_a_second_device_with_the_same_name_is_refused(tmp_path: Path) -> None:
             pass
 
 
-def test_a_reader_keeps_no_device_from_starting(tmp_path: Path) -> None:
+def test_reader_does_not_block_startup(tmp_path: Path) -> None:
     """We try to start a device at every step of `read_record`."""
     refusals: list[Busy] = []
     starts = 0
@@ -95,14 +95,14 @@ def test_a_reader_keeps_no_device_from_starting(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["../../etc/x", "ä/ö", "x" * 254, "\udcff", " "])
-def test_every_device_name_makes_a_file_in_the_directory(tmp_path: Path, name: str) -> None:
+def test_name_cannot_escape_directory(tmp_path: Path, name: str) -> None:
     with open_recorder(tmp_path, name, None) as record_ballot:
         record_ballot(BALLOT)
         assert read_record(tmp_path, name, None) == BALLOT
         assert {path.parent for path in tmp_path.rglob("*")} == {tmp_path}
 
 
-def test_a_full_or_lost_directory_does_not_stop_a_device(tmp_path: Path) -> None:
+def test_removed_directory_is_tolerated(tmp_path: Path) -> None:
     with open_recorder(tmp_path / "lost", "device", None) as record_ballot:
         for path in (tmp_path / "lost").iterdir():
             path.unlink()
@@ -120,7 +120,7 @@ records = st.dictionaries(keys, json_values).map(json.dumps)
 
 @given(text=st.binary() | (records | json_values.map(json.dumps)).map(str.encode))
 @settings(max_examples=20, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_any_file_content_is_a_record_or_nothing(tmp_path: Path, text: bytes) -> None:
+def test_arbitrary_content_never_raises(tmp_path: Path, text: bytes) -> None:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         [file] = tmp_path.glob("*.json")
@@ -130,7 +130,7 @@ def test_any_file_content_is_a_record_or_nothing(tmp_path: Path, text: bytes) ->
 
 
 @pytest.mark.parametrize(("field", "value"), [("ring_id", "[Infinity, 1]"), ("time", "1" + 400 * "0")])
-def test_a_record_with_numbers_out_of_range_is_ignored(tmp_path: Path, field: str, value: str) -> None:
+def test_out_of_range_record_is_ignored(tmp_path: Path, field: str, value: str) -> None:
     with open_recorder(tmp_path, "device", None) as record_ballot:
         record_ballot(BALLOT)
         [file] = tmp_path.glob("*.json")
@@ -139,7 +139,7 @@ def test_a_record_with_numbers_out_of_range_is_ignored(tmp_path: Path, field: st
         assert read_record(tmp_path, "device", None) is None
 
 
-def test_the_directory_of_records(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_runtime_directory_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("RUNTIME_DIRECTORY", "XDG_RUNTIME_DIR"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -152,9 +152,7 @@ def test_the_directory_of_records(monkeypatch: pytest.MonkeyPatch) -> None:
     assert runtime_directory() == Path("/run/a")
 
 
-def test_locking_works_on_a_python_without_the_constants(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_locking_without_ofd_constants(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("F_OFD_GETLK", "F_OFD_SETLK"):
         monkeypatch.delattr(f"fcntl.{name}", raising=False)
     with open_recorder(tmp_path, "device", None) as record_ballot:

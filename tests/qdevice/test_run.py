@@ -76,7 +76,7 @@ async def flags(cluster: SimulatedCluster, node: int = 1) -> InfoFlags:
         return (await handle.getinfo()).flags
 
 
-class Running:
+class DeviceRunner:
     """Runs a device in a task, and collects its ballots."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
@@ -99,7 +99,7 @@ class Running:
         return self.ballots[-1]
 
 
-class Attempts:
+class FlakyInitialize:
     """Stands in for a handle's `initialize`: counts the calls, and fails a given number of times."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, handle: Any, failures: int, error: CsError) -> None:
@@ -117,16 +117,14 @@ class Attempts:
 
 
 @pytest.fixture
-async def running(nursery: trio.Nursery) -> Running:
-    return Running(nursery)
+async def running(nursery: trio.Nursery) -> DeviceRunner:
+    return DeviceRunner(nursery)
 
 
 # --- callback results ---
 
 
-async def test_a_view_says_what_the_decision_is_about(
-    autojump_clock, pair: SimulatedCluster, running: Running
-) -> None:
+async def test_view_fields(autojump_clock, pair: SimulatedCluster, running: DeviceRunner) -> None:
     views: list[View] = []
     time_left: list[float] = []
 
@@ -147,11 +145,12 @@ async def test_a_view_says_what_the_decision_is_about(
         assert (view.quorate, view.expected_votes, view.total_votes) == (True, 3, total)
 
 
-async def test_the_first_decision_and_the_one_after_a_change_start_at_once(autojump_clock) -> None:
+async def test_callback_skips_interval_on_new_ring(autojump_clock) -> None:
+    """The callback runs immediately at startup and after each membership change."""
     hour = 3600
     device = DeviceConfig(votes=1, timeout=3 * hour * 1000)
     async with simulated_cluster(nodes=2, device=device) as cluster, trio.open_nursery() as nursery:
-        running = Running(nursery)
+        running = DeviceRunner(nursery)
         await running.start(cluster, yes, interval=hour)
         before = await running.until(True)
         cluster.partition({1}, {2})
@@ -161,8 +160,8 @@ async def test_the_first_decision_and_the_one_after_a_change_start_at_once(autoj
         nursery.cancel_scope.cancel()
 
 
-async def test_yes_votes_and_no_withdraws_the_vote(
-    autojump_clock, pair: SimulatedCluster, running: Running
+async def test_true_casts_and_false_withdraws(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     answers = [True]
 
@@ -178,8 +177,8 @@ async def test_yes_votes_and_no_withdraws_the_vote(
 
 
 @pytest.mark.parametrize("answer", [None, 1, "yes"])
-async def test_a_decision_that_is_neither_true_nor_false_is_no_vote(
-    autojump_clock, pair: SimulatedCluster, running: Running, answer: Any
+async def test_non_bool_result_votes_no(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner, answer: Any
 ) -> None:
     async def vote(_: View) -> bool:
         return answer  # type: ignore[no-any-return]
@@ -188,9 +187,10 @@ async def test_a_decision_that_is_neither_true_nor_false_is_no_vote(
     assert "must return a bool" in (await running.until(False)).reason
 
 
-async def test_a_decision_that_raises_withdraws_the_vote_and_is_made_again(
-    autojump_clock, pair: SimulatedCluster, running: Running, caplog: pytest.LogCaptureFixture
+async def test_callback_error_withdraws_vote(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
+    """The error is logged once, and the callback is retried."""
     broken: list[bool] = []
 
     async def vote(_: View) -> bool:
@@ -213,8 +213,8 @@ async def test_a_decision_that_raises_withdraws_the_vote_and_is_made_again(
     await running.until(True)
 
 
-async def test_a_late_decision_is_cancelled_and_casts_no_vote(
-    autojump_clock, short_timeout_pair: SimulatedCluster, running: Running
+async def test_slow_callback_is_cancelled(
+    autojump_clock, short_timeout_pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     cancelled = 0
 
@@ -234,8 +234,8 @@ async def test_a_late_decision_is_cancelled_and_casts_no_vote(
     await running.until(True)
 
 
-async def test_without_answers_the_vote_is_lost_at_the_daemons_timeout(
-    autojump_clock, short_timeout_pair: SimulatedCluster, running: Running
+async def test_hung_callback_lets_vote_expire(
+    autojump_clock, short_timeout_pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     hangs: list[bool] = []
 
@@ -255,7 +255,7 @@ async def test_without_answers_the_vote_is_lost_at_the_daemons_timeout(
     assert await flags(short_timeout_pair) & (REGISTERED | ALIVE | CAST) == REGISTERED
 
 
-async def test_without_changes_the_next_decision_is_due_after_the_interval(
+async def test_next_view_waits_for_interval(
     autojump_clock: trio.testing.MockClock, pair: SimulatedCluster
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
@@ -265,10 +265,11 @@ async def test_without_changes_the_next_decision_is_due_after_the_interval(
         assert trio.current_time() - began == pytest.approx(2.5)
 
 
-async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(
-    mock_clock: trio.testing.MockClock, pair: SimulatedCluster
-) -> None:
-    """Simulate a process that is paused after its callback returns, but before it casts the vote."""
+async def test_late_vote_is_discarded(mock_clock: trio.testing.MockClock, pair: SimulatedCluster) -> None:
+    """Only a late yes is discarded; a late no is still cast.
+
+    Simulate a process that is paused after its callback returns, but before it casts the vote.
+    """
     async with QuorumDevice("device", address=pair.address(1)) as device:
         view = await device.next_view()
         await device.cast(True, view)
@@ -280,9 +281,7 @@ async def test_a_yes_that_comes_too_late_is_not_cast_and_a_no_is(
         assert CAST not in await flags(pair)
 
 
-async def test_a_yes_is_not_cast_if_the_loop_is_blocked_before_it_is_sent(
-    mock_clock: trio.testing.MockClock, pair: SimulatedCluster
-) -> None:
+async def test_blocked_loop_discards_vote(mock_clock: trio.testing.MockClock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device, trio.open_nursery() as nursery:
         view = await device.next_view()
 
@@ -299,8 +298,8 @@ async def test_a_yes_is_not_cast_if_the_loop_is_blocked_before_it_is_sent(
 # --- membership changes ---
 
 
-async def test_a_membership_change_cancels_the_decision_and_starts_one_about_the_new_ring(
-    autojump_clock, pair: SimulatedCluster, running: Running
+async def test_ring_change_restarts_callback(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     views: list[View] = []
     cancelled: list[View] = []
@@ -327,8 +326,8 @@ async def test_a_membership_change_cancels_the_decision_and_starts_one_about_the
     assert running.ballots[1].ring_id == views[1].ring_id != views[0].ring_id
 
 
-async def test_a_yes_given_as_the_ring_changes_is_dropped(
-    autojump_clock, pair: SimulatedCluster, running: Running
+async def test_vote_for_old_ring_is_discarded(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     """The callback itself partitions the network, then returns True without yielding."""
     views: list[View] = []
@@ -349,9 +348,7 @@ async def test_a_yes_given_as_the_ring_changes_is_dropped(
     assert CAST not in await flags(pair)
 
 
-async def test_an_answer_in_a_hand_written_loop_is_about_the_membership_of_the_last_call(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
+async def test_cast_defaults_to_last_known_ring(autojump_clock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         await device.cast(True)
         assert CAST in await flags(pair)
@@ -364,9 +361,7 @@ async def test_an_answer_in_a_hand_written_loop_is_about_the_membership_of_the_l
         assert not pair.model.is_synchronising(1)
 
 
-async def test_a_missed_ring_is_fetched_when_the_daemon_refuses_the_old_one(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
+async def test_missed_ring_id_is_refetched(autojump_clock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
         view = await device.next_view()
         await device.cast(True, view)
@@ -384,19 +379,20 @@ async def test_a_missed_ring_is_fetched_when_the_daemon_refuses_the_old_one(
 # --- startup and shutdown ---
 
 
-async def test_cancelling_withdraws_the_vote_and_unregisters(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_cancel_unregisters_device(autojump_clock, pair: SimulatedCluster) -> None:
     async with trio.open_nursery() as nursery:
-        running = Running(nursery)
+        running = DeviceRunner(nursery)
         await running.start(pair, yes)
         await running.until(True)
         nursery.cancel_scope.cancel()
     assert await flags(pair) & (REGISTERED | CAST) == NONE
 
 
-async def test_cancelled_at_any_moment_a_device_leaves_nothing(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
-    """Cancel at the first checkpoint, then the second, and so on, until the device gets as far as voting."""
+async def test_cancel_at_each_checkpoint(autojump_clock, pair: SimulatedCluster) -> None:
+    """No registration may be left behind.
+
+    Cancel at the first checkpoint, then the second, and so on, until the device gets as far as voting.
+    """
     ballots: list[Ballot] = []
     for checkpoints in range(1000):
         run: Any = partial(run_qdevice, "device", yes, address=pair.address(1), report=ballots.append)
@@ -412,11 +408,9 @@ async def test_cancelled_at_any_moment_a_device_leaves_nothing(
     assert checkpoints > 5
 
 
-async def test_a_device_that_shall_stay_registered_keeps_its_vote(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
+async def test_leave_registered_keeps_vote(autojump_clock, pair: SimulatedCluster) -> None:
     async with trio.open_nursery() as nursery:
-        running = Running(nursery)
+        running = DeviceRunner(nursery)
         await running.start(pair, yes, leave_registered=True, master_wins=True)
         await running.until(True)
         nursery.cancel_scope.cancel()
@@ -424,8 +418,8 @@ async def test_a_device_that_shall_stay_registered_keeps_its_vote(
     assert await flags(pair) & everything == everything
 
 
-async def test_a_device_waits_for_a_dead_daemon_and_registers_again(
-    autojump_clock, pair: SimulatedCluster, running: Running
+async def test_reregisters_after_daemon_restart(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     await running.start(pair, yes, master_wins=True)
     await running.until(True)
@@ -437,8 +431,8 @@ async def test_a_device_waits_for_a_dead_daemon_and_registers_again(
     assert await flags(pair) & (REGISTERED | CAST | MASTER_WINS) == REGISTERED | CAST | MASTER_WINS
 
 
-async def test_the_end_of_the_daemon_ends_the_decision_and_is_reported_as_such(
-    autojump_clock, pair: SimulatedCluster, running: Running
+async def test_daemon_exit_cancels_callback(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner
 ) -> None:
     ended: list[bool] = []
 
@@ -457,17 +451,17 @@ async def test_the_end_of_the_daemon_ends_the_decision_and_is_reported_as_such(
 
 
 @pytest.mark.parametrize("error", [Library, NoMemory, NoResources, NoSpace, QueueFull])
-async def test_a_temporary_failure_to_connect_again_does_not_end_a_device(
+async def test_transient_reconnect_error_is_retried(
     autojump_clock,
     pair: SimulatedCluster,
-    running: Running,
+    running: DeviceRunner,
     monkeypatch: pytest.MonkeyPatch,
     error: type[CsError],
 ) -> None:
     await running.start(pair, yes)
     await running.until(True)
     # The first failure is used up during cleanup, when the device reconnects to withdraw its vote.
-    attempts = Attempts(monkeypatch, Votequorum, 2, error("out of something"))
+    attempts = FlakyInitialize(monkeypatch, Votequorum, 2, error("out of something"))
     pair.kill(1)
     await running.until(None, "corosync cannot be reached")
     pair.up(1)
@@ -476,9 +470,10 @@ async def test_a_temporary_failure_to_connect_again_does_not_end_a_device(
     assert any("out of something" in ballot.reason for ballot in running.ballots)
 
 
-async def test_pauses_grow_while_the_daemon_is_away_and_start_over_after_its_return(
-    autojump_clock, pair: SimulatedCluster, running: Running, monkeypatch: pytest.MonkeyPatch
+async def test_reconnect_backoff_resets(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The delay doubles while the daemon is down, and resets after a successful connect."""
     # Keyed by `Backoff`, because the device's cmap connection has its own.
     pauses: dict[Backoff, list[float]] = defaultdict(list)
 
@@ -500,8 +495,8 @@ async def test_pauses_grow_while_the_daemon_is_away_and_start_over_after_its_ret
 
 
 @pytest.mark.parametrize("descriptors", [0, 2, 5])
-async def test_a_device_without_descriptors_connects_when_some_are_free(
-    autojump_clock, pair: SimulatedCluster, running: Running, descriptors: int
+async def test_reconnect_after_fd_exhaustion(
+    autojump_clock, pair: SimulatedCluster, running: DeviceRunner, descriptors: int
 ) -> None:
     await running.start(pair, yes)
     await running.until(True)
@@ -516,9 +511,8 @@ async def test_a_device_without_descriptors_connects_when_some_are_free(
 
 
 @pytest.mark.parametrize("excluding", [{"device": None}, {"expected_votes": 2}], ids=["no device", "no room"])
-async def test_a_device_that_a_reload_has_excluded_votes_again_when_it_may(
-    autojump_clock, excluding, pair, running
-):
+async def test_voting_resumes_after_reload(autojump_clock, excluding, pair, running):
+    """One reload disallows the device, and a second reload allows it again."""
     await running.start(pair, yes)
     await running.until(True)
     before = pair.config
@@ -529,9 +523,7 @@ async def test_a_device_that_a_reload_has_excluded_votes_again_when_it_may(
     await running.until(True)
 
 
-async def test_a_running_device_can_be_renamed(
-    autojump_clock, pair: SimulatedCluster, running: Running
-) -> None:
+async def test_rename_while_running(autojump_clock, pair: SimulatedCluster, running: DeviceRunner) -> None:
     await running.start(pair, yes)
     await running.device.rename("another")
     count = len(running.ballots)
@@ -566,7 +558,7 @@ def busy_once(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["initialize", "qdevice_register", "qdevice_master_wins", "trackstart"])
-async def test_registration_with_a_busy_daemon_is_repeated(
+async def test_registration_retried_when_busy(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     busy_once(monkeypatch, name)
@@ -574,7 +566,7 @@ async def test_registration_with_a_busy_daemon_is_repeated(
         assert await flags(pair) & (REGISTERED | MASTER_WINS) == REGISTERED | MASTER_WINS
 
 
-async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
+async def test_unconfirmed_rename_times_out(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unheard(*_: Any) -> None:
@@ -594,7 +586,7 @@ async def test_a_new_name_that_the_cluster_never_confirms_is_a_timeout(
         (lambda handle: handle.qdevice_update("device", "theirs"), InvalidParam, "is now 'theirs', not"),
     ],
 )
-async def test_a_device_that_another_client_unregisters_ends_with_an_error(
+async def test_external_unregister_or_rename_raises(
     autojump_clock,
     pair: SimulatedCluster,
     foreign: Callable[[Votequorum], Awaitable[None]],
@@ -603,7 +595,7 @@ async def test_a_device_that_another_client_unregisters_ends_with_an_error(
 ) -> None:
     async def run() -> None:
         async with trio.open_nursery() as nursery:
-            running = Running(nursery)
+            running = DeviceRunner(nursery)
             await running.start(pair, yes)
             await running.until(True)
             async with await pair.connect(1) as handle:
@@ -614,7 +606,7 @@ async def test_a_device_that_another_client_unregisters_ends_with_an_error(
     assert re.search(text, str(raised))
 
 
-async def test_a_device_that_cannot_start_says_why(autojump_clock, pair: SimulatedCluster) -> None:
+async def test_startup_errors(autojump_clock, pair: SimulatedCluster) -> None:
     address = pair.address(1)
     async with QuorumDevice("device", address=address):
         refused = await _raised(lambda: run_qdevice("other", yes, address=address))
@@ -637,7 +629,7 @@ async def test_name_conflict_advice(autojump_clock, pair: SimulatedCluster, node
     assert not re.search("(that|same) name|device named", str(refused))
 
 
-async def test_wait_for_corosync(autojump_clock, pair: SimulatedCluster, running: Running) -> None:
+async def test_wait_for_corosync(autojump_clock, pair: SimulatedCluster, running: DeviceRunner) -> None:
     pair.kill(1)
     running.nursery.start_soon(partial(running.start, pair, yes, wait_for_corosync=True))
     await running.until(None, "corosync cannot be reached")
@@ -649,14 +641,12 @@ async def test_wait_for_corosync(autojump_clock, pair: SimulatedCluster, running
 async def test_wait_raises_permanent_errors(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
-    Attempts(monkeypatch, Votequorum, 1, error)
+    FlakyInitialize(monkeypatch, Votequorum, 1, error)
     run = partial(run_qdevice, "device", yes, address=pair.address(1), wait_for_corosync=True)
     assert await _raised(run) is error
 
 
-async def test_a_device_trusts_only_the_users_that_the_caller_names(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
+async def test_untrusted_server_uid_is_refused(autojump_clock, pair: SimulatedCluster) -> None:
     address, other = pair.address(1), os.getuid() + 1
     refused = await _raised(lambda: run_qdevice("device", yes, address=address, server_uids={other}))
     assert type(refused) is Security
@@ -664,7 +654,7 @@ async def test_a_device_trusts_only_the_users_that_the_caller_names(
         assert device.name == "device"
 
 
-async def test_without_a_device_in_the_configuration_the_setting_is_named(autojump_clock) -> None:
+async def test_unconfigured_device_error_has_hint(autojump_clock) -> None:
     async with simulated_cluster(nodes=2) as cluster:
         error = await _raised(lambda: run_qdevice("device", yes, address=cluster.address(1)))
         assert isinstance(error, Access)
@@ -672,9 +662,7 @@ async def test_without_a_device_in_the_configuration_the_setting_is_named(autoju
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_a_report_that_raises_ends_the_device_and_withdraws_it(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
+async def test_report_error_unregisters_device(autojump_clock, pair: SimulatedCluster) -> None:
     def report(_: Ballot) -> None:
         raise RuntimeError("full")
 
@@ -686,7 +674,7 @@ async def test_a_report_that_raises_ends_the_device_and_withdraws_it(
 # --- reading cmap ---
 
 
-def caused(error: CsError, number: int) -> CsError:
+def with_errno_cause(error: CsError, number: int) -> CsError:
     error.__cause__ = OSError(number, os.strerror(number))
     return error
 
@@ -695,15 +683,15 @@ def caused(error: CsError, number: int) -> CsError:
     "error",
     [
         TryAgain("corosync is still starting"),
-        caused(NoResources("no socket to be had"), errno.EMFILE),
-        caused(Library("no descriptors"), errno.ENFILE),
+        with_errno_cause(NoResources("no socket to be had"), errno.EMFILE),
+        with_errno_cause(Library("no descriptors"), errno.ENFILE),
         Library("the connection broke during setup"),
     ],
 )
-async def test_a_cmap_that_is_unavailable_for_a_moment_is_tried_again_after_polls(
+async def test_transient_cmap_error_is_retried(
     autojump_clock, short_timeout_pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch, error: CsError
 ) -> None:
-    attempts = Attempts(monkeypatch, Cmap, 2, error)
+    attempts = FlakyInitialize(monkeypatch, Cmap, 2, error)
     async with QuorumDevice("device", address=short_timeout_pair.address(1)) as device:
         assert device._schedule.timeouts == Timeouts()
         await device.cast(True)
@@ -716,20 +704,17 @@ async def test_a_cmap_that_is_unavailable_for_a_moment_is_tried_again_after_poll
     assert attempts.number == 3
 
 
-async def test_a_cmap_that_was_slow_at_the_start_still_ends_a_device_without_votes(
-    autojump_clock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_slow_cmap_still_checks_config(autojump_clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A device without a quorum.device section must exit even if the first cmap read fails."""
     async with simulated_cluster(nodes=2) as cluster:
-        Attempts(monkeypatch, Cmap, 1, TryAgain("corosync is still starting"))
+        FlakyInitialize(monkeypatch, Cmap, 1, TryAgain("corosync is still starting"))
         error = await _raised(lambda: run_qdevice("device", yes, address=cluster.address(1)))
         assert isinstance(error, Access)
         assert "quorum.device.model" in str(error)
         assert REGISTERED not in await flags(cluster)
 
 
-async def test_the_configuration_is_believed_only_if_the_caller_trusts_its_user(
-    autojump_clock, short_timeout_pair: SimulatedCluster
-) -> None:
+async def test_untrusted_cmap_is_ignored(autojump_clock, short_timeout_pair: SimulatedCluster) -> None:
     for user, believed in ((os.getuid(), Timeouts(0.15, 0.15)), (os.getuid() + 1, Timeouts())):
         settings = Settings(short_timeout_pair.address(1), {user})
         await settings.refresh()
@@ -737,7 +722,7 @@ async def test_the_configuration_is_believed_only_if_the_caller_trusts_its_user(
         assert settings.timeouts == believed
 
 
-def test_ctrl_c_during_a_decision_ends_the_device_without_an_exception_group() -> None:
+def test_ctrl_c_raises_no_exception_group() -> None:
     async def press() -> None:
         await trio.testing.wait_all_tasks_blocked()
         signal.raise_signal(signal.SIGINT)

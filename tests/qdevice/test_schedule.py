@@ -25,7 +25,7 @@ def schedule(timeout: float = 10.0, sync_timeout: float = 30.0) -> Schedule:
     return made
 
 
-def test_the_first_decision_is_due_at_once_and_has_most_of_the_timeout() -> None:
+def test_first_round_is_due_immediately() -> None:
     made = schedule()
     assert made.due(2.0) < 100.0
     voting_round = made.start_round(100.0)
@@ -33,34 +33,35 @@ def test_the_first_decision_is_due_at_once_and_has_most_of_the_timeout() -> None
     assert voting_round.deadline == pytest.approx(109.0)
 
 
-def test_at_the_end_of_its_timeout_the_device_counts_as_dead() -> None:
+def test_device_dead_at_timeout() -> None:
     made = schedule(timeout=10.0)
     made.on_poll(101.0)
     assert made.is_alive(110.99)
     assert not made.is_alive(111.0)
 
 
-def test_the_next_decision_is_due_an_interval_after_the_last_began() -> None:
+def test_interval_counts_from_round_start() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(101.0)
     assert made.due(2.0) == pytest.approx(102.0)
 
 
-def test_at_least_three_decisions_begin_in_a_timeout() -> None:
+def test_interval_capped_at_third_of_timeout() -> None:
     made = schedule(timeout=3.0)
     made.start_round(100.0)
     assert made.due(60.0) == pytest.approx(101.0)
 
 
-def test_an_answer_counts_until_shortly_before_the_daemon_gives_up() -> None:
+def test_deadline_precedes_daemon_timeout() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(101.0)
     assert made.start_round(103.0).deadline == pytest.approx(110.0)
 
 
-def test_after_a_membership_change_a_decision_is_due_at_once_and_has_the_sync_timeout() -> None:
+def test_ring_change_uses_sync_timeout() -> None:
+    """The next round is also due immediately."""
     made = schedule()
     made.start_round(100.0)
     made.on_poll(100.5)
@@ -70,7 +71,8 @@ def test_after_a_membership_change_a_decision_is_due_at_once_and_has_the_sync_ti
     assert made.members == (1,)
 
 
-def test_a_device_that_counts_as_dead_is_not_waited_for_during_synchronisation() -> None:
+def test_dead_device_gets_no_sync_timeout() -> None:
+    """corosync does not wait for a dead device during synchronization."""
     made = schedule()
     made.start_round(100.0)
     made.on_poll(100.5)
@@ -78,7 +80,7 @@ def test_a_device_that_counts_as_dead_is_not_waited_for_during_synchronisation()
     assert made.start_round(110.6).deadline == pytest.approx(119.6)
 
 
-def test_after_its_life_no_vote_counts_whose_reason_was_untrue() -> None:
+def test_vote_life_covers_worst_case() -> None:
     made = schedule(timeout=10.0, sync_timeout=30.0)
     # The worst case for a condition that was last true at t=100: the device polls as late as it can, and the
     # membership changes just before the vote would have expired.
@@ -89,7 +91,7 @@ def test_after_its_life_no_vote_counts_whose_reason_was_untrue() -> None:
     assert not made.is_alive(100.0 + life)
 
 
-def test_a_ring_that_is_reported_again_changes_nothing() -> None:
+def test_duplicate_ring_is_ignored() -> None:
     made = schedule()
     made.start_round(100.0)
     made.on_poll(100.5)
@@ -98,7 +100,7 @@ def test_a_ring_that_is_reported_again_changes_nothing() -> None:
     assert made.start_round(102.0).deadline == pytest.approx(109.5)
 
 
-def test_a_decision_about_the_previous_ring_is_not_current() -> None:
+def test_ring_change_invalidates_round() -> None:
     made = schedule()
     voting_round = made.start_round(100.0)
     assert made.is_current(voting_round)
@@ -114,7 +116,7 @@ durations = st.floats(0.01, 20.0)
     interval=durations,
     steps=st.lists(st.tuples(st.sampled_from(["poll", "late", "ring"]), durations), max_size=30),
 )
-def test_an_answer_that_counts_is_never_later_than_the_daemons_own_timeout(
+def test_deadline_within_corosync_timer(
     timeouts: Timeouts, interval: float, steps: list[tuple[str, float]]
 ) -> None:
     """votequorum restarts its timer on each poll, and on a membership change unless it has expired."""
@@ -157,7 +159,7 @@ HEADER = Path("/usr/include/corosync/votequorum.h")
         ("VOTEQUORUM_QDEVICE_DEFAULT_SYNC_TIMEOUT", Timeouts().sync_timeout),
     ],
 )
-def test_the_default_timeouts_are_those_of_the_c_header(constant: str, seconds: float) -> None:
+def test_default_timeouts_match_c_header(constant: str, seconds: float) -> None:
     if not HEADER.exists():
         skip_unavailable(f"{HEADER} is not installed (Debian's package libvotequorum-dev)")
     found = re.search(rf"#define\s+{constant}\s+(\d+)", HEADER.read_text())
@@ -166,7 +168,7 @@ def test_the_default_timeouts_are_those_of_the_c_header(constant: str, seconds: 
 
 
 @pytest.mark.parametrize("function", [run_qdevice, QuorumDevice.next_view])
-def test_the_default_interval_polls_several_times_in_the_default_timeout(
+def test_default_interval_fits_timeout(
     function: Any,
 ) -> None:
     """The device must keep its vote even if a membership change makes it miss one poll."""

@@ -33,25 +33,25 @@ def manager(address: str) -> Iterator[socket.socket]:
         yield notifications
 
 
-def variables(notifications: socket.socket) -> dict[str, str]:
+def receive_variables(notifications: socket.socket) -> dict[str, str]:
     lines = notifications.recv(65536).decode().split("\n")
     return dict(line.split("=", 1) for line in lines)
 
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])
-def test_variables_arrive(tmp_path: Path, kind: str) -> None:
+def test_notify_sends_variables(tmp_path: Path, kind: str) -> None:
     address = str(tmp_path / "notify") if kind == "path" else f"@votequorum-ipc-test-{os.getpid()}"
     with manager(address) as notifications:
         Notifier({"NOTIFY_SOCKET": address}).notify(READY="1", STATUS="votes\nand\rmore=x")
-        assert variables(notifications) == {"READY": "1", "STATUS": "votes and more=x"}
+        assert receive_variables(notifications) == {"READY": "1", "STATUS": "votes and more=x"}
 
 
 @pytest.mark.parametrize("address", ["", "relative", "/no/such/socket", "@" + "x" * 200])
-def test_without_a_manager_nothing_happens(address: str) -> None:
+def test_invalid_socket_is_ignored(address: str) -> None:
     Notifier({"NOTIFY_SOCKET": address}).notify(READY="1")
 
 
-def test_a_manager_that_does_not_read_delays_nothing(tmp_path: Path) -> None:
+def test_full_socket_does_not_block(tmp_path: Path) -> None:
     address = str(tmp_path / "notify")
     with manager(address):
         notifier = Notifier({"NOTIFY_SOCKET": address})
@@ -71,11 +71,11 @@ def test_a_manager_that_does_not_read_delays_nothing(tmp_path: Path) -> None:
         ({"WATCHDOG_USEC": "soon"}, None),
     ],
 )
-def test_the_watchdogs_interval(environment: dict[str, str], interval: float | None) -> None:
+def test_watchdog_interval_parsing(environment: dict[str, str], interval: float | None) -> None:
     assert Notifier(environment).watchdog_interval == interval
 
 
-async def test_the_watchdog_is_notified_twice_per_interval(
+async def test_watchdog_pinged_twice_per_interval(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     address = str(tmp_path / "notify")
@@ -85,12 +85,12 @@ async def test_the_watchdog_is_notified_twice_per_interval(
         with trio.move_on_after(12):
             await notifier.keep_watchdog()
         for _ in range(3):
-            assert variables(notifications) == {"WATCHDOG": "1"}
+            assert receive_variables(notifications) == {"WATCHDOG": "1"}
         with pytest.raises(BlockingIOError):
             notifications.recv(1)
 
 
-async def test_a_device_is_ready_when_it_is_registered_and_reports_its_state(tmp_path: Path) -> None:
+async def test_service_lifecycle_notifications(tmp_path: Path) -> None:
     """Run the real command as a service, and check readiness, status, watchdog pings and SIGTERM handling."""
     address = str(tmp_path / "notify")
     environment = os.environ | {"NOTIFY_SOCKET": address, "WATCHDOG_USEC": "200000"}
@@ -100,7 +100,7 @@ async def test_a_device_is_ready_when_it_is_registered_and_reports_its_state(tmp
 
         async def until(name: str, value: str) -> None:
             while not any(value in one.get(name, "") for one in seen):
-                seen.append(await trio.to_thread.run_sync(variables, notifications))
+                seen.append(await trio.to_thread.run_sync(receive_variables, notifications))
 
         async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
             command = [sys.executable, "-m", "votequorum_ipc", "qdevice", "run", "--name", "device"]
@@ -119,7 +119,7 @@ async def test_a_device_is_ready_when_it_is_registered_and_reports_its_state(tmp
                 await process.wait()
 
 
-def test_the_unit_starts_the_command_and_waits_for_its_notification() -> None:
+def test_unit_file_settings() -> None:
     unit = configparser.RawConfigParser(strict=False)
     unit.optionxform = str  # type: ignore[assignment]
     unit.read_string(UNIT.read_text())

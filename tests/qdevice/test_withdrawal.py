@@ -35,7 +35,7 @@ from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 
 from .support import CAST, MASTER_WINS, NONE, REGISTERED, log_times, watch
 
-EVERYTHING = REGISTERED | CAST | MASTER_WINS
+ALL_FLAGS = REGISTERED | CAST | MASTER_WINS
 
 Failing = Callable[..., Awaitable[None]]
 
@@ -68,9 +68,10 @@ async def hanging(*_: Any) -> None:
 
 
 @pytest.mark.usefixtures("long_cmap_timeout")
-async def test_if_a_reload_has_excluded_devices_the_vote_is_withdrawn_and_the_rest_is_reported(
+async def test_vote_withdrawn_after_reload(
     start_cluster: StartCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
+    """After a reload disallows devices, master_wins cannot be cleared, and that is reported."""
     section = Device(model="votequorum-ipc", votes=1, timeout=60_000)
     config = Config(nodes=(Node(1), Node(2)), device=section, totem=PATIENT_TOTEM)
     pair = start_cluster(config)
@@ -78,14 +79,14 @@ async def test_if_a_reload_has_excluded_devices_the_vote_is_withdrawn_and_the_re
         with pair[1].namespace():
             device = await QuorumDevice("device", master_wins=True).__aenter__()
         await device.cast(True)
-        await one.until_flags(EVERYTHING)
+        await one.until_flags(ALL_FLAGS)
         # corosync rejects a one-vote device if there are only two expected votes.
         reload(pair, replace(config, quorum={"expected_votes": 2}))
         await eventually_async(lambda: log_times(pair[1], "disabling quorum device operations"))
         with pytest.raises(Access, match="must exceed"):
             await device.cast(True)
         await device.__aexit__(None, None, None)
-        assert (await one.info()).flags & EVERYTHING == NONE
+        assert (await one.info()).flags & ALL_FLAGS == NONE
         with pair[1].namespace():
             cmap = await Cmap.initialize()
         async with cmap:
@@ -104,7 +105,7 @@ def reload(cluster: Cluster, config: Config) -> None:
     cluster[1].run(["corosync-cfgtool", "-R"], check=True)
 
 
-async def test_a_daemon_that_does_not_answer_is_not_reported_to_have_released_the_vote(
+async def test_frozen_daemon_reports_leftover(
     start_cluster: StartCluster,
 ) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1)))
@@ -118,7 +119,7 @@ async def test_a_daemon_that_does_not_answer_is_not_reported_to_have_released_th
     assert "no response" in left
 
 
-async def test_a_device_that_is_cancelled_while_it_registers_is_not_left_registered(
+async def test_cancel_during_register_unregisters(
     start_cluster: StartCluster,
 ) -> None:
     """The registration stays pending while the token is lost, and completes in the next ring."""
@@ -158,7 +159,7 @@ async def test_a_device_that_is_cancelled_while_it_registers_is_not_left_registe
     [raising(Access()), raising(MessageError("garbled", field="x")), raising(TryAgain()), hanging],
     ids=["refused", "garbled", "busy", "hangs"],
 )
-async def test_the_vote_is_withdrawn_whatever_happens_to_master_wins(
+async def test_withdraws_despite_master_wins_error(
     autojump_clock: trio.testing.MockClock,
     pair: SimulatedCluster,
     monkeypatch: pytest.MonkeyPatch,
@@ -171,7 +172,7 @@ async def test_the_vote_is_withdrawn_whatever_happens_to_master_wins(
     assert len(device.left_behind) == 1
 
 
-async def test_a_vote_that_cannot_be_withdrawn_is_reported(
+async def test_failed_unregister_reports_leftover(
     autojump_clock: trio.testing.MockClock,
     pair: SimulatedCluster,
     monkeypatch: pytest.MonkeyPatch,
@@ -180,25 +181,23 @@ async def test_a_vote_that_cannot_be_withdrawn_is_reported(
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
-    assert await flags(pair) & EVERYTHING == REGISTERED | CAST
+    assert await flags(pair) & ALL_FLAGS == REGISTERED | CAST
     [left] = device.left_behind
     assert left.startswith("corosync counts its vote until quorum.device.timeout expires: no response")
     assert [record.levelno for record in caplog.records] == [logging.WARNING]
 
 
-async def test_a_lost_connection_to_a_living_daemon_leaves_no_vote(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
+async def test_withdraws_after_lost_connection(autojump_clock, pair: SimulatedCluster) -> None:
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
         await device.cast(True)
         # Simulate the socket being closed from outside the process.
         device._votequorum.connection._transport.setup_socket.shutdown(socket.SHUT_RDWR)
-        await eventually_async(lambda: not pair_is_connected(device))
-    assert await flags(pair) & EVERYTHING == NONE
+        await eventually_async(lambda: not is_connected(device))
+    assert await flags(pair) & ALL_FLAGS == NONE
     assert device.left_behind == ()
 
 
-def pair_is_connected(device: QuorumDevice) -> bool:
+def is_connected(device: QuorumDevice) -> bool:
     try:
         device._votequorum.connection.queued_events()
     except CsError:
@@ -206,7 +205,7 @@ def pair_is_connected(device: QuorumDevice) -> bool:
     return True
 
 
-async def test_a_connection_that_ended_because_its_events_were_not_taken_leaves_no_vote(
+async def test_withdraws_after_queue_overflow(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:
@@ -215,7 +214,7 @@ async def test_a_connection_that_ended_because_its_events_were_not_taken_leaves_
     assert REGISTERED not in await flags(pair)
 
 
-async def test_a_dead_daemon_needs_no_withdrawal(
+async def test_dead_daemon_needs_no_withdrawal(
     autojump_clock, pair: SimulatedCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1), master_wins=True) as device:
@@ -224,7 +223,7 @@ async def test_a_dead_daemon_needs_no_withdrawal(
     assert (device.left_behind, caplog.messages) == ((), [])
 
 
-async def test_leftovers_are_forgotten_when_the_device_is_registered_again(
+async def test_leftovers_cleared_on_reregister(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device = QuorumDevice("device", address=pair.address(1))
@@ -237,9 +236,7 @@ async def test_leftovers_are_forgotten_when_the_device_is_registered_again(
         assert device.left_behind == ()
 
 
-async def test_a_device_that_was_refused_has_left_nothing_behind(
-    autojump_clock, pair: SimulatedCluster
-) -> None:
+async def test_name_conflict_has_no_leftovers(autojump_clock, pair: SimulatedCluster) -> None:
     async with await pair.connect(1) as other:
         await other.qdevice_register("other")
         device = QuorumDevice("device", address=pair.address(1))
@@ -252,7 +249,9 @@ async def test_a_device_that_was_refused_has_left_nothing_behind(
 
 
 @pytest.fixture(params=[{"device": None}, {"expected_votes": 2}], ids=["no device", "no room"])
-async def shut_out(pair: SimulatedCluster, request: pytest.FixtureRequest) -> AsyncIterator[SimulatedCluster]:
+async def devices_disallowed(
+    pair: SimulatedCluster, request: pytest.FixtureRequest
+) -> AsyncIterator[SimulatedCluster]:
     """Two nodes that have been reconfigured to reject devices. "device" is still registered on node 1."""
     async with await pair.connect(1) as handle:
         await handle.qdevice_register("device")
@@ -261,41 +260,43 @@ async def shut_out(pair: SimulatedCluster, request: pytest.FixtureRequest) -> As
         yield pair
 
 
-async def test_a_device_that_a_reload_has_excluded_withdraws_its_old_registration(
-    autojump_clock, shut_out: SimulatedCluster
+async def test_refused_device_unregisters_old_entry(
+    autojump_clock, devices_disallowed: SimulatedCluster
 ) -> None:
-    device = QuorumDevice("device", address=shut_out.address(1))
+    """A reload has disallowed devices, but the earlier registration still exists."""
+    device = QuorumDevice("device", address=devices_disallowed.address(1))
     with pytest.raises(Access):
         await device.__aenter__()
-    assert await flags(shut_out) & EVERYTHING == NONE
+    assert await flags(devices_disallowed) & ALL_FLAGS == NONE
     # Without a device in the configuration, corosync still allows master_wins to be turned off.
-    refused = shut_out.config.device is not None
+    refused = devices_disallowed.config.device is not None
     assert ["master_wins remains enabled" in sentence for sentence in device.left_behind] == [True] * refused
 
 
-async def test_an_old_registration_that_cannot_be_withdrawn_is_reported(
-    autojump_clock, shut_out: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
+async def test_refused_device_reports_leftover(
+    autojump_clock, devices_disallowed: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Votequorum, "qdevice_unregister", hanging)
-    device = QuorumDevice("device", address=shut_out.address(1))
+    device = QuorumDevice("device", address=devices_disallowed.address(1))
     with pytest.raises(Access):
         await device.__aenter__()
-    assert REGISTERED in await flags(shut_out)
+    assert REGISTERED in await flags(devices_disallowed)
     assert "corosync counts its vote until quorum.device.timeout expires" in device.left_behind[-1]
 
 
 @pytest.mark.parametrize(("name", "stays"), [("another", False), ("device", True)])
-async def test_a_refused_device_leaves_a_foreign_registration_and_one_that_shall_stay(
-    autojump_clock, shut_out: SimulatedCluster, name: str, stays: bool
+async def test_refused_device_keeps_registration(
+    autojump_clock, devices_disallowed: SimulatedCluster, name: str, stays: bool
 ) -> None:
-    device = QuorumDevice(name, address=shut_out.address(1), leave_registered=stays)
+    """A registration is kept if it has another name, or if `leave_registered` is set."""
+    device = QuorumDevice(name, address=devices_disallowed.address(1), leave_registered=stays)
     with pytest.raises(Access):
         await device.__aenter__()
-    assert REGISTERED in await flags(shut_out)
+    assert REGISTERED in await flags(devices_disallowed)
     assert device.left_behind == ()
 
 
-async def leaving_its_vote(cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch) -> QuorumDevice:
+async def device_with_leftovers(cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch) -> QuorumDevice:
     """Return a device that has exited, but failed to withdraw its vote."""
     device = QuorumDevice("device", address=cluster.address(1))
     with monkeypatch.context() as patch:
@@ -306,10 +307,10 @@ async def leaving_its_vote(cluster: SimulatedCluster, monkeypatch: pytest.Monkey
     return device
 
 
-async def test_leftovers_are_still_reported_while_registering_again_fails(
+async def test_leftovers_kept_if_reregister_fails(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    device = await leaving_its_vote(pair, monkeypatch)
+    device = await device_with_leftovers(pair, monkeypatch)
     before = device.left_behind
     monkeypatch.setattr(Votequorum, "initialize", raising(Access()))
     with pytest.raises(Access):
@@ -317,20 +318,20 @@ async def test_leftovers_are_still_reported_while_registering_again_fails(
     assert device.left_behind == before
 
 
-async def test_nothing_is_left_behind_once_the_daemon_is_gone(
+async def test_leftovers_cleared_on_daemon_exit(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    device = await leaving_its_vote(pair, monkeypatch)
+    device = await device_with_leftovers(pair, monkeypatch)
     pair.kill(1)
     with pytest.raises(Library):
         await device.__aenter__()
     assert device.left_behind == ()
 
 
-async def test_nothing_is_left_behind_once_another_client_has_unregistered_it(
+async def test_leftovers_cleared_if_unregistered(
     autojump_clock, pair: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    device = await leaving_its_vote(pair, monkeypatch)
+    device = await device_with_leftovers(pair, monkeypatch)
     async with await pair.connect(1) as handle:
         await handle.qdevice_unregister("device")
     pair.reload(replace(pair.config, device=None))

@@ -51,7 +51,7 @@ def poke(stem: str, field: str, value: int) -> None:
         header.write(struct.pack("=I", value))
 
 
-def test_messages_of_all_sizes_keep_order_and_content_through_many_wraps(ends: tuple[Ring, Ring]) -> None:
+def test_wraparound_preserves_messages(ends: tuple[Ring, Ring]) -> None:
     writer, reader = ends
     chance = random.Random(1)
     queued: deque[bytes] = deque()
@@ -69,7 +69,7 @@ def test_messages_of_all_sizes_keep_order_and_content_through_many_wraps(ends: t
     assert reader.read() is None
 
 
-def test_a_full_ring_takes_a_message_again_after_one_was_read(
+def test_read_frees_space_in_full_ring(
     ends: tuple[Ring, Ring],
 ) -> None:
     writer, reader = ends
@@ -84,9 +84,10 @@ def test_a_full_ring_takes_a_message_again_after_one_was_read(
     assert not writer.write(message)
 
 
-def test_messages_that_are_put_together_are_read_one_by_one_as_far_as_there_is_room(
+def test_batch_put_stops_when_full(
     ends: tuple[Ring, Ring],
 ) -> None:
+    """The messages become visible only after `publish`, and are read one at a time."""
     writer, reader = ends
     messages = [os.urandom(size) for size in (0, 1, 2, 3, 4, 4000, 4093)]
     for _ in range(5):  # enough to wrap around
@@ -96,12 +97,12 @@ def test_messages_that_are_put_together_are_read_one_by_one_as_far_as_there_is_r
         assert [reader.read() for _ in messages] == messages
 
 
-def test_a_ring_is_as_long_as_libqb_makes_it() -> None:
+def test_ring_size_matches_libqb() -> None:
     assert ring_words(8192) == 3072
     assert ring_words(1 << 20) * 4 == (1 << 20) + 4096
 
 
-def test_both_ends_are_counted(stem: str) -> None:
+def test_ref_count_tracks_both_ends(stem: str) -> None:
     writer = Ring.create(stem, MESSAGE_SIZE)
     assert writer.ref_count == 1
     reader = Ring.open(stem, MESSAGE_SIZE)
@@ -113,7 +114,7 @@ def test_both_ends_are_counted(stem: str) -> None:
     assert list(Path(stem).parent.iterdir()) == []
 
 
-def test_closing_twice_and_unlinking_twice_do_nothing(stem: str) -> None:
+def test_close_and_unlink_are_idempotent(stem: str) -> None:
     ring = Ring.create(stem, MESSAGE_SIZE)
     for _ in range(2):
         ring.close()
@@ -122,9 +123,7 @@ def test_closing_twice_and_unlinking_twice_do_nothing(stem: str) -> None:
 
 @pytest.mark.parametrize("field", ["write_pt", "read_pt"])
 @pytest.mark.parametrize("value", [3072, 0xFFFFFFFF])
-def test_a_pointer_beyond_the_ring_is_named(
-    ends: tuple[Ring, Ring], stem: str, field: str, value: int
-) -> None:
+def test_out_of_range_pointer_raises(ends: tuple[Ring, Ring], stem: str, field: str, value: int) -> None:
     writer, reader = ends
     assert writer.write(b"message")
     poke(stem, field, value)
@@ -134,7 +133,7 @@ def test_a_pointer_beyond_the_ring_is_named(
         writer.write(b"message")
 
 
-def test_a_chunk_that_was_announced_but_not_written_is_named(ends: tuple[Ring, Ring], stem: str) -> None:
+def test_uncommitted_chunk_raises(ends: tuple[Ring, Ring], stem: str) -> None:
     writer, reader = ends
     assert writer.write(b"message")
     with Path(stem + "-data").open("r+b") as data:
@@ -145,9 +144,7 @@ def test_a_chunk_that_was_announced_but_not_written_is_named(ends: tuple[Ring, R
 
 
 @pytest.mark.parametrize("size", [8, MESSAGE_SIZE + 1, 0xFFFFFFFF])
-def test_a_chunk_longer_than_the_rings_content_is_named(
-    ends: tuple[Ring, Ring], stem: str, size: int
-) -> None:
+def test_oversized_chunk_raises(ends: tuple[Ring, Ring], stem: str, size: int) -> None:
     writer, reader = ends
     assert writer.write(b"mess")
     with Path(stem + "-data").open("r+b") as data:
@@ -156,9 +153,10 @@ def test_a_chunk_longer_than_the_rings_content_is_named(
         reader.read()
 
 
-def test_a_semaphore_raised_without_a_chunk_is_an_error_and_gives_no_old_message(
+def test_post_without_chunk_raises(
     ends: tuple[Ring, Ring],
 ) -> None:
+    """The reader must not return an earlier message again."""
     writer, reader = ends
     assert writer.write(b"message")
     assert reader.read() == b"message"
@@ -167,7 +165,7 @@ def test_a_semaphore_raised_without_a_chunk_is_an_error_and_gives_no_old_message
         reader.read()
 
 
-def test_a_reader_stores_nothing_into_the_chunks_that_it_reads(ends: tuple[Ring, Ring], stem: str) -> None:
+def test_reader_does_not_modify_data(ends: tuple[Ring, Ring], stem: str) -> None:
     """Nothing reads libqb's "reclaimed" mark, and on aarch64 it could overwrite the writer's next chunk."""
     writer, reader = ends
     for size in (0, 5, 4000, 4000):
@@ -178,7 +176,7 @@ def test_a_reader_stores_nothing_into_the_chunks_that_it_reads(ends: tuple[Ring,
     assert Path(stem + "-data").read_bytes() == before
 
 
-def test_a_chunk_is_released_only_after_it_was_copied(ends: tuple[Ring, Ring], stem: str) -> None:
+def test_chunk_released_after_copy(ends: tuple[Ring, Ring], stem: str) -> None:
     """x86 never reorders these accesses, so we check where the barrier is instead."""
     writer, reader = ends
     assert writer.write(b"message")
@@ -197,7 +195,7 @@ def test_a_chunk_is_released_only_after_it_was_copied(ends: tuple[Ring, Ring], s
     assert reader._header[offset_of(RING_HEADER, "read_pt") // 4] == chunk_words(7)
 
 
-CUT = """
+TRUNCATE_PROGRAM = """
 import os, sys
 from votequorum_ipc import MessageError
 from votequorum_ipc.ring import buffer
@@ -228,20 +226,18 @@ ring.close()
         ("data", ["read", "write"]),
     ],
 )
-def test_truncating_a_file_under_an_untrusting_end_is_an_error_and_no_sigbus(
-    stem: str, part: str, steps: list[str]
-) -> None:
+def test_truncation_raises_without_sigbus(stem: str, part: str, steps: list[str]) -> None:
     for step in steps:
         writer = Ring.create(stem, MESSAGE_SIZE)
         assert writer.write(b"message")
-        argv = [sys.executable, "-c", CUT, stem, part, step]
+        argv = [sys.executable, "-c", TRUNCATE_PROGRAM, stem, part, step]
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
         assert (done.returncode, done.stdout[:12], done.stderr) == (0, "MessageError", ""), (step, done)
         writer.close()
         writer.unlink()
 
 
-def test_a_ring_of_another_size_is_refused(stem: str) -> None:
+def test_size_mismatch_is_rejected(stem: str) -> None:
     ring = Ring.create(stem, MESSAGE_SIZE)
     with pytest.raises(MessageError, match="word_size: expected 263168, got 3072"):
         Ring.open(stem, 1 << 20)
@@ -252,9 +248,8 @@ def test_a_ring_of_another_size_is_refused(stem: str) -> None:
     ring.unlink()
 
 
-def test_a_ring_that_libqb_had_to_round_up_further_is_opened(
-    stem: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_open_accepts_larger_alignment(stem: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """libqb may round the size of a ring up to more than one page."""
     monkeypatch.setattr(buffer, "ring_words", functools.partial(ring_words, alignment=16 << 10))
     writer = Ring.create(stem, MESSAGE_SIZE)
     monkeypatch.undo()
@@ -265,7 +260,7 @@ def test_a_ring_that_libqb_had_to_round_up_further_is_opened(
     writer.unlink()
 
 
-def test_a_missing_file_a_link_and_a_directory_are_refused(stem: str) -> None:
+def test_open_requires_regular_file(stem: str) -> None:
     with pytest.raises(Library, match="shared memory is gone"):
         Ring.open(stem, MESSAGE_SIZE)
     Path(stem + "-header").symlink_to("/etc/passwd")
@@ -278,12 +273,12 @@ def test_a_missing_file_a_link_and_a_directory_are_refused(stem: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/etc/ring", "ring", "/dev/shm/../etc/ring", "/dev/shm//ring", ""])
-def test_a_ring_outside_shared_memory_is_not_opened(path: str) -> None:
+def test_path_outside_shm_is_rejected(path: str) -> None:
     with pytest.raises(MessageError, match="is not under /dev/shm"):
         Ring.open(path, MESSAGE_SIZE)
 
 
-def test_a_data_file_in_another_directory_than_the_header_is_not_opened(stem: str) -> None:
+def test_data_path_must_share_directory(stem: str) -> None:
     """The file would belong to another connection. We would write requests to it, and later remove it."""
     ring = Ring.create(stem, MESSAGE_SIZE)
     with tempfile.TemporaryDirectory(prefix="qb-test-", dir="/dev/shm") as elsewhere:
@@ -297,7 +292,7 @@ def test_a_data_file_in_another_directory_than_the_header_is_not_opened(stem: st
 
 
 @pytest.mark.parametrize("data_path", [b"/etc/passwd\0", b"\0", b"x" * 4096])
-def test_a_data_file_outside_shared_memory_is_not_opened(stem: str, data_path: bytes) -> None:
+def test_data_path_outside_shm_is_rejected(stem: str, data_path: bytes) -> None:
     ring = Ring.create(stem, MESSAGE_SIZE)
     with Path(stem + "-header").open("r+b") as header:
         header.seek(offset_of(RING_HEADER, "data_path"))
@@ -308,7 +303,7 @@ def test_a_data_file_outside_shared_memory_is_not_opened(stem: str, data_path: b
     ring.unlink()
 
 
-def test_a_ring_that_cannot_be_made_leaves_no_file(stem: str) -> None:
+def test_failed_create_leaves_no_file(stem: str) -> None:
     Path(stem + "-data").touch()
     with pytest.raises(Exception, match="cannot create"):
         Ring.create(stem, MESSAGE_SIZE)

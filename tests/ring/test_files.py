@@ -37,7 +37,7 @@ def directory() -> Iterator[Path]:
     shutil.rmtree(path)
 
 
-def test_a_directory_that_is_a_link_is_not_followed(directory: Path, tmp_path: Path) -> None:
+def test_symlinked_directory_not_followed(directory: Path, tmp_path: Path) -> None:
     there = directory / "there"
     there.mkdir()
     ring = Ring.create(f"{there}/qb-request-x", MAX_MSG_SIZE)
@@ -65,7 +65,7 @@ sys.stdin.read()
 """
 
 
-def test_a_file_under_a_lease_is_not_waited_for(directory: Path) -> None:
+def test_file_lease_does_not_block_open(directory: Path) -> None:
     """Without O_NONBLOCK, open() would block for /proc/sys/fs/lease-break-time (45 seconds)."""
     path = directory / "file"
     path.write_bytes(bytes(4096))
@@ -79,7 +79,7 @@ def test_a_file_under_a_lease_is_not_waited_for(directory: Path) -> None:
         holder.kill()
 
 
-async def test_rings_in_several_directories_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rings_must_share_directory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise, we would read another connection's ring, and remove it along with our own."""
     names, given = ServerShm.names, list[dict[str, str]]()
 
@@ -96,9 +96,7 @@ async def test_rings_in_several_directories_are_refused(monkeypatch: pytest.Monk
         await first.finalize()
 
 
-def test_a_file_truncated_while_it_is_mapped_is_a_cs_error(
-    directory: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_truncation_during_mmap_raises(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = directory / "file"
     path.write_bytes(bytes(4096))
 
@@ -111,7 +109,7 @@ def test_a_file_truncated_while_it_is_mapped_is_a_cs_error(
             map_shared(descriptor, 4096)
 
 
-def test_a_file_that_cannot_be_removed_does_not_keep_others_from_being_removed(directory: Path) -> None:
+def test_unlink_continues_after_error(directory: Path) -> None:
     ring = Ring.create(f"{directory}/qb-request-x", MAX_MSG_SIZE)
     header, data = map(Path, ring.paths)
     header.unlink()
@@ -123,9 +121,7 @@ def test_a_file_that_cannot_be_removed_does_not_keep_others_from_being_removed(d
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_a_directory_that_has_become_a_link_is_not_removed_at_the_end(
-    directory: Path, tmp_path: Path, transport: str
-) -> None:
+def test_cleanup_does_not_follow_symlink(directory: Path, tmp_path: Path, transport: str) -> None:
     """A hostile server replaces a parent of its directory with a symbolic link, and then dies."""
     (directory / "way" / "qb").mkdir(parents=True)
     (tmp_path / "qb").mkdir()
@@ -139,7 +135,7 @@ def test_a_directory_that_has_become_a_link_is_not_removed_at_the_end(
 
 
 @pytest.mark.parametrize("descriptors", [0, 2, 5, 9])
-def test_a_server_that_runs_out_of_descriptors_leaves_no_directory(descriptors: int) -> None:
+def test_fd_exhaustion_leaves_no_directory(descriptors: int) -> None:
     ours, theirs = socket.socketpair()
     client = Credentials(pid=os.getpid(), uid=os.getuid(), gid=os.getgid())
     directory = f"qb-{os.getpid()}-{os.getpid()}-{ours.fileno()}-*"
@@ -163,7 +159,7 @@ trio.run(main)
 """
 
 
-def test_nothing_here_needs_proc(real_corosync: None) -> None:
+def test_works_without_procfs(real_corosync: None) -> None:
     hide = f'mount -t tmpfs tmpfs /proc && exec {sys.executable} -c "$1"'
     argv = ["unshare", "--mount", "sh", "-c", hide, "sh", WITHOUT_PROC]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT)

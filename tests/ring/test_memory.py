@@ -44,7 +44,7 @@ async def victim(
             yield daemon, handle, directory / name
 
 
-async def test_a_truncated_file_is_a_message_error_and_the_process_survives(
+async def test_truncated_file_raises_message_error(
     victim: tuple[Daemon, Votequorum, Path],
 ) -> None:
     daemon, handle, path = victim
@@ -58,7 +58,7 @@ async def test_a_truncated_file_is_a_message_error_and_the_process_survives(
     daemon.kill()
 
 
-async def test_a_removed_file_does_no_harm(victim: tuple[Daemon, Votequorum, Path]) -> None:
+async def test_unlinked_file_is_harmless(victim: tuple[Daemon, Votequorum, Path]) -> None:
     _, handle, path = victim
     path.unlink()
     await handle.trackstart()
@@ -85,21 +85,20 @@ trio.run(main)
 """
 
 
-def ask_on(daemon: Daemon) -> str:
+def connect_output(daemon: Daemon) -> str:
     """The output of a program that connects on the daemon's host."""
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     return daemon.run([sys.executable, "-c", FULL], env=environment, check=True).stdout.strip()
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_while_shared_memory_is_full_the_daemon_refuses_clients_and_afterwards_accepts_them(
-    start_daemon: StartDaemon, transport: str
-) -> None:
+def test_connect_fails_while_shm_is_full(start_daemon: StartDaemon, transport: str) -> None:
+    """The client leaks nothing, and can connect once space is available again."""
     # The daemon's host gets a separate /dev/shm before the daemon maps anything important there.
     daemon = start_daemon(Config(transport=transport))  # type: ignore[arg-type]
     daemon.run(["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", "/dev/shm"], check=True)
     daemon.run(["sh", "-c", "cat /dev/zero > /dev/shm/filler; true"])
-    refused = ask_on(daemon)
+    refused = connect_output(daemon)
     assert refused.startswith(("NO_SPACE nothing left", "LIBRARY nothing left", "NO_MEMORY nothing left")), (
         refused
     )
@@ -107,4 +106,4 @@ def test_while_shared_memory_is_full_the_daemon_refuses_clients_and_afterwards_a
     shared_memory = daemon.host.path("/dev/shm")
     eventually(lambda: [path.name for path in shared_memory.iterdir()] == ["filler"])
     daemon.run(["rm", "/dev/shm/filler"], check=True)
-    assert ask_on(daemon) == "node 1"
+    assert connect_output(daemon) == "node 1"

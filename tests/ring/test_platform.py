@@ -22,19 +22,21 @@ def in_32_bits(monkeypatch: pytest.MonkeyPatch) -> None:
     set_pointer_size(monkeypatch, 4)
 
 
-async def test_a_client_of_32_bits_refuses_before_it_connects(in_32_bits: None) -> None:
+async def test_32_bit_client_is_rejected(in_32_bits: None) -> None:
+    """The check happens before connecting."""
     with pytest.raises(NotSupported, match=r"32-bit Python.*regardless of qb_ipc_type"):
         await Votequorum.initialize(address="@nobody-is-here")
 
 
-async def test_a_server_of_32_bits_refuses_before_it_listens(in_32_bits: None) -> None:
+async def test_32_bit_server_is_rejected(in_32_bits: None) -> None:
+    """The check happens before listening."""
     for transport in ("shm", "socket"):
         with pytest.raises(NotSupported, match="32-bit Python"):
             async with simulated_cluster(1, transport=transport):
                 pytest.fail("the server announced itself")
 
 
-def test_a_machine_with_unknown_system_calls_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_architecture_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     set_pointer_size(monkeypatch, 8)
     monkeypatch.setattr(platform, "MACHINE", "sparc64")
     with pytest.raises(NotSupported, match="architecture sparc64; supported: x86_64, aarch64"):

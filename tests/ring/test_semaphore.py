@@ -46,7 +46,7 @@ def memory(path: str) -> Iterator[GuardedMemory]:
     memory.close()
 
 
-COUNT_IN_NOISE = """
+COUNT_AFTER_CORRUPTION = """
 import os, struct, sys
 from votequorum_ipc.ring.memory import GuardedMemory
 from votequorum_ipc.ring.platform import futex_number
@@ -62,13 +62,14 @@ print(semaphore.value(), semaphore.try_wait(), semaphore.value())
 
 
 @pytest.mark.parametrize("noise", [0, 1, 3, 4, 0x80, 0x7FFFFFFF, 0xFFFFFFFF])
-def test_a_semaphore_counts_whatever_the_other_end_writes_to_its_other_words(path: str, noise: int) -> None:
-    argv = [sys.executable, "-c", COUNT_IN_NOISE, path, str(noise)]
+def test_counts_despite_corrupt_words(path: str, noise: int) -> None:
+    """The peer may write anything to the other words of the semaphore."""
+    argv = [sys.executable, "-c", COUNT_AFTER_CORRUPTION, path, str(noise)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
     assert done.stdout + done.stderr == "5 0 4\n"
 
 
-def test_counting_touches_the_value_and_nothing_else(memory: GuardedMemory, path: str) -> None:
+def test_only_value_word_is_written(memory: GuardedMemory, path: str) -> None:
     """glibc's functions also write the number of waiters. The futex operation doesn't touch that word."""
     noise = os.urandom(SIZE)
     memory.content[0:SIZE] = noise
@@ -95,9 +96,7 @@ def _sleeps_on_a_futex(pid: int) -> bool:
     return Path(f"/proc/{pid}/syscall").read_text().split()[0] == str(futex_number())
 
 
-def test_a_post_wakes_a_waiter_of_the_c_library_whatever_the_count_of_waiters_says(
-    memory: GuardedMemory, path: str
-) -> None:
+def test_post_wakes_uncounted_libc_waiter(memory: GuardedMemory, path: str) -> None:
     """A C library wouldn't wake a waiter that it can't see. For example, musl can't see glibc's waiters."""
     with subprocess.Popen([sys.executable, "-c", WAIT, path], stdout=subprocess.PIPE, text=True) as waiter:
         try:
@@ -111,8 +110,11 @@ def test_a_post_wakes_a_waiter_of_the_c_library_whatever_the_count_of_waiters_sa
             waiter.kill()
 
 
-def test_a_count_of_the_control_block_is_decremented_alone_and_below_zero(memory: GuardedMemory) -> None:
-    """`sent` always comes first, so on big-endian machines, the two words don't form a semaphore."""
+def test_control_count_goes_negative(memory: GuardedMemory) -> None:
+    """A decrement must not change the neighboring words.
+
+    `sent` always comes first, so on big-endian machines, the two words don't form a semaphore.
+    """
     place = offset_of(CONTROL_BLOCK, "response.sent")
     words = struct.Struct("=6i")
     memory.content[0 : words.size] = words.pack(1, 2, 1, 2, 1, 2)
@@ -122,7 +124,7 @@ def test_a_count_of_the_control_block_is_decremented_alone_and_below_zero(memory
     assert words.unpack(memory.content[0 : words.size]) == (1, 2, -1, 2, 1, 2)
 
 
-def test_a_count_in_a_truncated_file_is_an_error(memory: GuardedMemory, path: str) -> None:
+def test_truncated_file_raises(memory: GuardedMemory, path: str) -> None:
     semaphore = guarded_semaphore(memory, 0)
     os.truncate(path, 0)
     for step in (semaphore.post, semaphore.try_wait, semaphore.value, atomic_adder(memory, 0, -1)):

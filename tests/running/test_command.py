@@ -15,31 +15,29 @@ from votequorum_ipc.running.runner import Interrupted
 
 
 @pytest.fixture
-def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def log_messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Collect log messages. Also keep pytest from becoming a subreaper for other tests' orphans."""
     monkeypatch.setattr(command, "become_subreaper", lambda: None)
     monkeypatch.setattr(command, "_INITIAL_RETRY_DELAY", 0.01)
     return []
 
 
-async def test_a_command_is_tried_again_when_the_machine_can_start_it(
-    said: list[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_fork_failure_is_retried(log_messages: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     def full() -> int:
         raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
 
-    work = SupervisedCommand(Job(["true"], {}, 1, log=said.append))
+    work = SupervisedCommand(Job(["true"], {}, 1, log=log_messages.append))
     work.set_deadline(boottime() + 60)
     with monkeypatch.context() as busy:
         busy.setattr(os, "fork", full)
         with pytest.raises(Interrupted):
             await work.run()
-    assert said[0].startswith("cannot be started: Resource temporarily unavailable; retrying in ")
+    assert log_messages[0].startswith("cannot be started: Resource temporarily unavailable; retrying in ")
     with pytest.raises(CommandExited, match="exited with status 0"):
         await work.run()
 
 
-def test_no_command_is_started_without_a_subreaper(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_subreaper_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
     def denied(*_: int) -> None:
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 
@@ -48,9 +46,7 @@ def test_no_command_is_started_without_a_subreaper(monkeypatch: pytest.MonkeyPat
         SupervisedCommand(Job(["true"], {}, 1))
 
 
-def test_no_command_is_started_that_could_not_be_ended(
-    said: list[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_foreign_procfs_is_refused(log_messages: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     """If /proc belongs to another pid namespace, it lists this process under a different pid."""
     monkeypatch.setattr(os, "getpid", lambda: 1)
     with pytest.raises(OSError, match="mount /proc for this namespace"):

@@ -20,7 +20,8 @@ ETH_P_ALL = 3
 
 
 @pytest.mark.parametrize("address", ["192.0.2.77/24", "2001:db8::77/64"])
-def test_the_floating_address_is_announced_expires_and_is_removed(cluster3: Cluster, address: str) -> None:
+def test_floating_address_lifecycle(cluster3: Cluster, address: str) -> None:
+    """The address is announced, has a limited lifetime, and is removed on exit."""
     here, neighbour = cluster3[1], cluster3[2]
     ip = ipaddress.ip_interface(address).ip
 
@@ -46,7 +47,7 @@ def test_the_floating_address_is_announced_expires_and_is_removed(cluster3: Clus
         eventually(lambda: f"{address} " not in shown())
 
 
-def test_the_commands_of_the_page_work(cluster3: Cluster, tmp_path: Path) -> None:
+def test_documented_commands_run(cluster3: Cluster, tmp_path: Path) -> None:
     """The programs are replaced with stubs that print their arguments."""
     for name in ("my-service", "docker"):
         program = tmp_path / name

@@ -21,12 +21,13 @@ def rings_after(*events):
 
 
 @pytest.mark.parametrize("events", [(JOINED, INITIAL_RING), (INITIAL_RING, JOINED)], ids=["usual", "raced"])
-def test_the_ring_is_reported_once_whether_it_arrives_before_or_after_the_join(events):
+def test_initial_ring_reported_once(events):
+    """The ring may arrive before or after the join."""
     # corosync sends the initial ring early if another process's join is delivered before ours.
     assert rings_after(*events, JOINED) == [RING]
 
 
-def test_the_ring_is_not_reported_before_the_join():
+def test_ring_not_reported_before_join():
     assert rings_after(INITIAL_RING) == []
 
 

@@ -31,15 +31,15 @@ from votequorum_ipc.types import InfoFlags, NodeInfo, NodeState, RingId
 
 
 @pytest.fixture
-def quick(monkeypatch: pytest.MonkeyPatch) -> None:
+def instant_lock(monkeypatch: pytest.MonkeyPatch) -> None:
     """For a lock with one member: skip the quiet period, and use a lease that outlasts any delay."""
     monkeypatch.setattr(Terms, "quiet_period", 0.0)
     monkeypatch.setattr(FailoverTimes, "total", DEADLINE)
 
 
 @all_backends()
-async def test_the_permission_is_renewed_until_the_work_has_ended(
-    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
+async def test_lease_renewed_until_release(
+    shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with aclosing(LockPermit("renewed", stop_within=0.1)) as permit:
         while (first := await permit.next_permission()).deadline is None:
@@ -56,9 +56,10 @@ async def test_the_permission_is_renewed_until_the_work_has_ended(
         await permit.release(final=True)
 
 
-async def test_a_lease_that_expires_before_it_is_reported_is_claimed_again(
-    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
+async def test_unreported_expired_lease_reclaimed(
+    shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The first lease expires before the permit has reported it."""
     dispatch = LockGroup.dispatch
     expired = []
 
@@ -79,8 +80,8 @@ async def test_a_lease_that_expires_before_it_is_reported_is_claimed_again(
 
 
 @all_backends()
-async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
-    shm_daemon: Daemon, quick: None, lock_clock, monkeypatch: pytest.MonkeyPatch
+async def test_frozen_corosync_does_not_block(
+    shm_daemon: Daemon, instant_lock: None, lock_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with shm_daemon.frozen(), monkeypatch.context() as patch:
         patch.setattr(lock, "_RESPONSE_TIMEOUT", 0.05)
@@ -97,7 +98,7 @@ async def test_a_corosync_that_hangs_does_not_hold_up_a_member(
             await permit.release(final=False)
 
 
-async def test_a_member_that_corosync_refuses_asks_more_and_more_rarely(
+async def test_refused_connect_backs_off(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This happens if a uidgid entry is removed. corosync logs every refusal, so we must back off."""
@@ -172,8 +173,8 @@ async def test_no_lock_after_pause(virtual_time: trio.testing.MockClock) -> None
         assert await permit.next_permission() == Permission(None, "this node does not have quorum")
 
 
-async def test_the_configuration_is_looked_at_again_after_a_reload(
-    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
+async def test_reload_rechecks_configuration(
+    shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unsafe(*_: object) -> tuple[Terms, str]:
         return Terms(lease=DEADLINE, stop_within=0.1), "unsafe"
@@ -189,8 +190,8 @@ async def test_the_configuration_is_looked_at_again_after_a_reload(
         await permit.release(final=True)
 
 
-async def test_a_lock_needs_no_new_connection_while_it_is_held(
-    shm_daemon: Daemon, quick: None, monkeypatch: pytest.MonkeyPatch
+async def test_held_lock_needs_no_new_connection(
+    shm_daemon: Daemon, instant_lock: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This happens if /dev/shm is full. We trigger a reload, so that the permit rereads the configuration."""
     async with aclosing(LockPermit("full", stop_within=0.1)) as permit:
@@ -205,7 +206,7 @@ async def test_a_lock_needs_no_new_connection_while_it_is_held(
         assert not permit._group.current.config_changed
 
 
-async def test_a_ghost_in_the_group_does_not_keep_the_lock(shm_daemon: Daemon, quick: None) -> None:
+async def test_stale_member_does_not_block_lock(shm_daemon: Daemon, instant_lock: None) -> None:
     """corosync may keep listing a member that is gone. It sends no messages, so it delays no one."""
     async with await Cpg.initialize() as ghost, aclosing(LockPermit("house", stop_within=0.1)) as permit:
         ghost._pid = 1  # Pretend to be another process.
@@ -215,13 +216,13 @@ async def test_a_ghost_in_the_group_does_not_keep_the_lock(shm_daemon: Daemon, q
         await permit.release(final=True)
 
 
-def test_a_name_that_no_group_can_have_is_refused() -> None:
+def test_invalid_lock_name_is_rejected() -> None:
     for name in ("", "x" * 114, "a\0b"):
         with pytest.raises(InvalidParam, match="1 to 113 bytes"):
             LockPermit(name, stop_within=1)
 
 
-def test_work_that_may_take_for_ever_to_end_is_refused() -> None:
+def test_infinite_stop_within_is_rejected() -> None:
     with pytest.raises(InvalidParam, match="wait forever"):
         LockPermit("web", stop_within=math.inf)
 
@@ -245,7 +246,7 @@ few = settings(max_examples=20)
 
 @few
 @given(MESSAGES)
-def test_a_message_arrives_as_it_was_sent(message: Message) -> None:
+def test_message_round_trip(message: Message) -> None:
     assert decode(encode(message)) == message
 
 
@@ -258,9 +259,7 @@ JSON = st.recursive(
 
 @few
 @given(MESSAGES, st.dictionaries(st.sampled_from(["says", "id", "ring", "sent", "terms"]), JSON), st.binary())
-def test_what_no_member_would_say_is_no_message(
-    message: Message, changed: dict[str, object], raw: bytes
-) -> None:
+def test_decode_tolerates_invalid_messages(message: Message, changed: dict[str, object], raw: bytes) -> None:
     for text in (raw, json.dumps(json.loads(encode(message)) | changed).encode()):
         heard = decode(text)
         assert heard is None or heard.terms.quiet_period < math.inf
@@ -273,7 +272,8 @@ def _info(flags: InfoFlags = NONE, expected: int = 3, device: int = 0) -> NodeIn
 NODELIST = {f"nodelist.node.{at}.nodeid": at + 1 for at in range(3)}
 
 
-def test_a_configuration_in_which_any_two_quorate_partitions_have_a_node_in_common_is_accepted() -> None:
+def test_safe_configuration_is_accepted() -> None:
+    """A configuration is safe if any two quorate partitions have a node in common."""
     assert unsafe_reason(_info(InfoFlags.WAIT_FOR_ALL), NODELIST) == ""
     assert unsafe_reason(_info(expected=2), NODELIST) == ""
     assert unsafe_reason(_info(expected=4, device=1), NODELIST) == ""
@@ -295,11 +295,11 @@ def test_a_configuration_in_which_any_two_quorate_partitions_have_a_node_in_comm
         (_info(device=2), "quorum requires only 2 of 5 votes"),
     ],
 )
-def test_any_other_configuration_is_refused_with_advice(info: NodeInfo | None, advice: str) -> None:
+def test_unsafe_configuration_has_advice(info: NodeInfo | None, advice: str) -> None:
     assert advice in unsafe_reason(info, NODELIST)
 
 
-async def test_the_next_of_three_nodes_gets_it_when_the_first_is_cut_off(virtual_time) -> None:
+async def test_takeover_after_holder_is_isolated(virtual_time) -> None:
     """There is no real command here, so we release the permit as soon as it is revoked."""
     holders: list[int] = []
 

@@ -35,7 +35,7 @@ def cluster() -> Iterator[SimulatedClusterProxy]:
 
 
 @in_each_loop
-async def test_work_is_awaited_to_its_end_before_it_starts_again(
+async def test_restart_waits_for_cleanup(
     cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "votequorum_ipc.running")
@@ -61,7 +61,7 @@ async def test_work_is_awaited_to_its_end_before_it_starts_again(
 
 
 @in_each_loop
-async def test_an_error_of_the_work_is_raised_as_it_is(cluster: SimulatedClusterProxy) -> None:
+async def test_work_exception_propagates(cluster: SimulatedClusterProxy) -> None:
     async def work() -> None:
         raise LookupError("mine")
 
@@ -70,7 +70,7 @@ async def test_an_error_of_the_work_is_raised_as_it_is(cluster: SimulatedCluster
 
 
 @in_each_loop
-async def test_cancelling_ends_the_work(cluster: SimulatedClusterProxy) -> None:
+async def test_cancel_stops_work(cluster: SimulatedClusterProxy) -> None:
     ended = False
 
     async def work() -> None:
@@ -87,7 +87,7 @@ async def test_cancelling_ends_the_work(cluster: SimulatedClusterProxy) -> None:
 
 
 @in_each_loop
-async def test_with_a_lock_it_runs_on_one_node_after_the_other(
+async def test_lock_serializes_nodes(
     cluster: SimulatedClusterProxy, lock_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     running, seen = False, []
@@ -118,7 +118,7 @@ async def test_with_a_lock_it_runs_on_one_node_after_the_other(
     assert sorted(seen) == [1, 2]
 
 
-def test_work_that_swallows_its_cancellation_is_started_again(cluster: SimulatedClusterProxy) -> None:
+def test_restart_after_swallowed_cancel(cluster: SimulatedClusterProxy) -> None:
     """Many asyncio programs catch `CancelledError` without re-raising it."""
     starts = 0
 
@@ -153,7 +153,7 @@ trio.run(lambda: run_while_quorate(
 """
 
 
-STUBBORN = """
+IGNORES_CANCELLATION = """
 import sys, trio
 from votequorum_ipc import run_while_quorate
 
@@ -166,10 +166,11 @@ trio.run(lambda: run_while_quorate(work, address=sys.argv[1], stop_within=0.1))
 """
 
 
-def test_a_traceback_shows_what_work_does_that_does_not_end(
+def test_watchdog_dumps_traceback(
     cluster: SimulatedClusterProxy,
 ) -> None:
-    program = [sys.executable, "-c", STUBBORN, cluster.address(1)]
+    """Work that ignores cancellation is killed, after a traceback has been printed."""
+    program = [sys.executable, "-c", IGNORES_CANCELLATION, cluster.address(1)]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(program, env=ENVIRONMENT, text=True, **pipes) as process:
         assert process.stdout
@@ -180,10 +181,13 @@ def test_a_traceback_shows_what_work_does_that_does_not_end(
     assert "most recent call first" in told
 
 
-def test_the_process_is_killed_if_the_work_blocks_its_loop_but_not_without_a_watchdog(
+def test_watchdog_kills_blocked_loop(
     cluster: SimulatedClusterProxy,
 ) -> None:
-    """The unguarded process blocks first, so its deadline has passed when the guarded one is killed."""
+    """Without the watchdog, the process keeps running.
+
+    The unguarded process blocks first, so its deadline has passed when the guarded one is killed.
+    """
 
     @contextlib.contextmanager
     def blocked(mode: str) -> Iterator[subprocess.Popen[str]]:
@@ -209,17 +213,17 @@ def test_the_process_is_killed_if_the_work_blocks_its_loop_but_not_without_a_wat
         ({"lock": 5}, "lock must be a str"),
     ],
 )
-async def test_an_invalid_argument_is_named(options: dict[str, Any], complaint: str) -> None:
+async def test_invalid_argument_is_named(options: dict[str, Any], complaint: str) -> None:
     with pytest.raises(InvalidParam, match=complaint):
         await run_while_quorate(sleep, 0, **options)
 
 
-async def test_a_coroutine_in_place_of_its_function_is_an_error_that_says_what_to_write() -> None:
+async def test_coroutine_object_raises_type_error() -> None:
     with contextlib.closing(sleep(0)) as called, pytest.raises(TypeError, match="without calling it"):
         await run_while_quorate(called)  # type: ignore[arg-type]
 
 
-async def test_work_runs_without_kernel_timers_only_if_the_watchdog_is_disabled(
+async def test_watchdog_requires_kernel_timers(
     cluster: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def denied(signum: int) -> None:

@@ -16,7 +16,7 @@ from votequorum_ipc.running.runner import Interrupted, StopFailed, run_permitted
 YES, NO = Permission(math.inf, "yes"), Permission(None, "no")
 
 
-class Script:
+class ScriptedPermit:
     """A permit that returns the given permissions in order, then blocks. After `release`, it returns YES.
 
     `heard` records each call to `release` and `aclose`, and each start of the work.
@@ -68,7 +68,7 @@ in_each_loop = all_backends(without={"blocking": TASKS})
 
 
 @pytest.fixture
-def soon(monkeypatch: pytest.MonkeyPatch) -> float:
+def near_deadline(monkeypatch: pytest.MonkeyPatch) -> float:
     """Return a deadline that can't pass before the work starts, however long this process is delayed.
 
     We stop the runner's clock, so the deadline only expires when the wait for a renewal times out.
@@ -78,77 +78,82 @@ def soon(monkeypatch: pytest.MonkeyPatch) -> float:
 
 
 @in_each_loop
-async def test_the_end_is_told_after_each_run() -> None:
-    permit = Script(NO, YES, YES, NO)
+async def test_release_after_each_run() -> None:
+    permit = ScriptedPermit(NO, YES, YES, NO)
     assert await permit.run(None, "done") == "done"
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_work_ends_when_its_permission_runs_out(soon: float) -> None:
-    permit = Script(Permission(soon, "for a moment"))
+async def test_expired_permission_stops_work(near_deadline: float) -> None:
+    permit = ScriptedPermit(Permission(near_deadline, "for a moment"))
     assert await permit.run(None, "done") == "done"
     assert [each for each in permit.heard if each != "starts"] == ["ended", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_a_permission_that_has_run_out_is_given_back_unused() -> None:
-    permit = Script(Permission(boottime(), "late"))
+async def test_expired_permission_released_unused() -> None:
+    permit = ScriptedPermit(Permission(boottime(), "late"))
     await permit.run("done")
     assert permit.heard == ["ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_work_that_was_ended_from_outside_starts_again() -> None:
-    permit = Script(YES)
+async def test_interrupted_work_restarts() -> None:
+    permit = ScriptedPermit(YES)
     await permit.run(Interrupted(), "done")
     assert permit.heard == ["starts", "ended", "starts", "ended for good", "closed"]
 
 
 @in_each_loop
-async def test_the_log_tells_why_work_was_ended_from_outside() -> None:
-    permit = Script(YES)
+async def test_log_shows_interruption_reason() -> None:
+    permit = ScriptedPermit(YES)
     await permit.run(Interrupted("no renewal in time"), "done")
     assert permit.announced[1] == "stops: no renewal in time"
 
 
 @in_each_loop
-async def test_the_log_tells_that_corosync_has_not_answered(soon: float) -> None:
-    permit = Script(Permission(soon, "yes"))
+async def test_log_shows_corosync_timeout(near_deadline: float) -> None:
+    permit = ScriptedPermit(Permission(near_deadline, "yes"))
     await permit.run(None, "done")
     silence = "corosync did not respond in time; the other nodes may continue without this one"
     assert permit.announced[:2] == ["starts: yes", f"stops: {silence}"]
 
 
 @in_each_loop
-async def test_the_log_tells_why_nobody_could_tell_until_the_end(soon: float) -> None:
-    permit = Script(Permission(soon, "yes"), Permission(soon, "unknown", "it restarts"))
+async def test_log_shows_why_quorum_is_unknown(near_deadline: float) -> None:
+    permit = ScriptedPermit(
+        Permission(near_deadline, "yes"), Permission(near_deadline, "unknown", "it restarts")
+    )
     await permit.run(None, "done")
     doubt = "unknown: it restarts; the other nodes may continue without this one"
     assert permit.announced[1:3] == ["continues: unknown: it restarts", f"stops: {doubt}"]
 
 
 @in_each_loop
-async def test_stop_reports_latest_detail(soon: float) -> None:
+async def test_stop_reports_latest_detail(near_deadline: float) -> None:
     """A change of detail is not logged, but it must not leave an outdated cause in the last message."""
-    unknown = [Permission(soon, "unknown", detail) for detail in ("it is slow", "it has crashed")]
-    permit = Script(Permission(soon, "yes"), *unknown)
+    unknown = [Permission(near_deadline, "unknown", detail) for detail in ("it is slow", "it has crashed")]
+    permit = ScriptedPermit(Permission(near_deadline, "yes"), *unknown)
     await permit.run(None, "done")
     assert permit.announced[2].startswith("stops: unknown: it has crashed;")
 
 
 @in_each_loop
-async def test_the_end_is_not_told_if_something_may_still_run() -> None:
-    permit = Script(YES)
+async def test_no_release_if_stop_fails() -> None:
+    """The work may still be running."""
+    permit = ScriptedPermit(YES)
     with pytest.raises(StopFailed):
         await permit.run(StopFailed())
     assert permit.heard == ["starts", "closed"]
 
 
-async def test_the_log_tells_changes_and_not_each_detail() -> None:
+async def test_log_skips_detail_only_changes() -> None:
     """A detail that includes an elapsed time is different on every renewal."""
     undecided = [Permission(None, "quorum is unknown", f"for about {seconds} s") for seconds in range(3)]
-    permit = Script(*undecided, NO, YES, *[Permission(math.inf, "yes", str(each)) for each in range(3)], NO)
+    permit = ScriptedPermit(
+        *undecided, NO, YES, *[Permission(math.inf, "yes", str(each)) for each in range(3)], NO
+    )
     await permit.run(None, "done")
     assert permit.announced == [
         "waits: quorum is unknown: for about 0 s",

@@ -27,7 +27,7 @@ from votequorum_ipc.blocking import Votequorum
 STOP_WITHIN = 1.0
 
 
-def test_one_of_three_nodes_runs_it_and_then_another(cluster3: Cluster, tmp_path: Path) -> None:
+def test_holder_and_takeover(cluster3: Cluster, tmp_path: Path) -> None:
     with on_stage(cluster3, tmp_path, STOP_WITHIN) as stage:
         first = stage.holder()
         answers = {node.nodeid: votequorum_ipc(node, "holder", NAME) for node in cluster3}
@@ -54,7 +54,7 @@ def test_one_of_three_nodes_runs_it_and_then_another(cluster3: Cluster, tmp_path
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", EVENTS.values(), ids=lambda event: event.__name__.strip("_"))
-def test_another_node_takes_over(
+def test_takeover_after_each_fault(
     event: Callable[[Stage, int], None], cluster3: Cluster, tmp_path: Path
 ) -> None:
     with on_stage(cluster3, tmp_path, STOP_WITHIN) as stage:
@@ -65,7 +65,7 @@ def test_another_node_takes_over(
 
 
 @pytest.mark.thorough
-def test_a_restart_of_corosync_does_not_interrupt_it(cluster3: Cluster, tmp_path: Path) -> None:
+def test_lock_survives_corosync_restart(cluster3: Cluster, tmp_path: Path) -> None:
     with on_stage(cluster3, tmp_path, STOP_WITHIN) as stage:
         holder = stage.holder()
         cluster3[holder].kill()
@@ -78,7 +78,7 @@ def test_a_restart_of_corosync_does_not_interrupt_it(cluster3: Cluster, tmp_path
 
 
 @pytest.mark.thorough
-def test_two_nodes_and_a_device(start_cluster: StartCluster, tmp_path: Path) -> None:
+def test_takeover_with_two_nodes_and_qnetd(start_cluster: StartCluster, tmp_path: Path) -> None:
     """If the other node fails, the holder keeps the lock. If the holder fails, the other node takes over."""
     need("corosync-qdevice", "corosync-qdevice")
     need("corosync-qnetd", "corosync-qnetd")
@@ -114,10 +114,11 @@ trio.run(run_qdevice, "lease", Lease(sys.argv[1], silence=3))
 
 
 @pytest.mark.thorough
-def test_it_runs_once_while_a_flapping_link_keeps_a_dead_devices_vote(
-    start_cluster: StartCluster, tmp_path: Path
-) -> None:
-    """Each membership change restarts sync_timeout, so `getinfo` reports quorum in both partitions."""
+def test_one_holder_with_flapping_link(start_cluster: StartCluster, tmp_path: Path) -> None:
+    """The flapping link keeps the vote of a dead device alive.
+
+    Each membership change restarts sync_timeout, so `getinfo` reports quorum in both partitions.
+    """
     device = Device(model="lease", votes=1, timeout=3000, sync_timeout=8000)
     totem = {"token": 800, "token_coefficient": 0}
     nodes = start_cluster(Config(nodes=tuple(map(Node, (1, 2, 3, 4))), device=device, totem=totem))
@@ -158,7 +159,7 @@ def quorate(node: Daemon) -> bool:
     return status is not None and status.quorate
 
 
-def test_run_refuses_a_lock_with_two_node(start_daemon: StartDaemon) -> None:
+def test_two_node_lock_is_refused(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1), Node(2, "127.0.0.2")), quorum={"two_node": 1})
     refused = votequorum_ipc(start_daemon(config), "run", "--lock", "web", "--", "true")
     assert refused.returncode == 125
@@ -167,9 +168,7 @@ def test_run_refuses_a_lock_with_two_node(start_daemon: StartDaemon) -> None:
 
 
 @pytest.mark.thorough
-def test_after_a_split_without_fencing_one_of_two_nodes_goes_on(
-    start_cluster: StartCluster, tmp_path: Path
-) -> None:
+def test_one_holder_after_failed_fencing(start_cluster: StartCluster, tmp_path: Path) -> None:
     nodes = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1}))
     with on_stage(nodes, tmp_path, STOP_WITHIN, "--fenced") as stage:
         first = stage.holder()

@@ -40,7 +40,7 @@ def check_class(name, recorded):
             assert hasattr(value, field.name), f"{field.name} has no default"
 
 
-def test_every_public_class_loads(release):
+def test_public_classes_unpickle(release):
     failures = {}
     for name, recorded in release["classes"].items():
         try:
@@ -50,20 +50,20 @@ def test_every_public_class_loads(release):
     assert failures == {}
 
 
-def test_config_and_latency_work(release):
+def test_config_and_latency_unpickle(release):
     config, latency = load(release["examples"]["config"]), load(release["examples"]["latency"])
     assert config == ClusterConfig.of(2, two_node=True) == copy.deepcopy(config)
     assert latency == Latency(0.001, 0.002, seed=3)
     Cluster(config, latency=latency).up(1)
 
 
-def test_parsed_file_works(release):
+def test_parsed_conf_unpickles(release):
     conf, current = load(release["examples"]["conf"]), parse_corosync_conf(CONF)
     assert (conf.cluster, conf.keys) == (current.cluster, current.keys)
     assert conf.before_upgrade == current.before_upgrade
 
 
-def test_report_and_stories_work(release):
+def test_report_unpickles_and_replays(release):
     report = load(release["examples"]["report"])
     current = check(report.config)
     assert (report.exit_code, report.summary) == (current.exit_code, current.summary)
@@ -76,5 +76,5 @@ def test_report_and_stories_work(release):
         assert [step.text for step, _ in replay(report.config, story)] == [step.text for step in story]
 
 
-def test_parsed_message_works(release):
+def test_parsed_message_unpickles(release):
     assert load(release["examples"]["message"]).node_list[0].nodeid == 7

@@ -15,7 +15,7 @@ votequorum-ipc status, not quorate: exit 2
 """
 
 
-def test_nothing_released_was_removed_or_narrowed():
+def test_no_breaking_changes():
     assert sorted(breaks(released(), present())) == [], "give it back, or an earlier name for it"
 
 
@@ -29,11 +29,11 @@ def test_nothing_released_was_removed_or_narrowed():
         ("exit 2", "exit 1", "removed: votequorum-ipc status, not quorate: exit 2"),
     ],
 )
-def test_a_break_is_named(line, instead, said):
+def test_breaking_change_is_detected(line, instead, said):
     found = breaks(signatures(BEFORE), signatures(BEFORE.replace(line, instead)))
     assert said in "\n".join(found)
 
 
-def test_additions_break_nothing():
+def test_additions_are_compatible():
     more = BEFORE.replace("size=...", "size=..., colour=...") + "votequorum_ipc.Other\n"
     assert list(breaks(signatures(BEFORE), signatures(more))) == []

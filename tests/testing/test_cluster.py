@@ -14,12 +14,13 @@ from votequorum_ipc.testing import DeviceConfig, Latency, configuration, simulat
 from votequorum_ipc.testing.cluster import QuorumOptions
 
 
-def test_an_editor_knows_every_option_of_a_cluster():
+def test_quorum_options_match_cluster_config():
+    """Editors and type checkers learn the keyword arguments from `QuorumOptions`."""
     options = {field.name for field in fields(ClusterConfig)} - {"nodes", "file_keys"}
     assert options == {*QuorumOptions.__annotations__}
 
 
-async def test_a_node_starts_while_a_device_poll_is_overdue(mock_clock):
+async def test_up_with_overdue_device_poll(mock_clock):
     async with (
         simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster,
         trio.open_nursery() as nursery,
@@ -34,7 +35,7 @@ async def test_a_node_starts_while_a_device_poll_is_overdue(mock_clock):
         nursery.cancel_scope.cancel()
 
 
-async def test_a_start_with_an_invalid_reloaded_configuration_changes_nothing():
+async def test_up_with_invalid_config_is_atomic():
     device = DeviceConfig(votes=2)
     async with simulated_cluster(nodes=3, device=device, latency=Latency(seed=1)) as cluster:
         # Running nodes accept this in a reload, but corosync rejects it at startup.

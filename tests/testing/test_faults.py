@@ -18,7 +18,7 @@ from votequorum_ipc.testing import (
 
 
 @each_place
-def test_the_faults_work_through_a_proxy(open_cluster):
+def test_faults_work_through_proxy(open_cluster):
     with open_cluster(nodes=3, detection_delay=True) as cluster, connected(cluster, 1) as votequorum:
         cluster.pause(1)
         with pytest.raises(Timeout):
@@ -47,13 +47,13 @@ def test_the_faults_work_through_a_proxy(open_cluster):
         assert not quorate(cluster, 1)
 
 
-def test_a_reform_of_a_node_that_is_down_does_nothing_through_a_proxy():
+def test_reform_of_down_node_is_noop():
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
         assert Happening("reform", (1,)).happen(cluster) == []
 
 
-def test_the_runtime_totem_keys_follow_a_reload():
+def test_runtime_totem_keys_follow_reload():
     with (
         simulated_cluster_in_thread(nodes=2, token=1000) as cluster,
         blocking.Cmap.initialize(address=cluster.address(1)) as cmap,
@@ -64,7 +64,7 @@ def test_the_runtime_totem_keys_follow_a_reload():
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_a_paused_daemon_holds_back_events_and_new_clients(transport, autojump_clock):
+async def test_pause_blocks_events_and_connects(transport, autojump_clock):
     async with (
         simulated_cluster(nodes=2, transport=transport) as cluster,
         Cmap.initialize(address=cluster.address(1)) as cmap,
@@ -87,7 +87,7 @@ async def test_a_paused_daemon_holds_back_events_and_new_clients(transport, auto
     assert completed == {"event", "client"}
 
 
-async def test_killing_a_paused_daemon_fails_its_pending_calls():
+async def test_kill_while_paused_fails_calls():
     async with simulated_cluster(nodes=2) as cluster, trio.open_nursery() as nursery:
         votequorum = await cluster.connect(1)
 
@@ -101,7 +101,7 @@ async def test_killing_a_paused_daemon_fails_its_pending_calls():
         cluster.kill(1)
 
 
-async def test_a_simulated_device_votes_again_after_a_pause():
+async def test_device_votes_again_after_pause():
     async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1), detection_delay=True) as cluster:
         cluster.qdevice(1)
         cluster.pause(1)
@@ -111,7 +111,7 @@ async def test_a_simulated_device_votes_again_after_a_pause():
         assert (info.total_votes, InfoFlags.QDEVICE_CAST_VOTE in info.flags) == (3, True)
 
 
-async def test_a_fault_applies_to_a_node_that_starts_later():
+async def test_fault_applies_to_later_start():
     async with simulated_cluster(nodes=2) as cluster:
         cluster.kill(1)
         cluster.set_busy(1)
@@ -121,7 +121,7 @@ async def test_a_fault_applies_to_a_node_that_starts_later():
 
 
 @pytest.mark.parametrize("method", ["pause", "resume", "set_busy", "deny_access"])
-async def test_an_unknown_node_is_rejected(method):
+async def test_unknown_node_is_rejected(method):
     async with simulated_cluster(nodes=1) as cluster:
         with pytest.raises(ValueError, match="no such node: 9"):
             getattr(cluster, method)(9)

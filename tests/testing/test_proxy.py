@@ -53,7 +53,7 @@ def quorate(cluster: SimulatedClusterProxy, node: int) -> bool:
 
 
 @each_place
-def test_a_change_has_taken_effect_when_the_call_returns(open_cluster: Open) -> None:
+def test_changes_apply_before_returning(open_cluster: Open) -> None:
     steps: list[tuple[str, tuple[Any, ...]]] = [
         ("partition", ({1}, {2, 3})),
         ("heal", ()),
@@ -76,7 +76,7 @@ def test_a_change_has_taken_effect_when_the_call_returns(open_cluster: Open) -> 
         quorum.finalize()
 
 
-def test_events_have_arrived_when_the_call_that_caused_them_returns() -> None:
+def test_partition_delivers_events() -> None:
     with simulated_cluster_in_thread(nodes=3) as cluster, connected(cluster, 1) as votequorum:
         votequorum.trackstart(timeout=30)
         events = votequorum.events(timeout=30)
@@ -86,7 +86,7 @@ def test_events_have_arrived_when_the_call_that_caused_them_returns() -> None:
         assert [type(event) for event in before] == [type(event) for event in after]
 
 
-def test_a_reload_returns_and_shows_the_configuration_in_force() -> None:
+def test_reload_updates_config() -> None:
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.reload(ClusterConfig.of(3, expected_votes=5))
         assert cluster.config == ClusterConfig.of(3, expected_votes=5)
@@ -94,7 +94,8 @@ def test_a_reload_returns_and_shows_the_configuration_in_force() -> None:
             assert votequorum.getinfo(timeout=30).node_expected_votes == 5
 
 
-def test_an_error_of_the_cluster_is_raised_here_and_the_cluster_continues() -> None:
+def test_error_propagates_to_caller() -> None:
+    """The cluster keeps running."""
     with simulated_cluster_in_thread(nodes=2) as cluster:
         with pytest.raises(ValueError, match="no such node: 7"):
             cluster.up(7)
@@ -102,7 +103,7 @@ def test_an_error_of_the_cluster_is_raised_here_and_the_cluster_continues() -> N
 
 
 @each_place
-def test_a_configuration_that_corosync_would_refuse_is_refused_here(open_cluster: Open) -> None:
+def test_invalid_config_is_rejected(open_cluster: Open) -> None:
     with (
         pytest.raises(ValueError, match="device"),
         open_cluster(nodes=2, two_node=True, device=DeviceConfig(votes=1)),
@@ -110,14 +111,14 @@ def test_a_configuration_that_corosync_would_refuse_is_refused_here(open_cluster
         pass
 
 
-def test_a_killed_node_is_gone_for_its_clients() -> None:
+def test_kill_disconnects_clients() -> None:
     with simulated_cluster_in_thread(nodes=2) as cluster, connected(cluster, 2) as votequorum:
         cluster.kill(2)
         with pytest.raises(Library):
             votequorum.getinfo(timeout=30)
 
 
-def test_with_keep_time_a_call_that_waits_for_the_cluster_is_answered() -> None:
+def test_keep_time_completes_delayed_call() -> None:
     options: dict[str, Any] = {"device": DeviceConfig(votes=1), "latency": Latency(seed=1)}
     with (
         simulated_cluster_in_thread(nodes=2, keep_time=True, **options) as cluster,
@@ -127,7 +128,7 @@ def test_with_keep_time_a_call_that_waits_for_the_cluster_is_answered() -> None:
         assert votequorum.getinfo(timeout=30).qdevice_name == "d"
 
 
-def test_after_the_block_calls_say_that_the_cluster_has_ended() -> None:
+def test_calls_fail_after_exit() -> None:
     with simulated_cluster_in_thread(nodes=1) as cluster:
         address = cluster.address(1)
     with pytest.raises(RuntimeError, match="the simulated cluster has stopped"):
@@ -136,13 +137,13 @@ def test_after_the_block_calls_say_that_the_cluster_has_ended() -> None:
         Votequorum.initialize(address=address)
 
 
-def test_any_number_run_side_by_side() -> None:
+def test_clusters_are_independent() -> None:
     with simulated_cluster_in_thread(nodes=2) as one, simulated_cluster_in_thread(nodes=2) as two:
         one.partition({1}, {2})
         assert [quorate(one, 1), quorate(two, 1)] == [False, True]
 
 
-def test_it_may_be_used_from_several_threads() -> None:
+def test_proxy_is_thread_safe() -> None:
     with simulated_cluster_in_thread(nodes=3) as cluster:
         answers: list[str] = []
         threads = [
@@ -156,7 +157,7 @@ def test_it_may_be_used_from_several_threads() -> None:
         assert answers == [cluster.address(1)] * 200
 
 
-def test_no_thread_is_left_behind() -> None:
+def test_no_thread_leak() -> None:
     # Compare sets, because an idle trio worker thread from an earlier test may exit at any time.
     before = set(threading.enumerate())
     with simulated_cluster_in_thread(nodes=1):
@@ -164,7 +165,7 @@ def test_no_thread_is_left_behind() -> None:
     assert set(threading.enumerate()) <= before
 
 
-def test_a_process_ends_when_the_one_that_started_it_is_killed() -> None:
+def test_process_exits_when_parent_is_killed() -> None:
     program = (
         "import time\n"
         "from votequorum_ipc.testing import simulated_cluster_in_process\n"
@@ -189,7 +190,7 @@ def test_a_process_ends_when_the_one_that_started_it_is_killed() -> None:
     eventually(gone, otherwise="the cluster's process has ended")
 
 
-def test_a_process_that_dies_is_an_error_of_the_next_call() -> None:
+def test_process_death_fails_next_call() -> None:
     with simulated_cluster_in_process(nodes=1) as cluster:
         match = re.fullmatch(r"@vqsim-(\d+)-.*", cluster.address(1))
         assert match is not None
@@ -204,7 +205,7 @@ def test_a_process_that_dies_is_an_error_of_the_next_call() -> None:
         leftovers.remove_files(int(match[1]))
 
 
-def test_the_proxy_has_every_method_that_changes_the_cluster() -> None:
+def test_proxy_has_all_cluster_methods() -> None:
     """No method of the simulation is missing from the proxy."""
     ours = {name for name in dir(SimulatedClusterProxy) if not name.startswith("_")}
     theirs = {name for name in dir(SimulatedCluster) if not name.startswith("_")}
@@ -217,7 +218,8 @@ class TimeLimit(Exception):
 
 
 @pytest.mark.parametrize("receives", [False, True], ids=["before the answer", "after it"])
-def test_a_call_that_a_signal_has_interrupted_does_not_answer_the_next_one(receives, monkeypatch):
+def test_interrupted_call_response_is_dropped(receives, monkeypatch):
+    """The next call must not receive the response to a call that a signal interrupted."""
     with simulated_cluster_in_thread(nodes=2) as cluster:
         right = cluster.address(2)
 

@@ -46,7 +46,7 @@ def pairs(seen) -> list[tuple[int, int]]:
     return [(GETINFO.decode(c.request).nodeid, GETINFO_RESPONSE.decode(c.answer).nodeid) for c in calls]
 
 
-def test_each_answer_belongs_to_its_call_through_many_wraps(talk):
+def test_pairing_survives_ring_wraparound(talk):
     connection = watched(talk)
     for first in range(0, 3000, 10):
         for nodeid in range(first, first + 10):
@@ -54,7 +54,7 @@ def test_each_answer_belongs_to_its_call_through_many_wraps(talk):
         assert pairs(connection.poll(1)) == [(n, n) for n in range(first, first + 10)]
 
 
-def test_a_call_without_an_answer_waits_and_is_told_once(talk):
+def test_stalled_call_is_reported_once(talk):
     connection = watched(talk)
     talk.ask(7)
     assert not [*connection.poll(10)]
@@ -68,7 +68,8 @@ def test_a_call_without_an_answer_waits_and_is_told_once(talk):
 
 
 @pytest.mark.parametrize("count", [100, 1000])
-def test_overwritten_calls_are_told_and_the_rest_keep_their_answers(talk, count):
+def test_overwritten_calls_are_reported(talk, count):
+    """The remaining calls are still paired with the right responses."""
     connection = watched(talk)
     for nodeid in range(count):
         talk.call(nodeid)
@@ -80,7 +81,7 @@ def test_overwritten_calls_are_told_and_the_rest_keep_their_answers(talk, count)
     assert pairs(connection.poll(2)) == [(count, count)]
 
 
-def test_an_older_connection_begins_with_its_past(talk):
+def test_existing_connection_shows_history(talk):
     for nodeid in range(5):
         talk.call(nodeid)
     talk.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3))
@@ -93,7 +94,7 @@ def test_an_older_connection_begins_with_its_past(talk):
     assert (call.at, pairs([call])) == (2, [(5, 5)])
 
 
-def test_while_a_request_is_open_nothing_is_paired_by_guess(talk):
+def test_pending_request_defers_pairing(talk):
     talk.call(1)
     talk.ask(2)
     connection = watched(talk, is_new=False)
@@ -103,14 +104,16 @@ def test_while_a_request_is_open_nothing_is_paired_by_guess(talk):
     assert pairs(connection.poll(2)) == [(1, 1), (2, 2)]
 
 
-def test_a_call_that_waits_for_the_cluster_gets_no_earlier_answer(talk):
+def test_deferred_call_gets_no_old_response(talk):
+    """qdevice_register has left the request ring, but its response waits for the cluster."""
     talk.call(1)
     talk.requests.write(QDEVICE_REGISTER.encode(name="device"))
     talk.requests.read()
     assert not pairs(watched(talk, is_new=False).poll(1))
 
 
-def test_unread_events_are_told_when_the_client_does_not_get_on(talk):
+def test_unread_events_are_reported(talk):
+    """The report stops when the client makes progress."""
     connection = watched(talk)
     event = EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)
     talk.events.write(event)
@@ -123,7 +126,7 @@ def test_unread_events_are_told_when_the_client_does_not_get_on(talk):
     assert not [*connection.stalls(3)]
 
 
-def test_a_full_ring_of_events_is_said_to_cost_corosync_memory(talk):
+def test_full_event_ring_warns_of_memory(talk):
     connection = watched(talk)
     while talk.events.write(EXPECTEDVOTES_NOTIFICATION.encode(context=0, expected_votes=3)):
         pass
@@ -133,7 +136,7 @@ def test_a_full_ring_of_events_is_said_to_cost_corosync_memory(talk):
 
 
 @pytest.mark.parametrize("size", [0, 2])
-def test_a_truncated_header_file_is_an_error(talk, size):
+def test_truncated_ring_header_raises(talk, size):
     connection = watched(talk)
     talk.call()
     os.truncate(talk.requests.paths[0], size)
@@ -156,7 +159,7 @@ def overwrite(talk: Talk, file: int, garbage: bytes) -> None:
 
 
 @pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
-def test_garbage_in_the_ring_headers_is_an_error(talk, garbage):
+def test_corrupt_ring_header_raises(talk, garbage):
     connection = watched(talk)
     talk.call()
     overwrite(talk, 0, garbage[:8])
@@ -165,7 +168,8 @@ def test_garbage_in_the_ring_headers_is_an_error(talk, garbage):
 
 
 @pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
-def test_garbage_in_the_ring_data_is_a_loss_and_the_next_call_is_traced(talk, garbage):
+def test_corrupt_ring_data_is_skipped(talk, garbage):
+    """The loss is reported, and the next call is traced."""
     connection = watched(talk)
     talk.call(1)
     overwrite(talk, 1, garbage)
@@ -176,7 +180,7 @@ def test_garbage_in_the_ring_data_is_a_loss_and_the_next_call_is_traced(talk, ga
 
 
 @pytest.mark.parametrize("garbage", GARBAGE.values(), ids=GARBAGE)
-def test_garbage_in_a_message_is_reported_as_unknown(talk, garbage, capsys):
+def test_corrupt_message_is_shown_as_unknown(talk, garbage, capsys):
     connection = watched(talk)
     talk.events.write(garbage[:64])
     [event] = connection.poll(1)
@@ -189,7 +193,8 @@ def test_garbage_in_a_message_is_reported_as_unknown(talk, garbage, capsys):
     assert summary.split() == ["1", "0", "test", "votequorum.unknown", "message"]
 
 
-def test_a_client_cannot_make_the_search_for_the_past_long(talk, monkeypatch):
+def test_history_scan_is_bounded(talk, monkeypatch):
+    """A client must not be able to slow down the scan with forged chunks."""
     invented = struct.pack("=II16x", 16, CHUNK_COMMITTED)
     Path(talk.events.paths[1]).write_bytes((bytes(4) + invented * 512)[:-4])
     parsed = []

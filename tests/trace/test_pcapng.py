@@ -64,7 +64,7 @@ def test_sections_are_independent(tmp_path):
     assert [seen.at for seen in read(written(tmp_path, data))] == [101.5, 5000.25]
 
 
-def test_only_network_packets(tmp_path):
+def test_network_only_capture_is_rejected(tmp_path):
     with pytest.raises(MessageError, match="the link type is 1, not USER0"):
         list(read(written(tmp_path, section("<", ETHERNET, 1))))
 
@@ -75,7 +75,7 @@ def test_truncated_block(tmp_path, missing):
         list(read(written(tmp_path, section("<", USER0, 1)[:-missing])))
 
 
-def test_any_corrupt_byte(tmp_path):
+def test_corrupt_byte_does_not_crash(tmp_path):
     data = section("<", USER0, 1, struct.pack("<HHB3xHHq", 9, 1, 6, 14, 8, 0))
     for index in range(len(data)):
         for value in (b"\0", b"\x7f", b"\xff"):

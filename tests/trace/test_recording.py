@@ -34,14 +34,14 @@ def recorded(path, *seen):
 
 
 @pytest.mark.parametrize("fraction", [0.0009993, 0.0009997, 0.001, 0.0010002, 0.9999997])
-def test_a_replayed_timestamp_is_printed_like_the_live_one(tmp_path, fraction):
+def test_replayed_timestamp_matches_live(tmp_path, fraction):
     at = 1_800_000_000 + fraction
     [replayed] = read(recorded(tmp_path / "kept", SeenEvent(at, Client(TOOL, "votequorum"), b"event")))
     expected = datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     assert utc_text(at) == utc_text(replayed.at) == expected
 
 
-def test_everything_seen_comes_back_in_order(tmp_path):
+def test_records_round_trip_in_order(tmp_path):
     first, second = Client(TOOL, "votequorum"), Client(Program(18, "a" * 40), "")
     seen = [
         SeenCall(2.5, first, b"request", b"answer", 0.5),
@@ -85,19 +85,19 @@ def editcap(source, *options, packets=()):
     return target
 
 
-def test_a_recording_of_format_version_1_can_be_read():
+def test_format_version_1_is_readable():
     [call] = [each for each in read(VERSION_1) if each.layout is votequorum.SETEXPECTED]
     assert call.client.program.command == "corosync-quorumtool -e 1"
     assert (votequorum.SETEXPECTED.decode(call.request).expected_votes, call.error) == (1, "")
 
 
 @pytest.mark.parametrize("file_format", ["pcapng", "nsecpcap", "modpcap"])
-def test_a_recording_converted_by_editcap_has_the_same_records(tmp_path, file_format):
+def test_editcap_conversion_keeps_records(tmp_path, file_format):
     path = Path(shutil.copy(VERSION_1, tmp_path))
     assert summary(read(editcap(path, "-F", file_format))) == summary(read(path))
 
 
-def test_a_selection_of_packets_never_pairs_a_request_with_another_response(tmp_path):
+def test_packet_selection_does_not_mispair(tmp_path):
     client = Client(TOOL, "votequorum")
     calls = [SeenCall(n, client, b"request %d" % n, b"response %d" % n) for n in (1, 2, 3)]
     # Packet 1 describes the program.
@@ -109,7 +109,7 @@ def test_a_selection_of_packets_never_pairs_a_request_with_another_response(tmp_
     assert first.client.program == Program(17, "corosync-quorumtool")
 
 
-def test_a_reused_pid_is_attributed_to_the_right_program(tmp_path):
+def test_reused_pid_keeps_right_program(tmp_path):
     programs = [TOOL, Program(17, "python3", "python3 a.py"), Program(17, "python3", "python3 b.py")] * 2
     path = recorded(tmp_path / "file", *(SeenEvent(1, Client(one, "cpg"), b"event") for one in programs))
     assert [each.client.program for each in read(path)] == programs
@@ -136,7 +136,7 @@ def test_large_messages_survive_wireshark(tmp_path):
 
 
 @pytest.mark.parametrize("dropped", ["2", "4"])
-def test_a_missing_fragment_is_reported(tmp_path, dropped):
+def test_missing_fragment_is_reported(tmp_path, dropped):
     *_, large, small = large_messages()
     trouble, call = read(editcap(recorded(tmp_path / "file", large, small), packets=[dropped]))
     assert (trouble.text, call.request) == ("part of a large message is not in this file", small.request)
@@ -154,20 +154,20 @@ def test_a_missing_fragment_is_reported(tmp_path, dropped):
         (lambda raw: raw[:40] + b"\4" + raw[41:], "unsupported format version 4"),
     ],
 )
-def test_the_error_names_what_is_wrong_with_a_file(tmp_path, change, problem):
+def test_invalid_file_error_names_problem(tmp_path, change, problem):
     path = recorded(tmp_path / "file", *(SeenEvent(n, Client(TOOL, "cpg"), b"event") for n in range(50)))
     path.write_bytes(change(path.read_bytes()))
     with pytest.raises(MessageError, match=f"^{path}: .*{problem}"):
         [*read(path)]
 
 
-def test_without_dpkt_the_error_names_the_extra(monkeypatch):
+def test_missing_dpkt_names_extra(monkeypatch):
     monkeypatch.setitem(sys.modules, "dpkt", None)
     with pytest.raises(NotSupported, match=r"votequorum-ipc\[cli\]"):
         [*read(VERSION_1)]
 
 
-def test_only_the_owner_may_read_it_even_if_the_file_was_there(tmp_path):
+def test_existing_file_gets_mode_0600(tmp_path):
     path = tmp_path / "file"
     path.write_text("before")
     path.chmod(0o644)
@@ -175,7 +175,7 @@ def test_only_the_owner_may_read_it_even_if_the_file_was_there(tmp_path):
     assert path.stat().st_mode & 0o777 == 0o600
 
 
-def test_it_may_be_compressed_whatever_its_name_is(tmp_path):
+def test_gzip_is_detected_by_content(tmp_path):
     path = recorded(tmp_path / "file.gz", Trouble(1, Client(TOOL, ""), "text"))
     assert [each.text for each in read(path)] == ["text"]
     path = path.rename(tmp_path / "file")
@@ -184,7 +184,7 @@ def test_it_may_be_compressed_whatever_its_name_is(tmp_path):
 
 
 @given(st.data(), st.sampled_from([bytes, gzip.compress]))
-def test_damage_is_at_worst_an_error(tmp_path_factory, data, compressed):
+def test_fuzzed_file_does_not_crash(tmp_path_factory, data, compressed):
     client = Client(TOOL, "votequorum")
     path = recorded(
         tmp_path_factory.mktemp("damaged") / "file.gz",

@@ -30,7 +30,7 @@ def troubles(seen, words: str) -> list[Trouble]:
 
 
 @pytest.mark.real_root  # Without real-time priority, a busy machine makes the tracer miss short connections.
-def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon):
+def test_short_lived_client_is_identified(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()
         seen = []
@@ -47,7 +47,7 @@ def test_a_command_that_lives_for_milliseconds_is_seen_with_its_name(shm_daemon)
 
 
 @pytest.mark.real_root
-def test_a_refused_client_is_named_with_its_user(shm_daemon):
+def test_refused_client_shows_name_and_uid(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer:
         tracer.poll()
         command = shm_daemon.host.command(["corosync-quorumtool", "-s"], uid=NOBODY, gid=NOBODY)
@@ -59,14 +59,14 @@ def test_a_refused_client_is_named_with_its_user(shm_daemon):
     assert f"uid {NOBODY}" in refused.text
 
 
-def test_a_program_that_never_reads_its_events_is_told(shm_daemon):
+def test_unread_events_are_reported(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer, CVotequorum() as votequorum:
         votequorum.trackstart(1, 1)
         seen = until(tracer, lambda seen: troubles(seen, "does not read its events"))
     assert of(seen, QUORUM_NOTIFICATION)
 
 
-def test_a_lost_node_is_seen_in_what_corosync_tells(cluster3):
+def test_node_loss_event_is_traced(cluster3):
     with cluster3[1].namespace(), CVotequorum() as votequorum, Tracer(cluster3[1].pid) as tracer:
         votequorum.trackstart(1, 2)
         cluster3.isolate(3)
@@ -78,7 +78,7 @@ def members(event: SeenEvent) -> set[int]:
     return {nodeid for nodeid, state in QUORUM_NOTIFICATION.decode(event.data).node_list if state == 1}
 
 
-def test_it_ends_with_corosync_and_closes_everything(start_daemon):
+def test_detects_server_exit_without_leak(start_daemon):
     daemon = start_daemon(Config())
     with daemon.namespace(), CVotequorum():
         before = [*Path("/proc/self/fd").iterdir()]
@@ -90,7 +90,7 @@ def test_it_ends_with_corosync_and_closes_everything(start_daemon):
         assert len([*Path("/proc/self/fd").iterdir()]) <= len(before)
 
 
-def test_requests_that_corosync_does_not_take_are_told_with_their_time():
+def test_flow_control_is_reported():
     with Talk() as talk, Tracer(os.getpid()) as tracer:
         talk.requests.flow_control = 1
         until(tracer, lambda seen: troubles(seen, "is not accepting requests for votequorum"))
@@ -105,7 +105,7 @@ def empty_directory():
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def test_a_connection_is_traced_even_if_its_rings_appear_late(monkeypatch, empty_directory):
+def test_late_rings_are_traced(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", DEADLINE)
     with Tracer(os.getpid()) as tracer:
         seen = tracer.poll()  # This returns after the tracer has examined the empty directory.
@@ -115,7 +115,7 @@ def test_a_connection_is_traced_even_if_its_rings_appear_late(monkeypatch, empty
     assert not troubles(seen, "was refused")
 
 
-def test_a_connection_whose_rings_never_appear_is_reported_as_refused(monkeypatch, empty_directory):
+def test_missing_rings_count_as_refused(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
     with Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "was refused"))
@@ -136,7 +136,7 @@ def make_huge(path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", [replace_by_link, replace_by_fifo, make_huge])
-def test_files_that_are_no_rings_end_in_a_line(damage):
+def test_invalid_ring_files_are_reported(damage):
     with Talk() as talk:
         damage(Path(talk.requests.paths[1]))
         with Tracer(os.getpid()) as tracer:
@@ -145,7 +145,8 @@ def test_files_that_are_no_rings_end_in_a_line(damage):
 
 
 @pytest.mark.real_root
-def test_nobody_can_make_up_what_another_user_says():
+def test_spoofed_connection_is_ignored():
+    """A user must not be able to forge traffic that is attributed to another user."""
     if os.geteuid():
         skip_unavailable("only root can give a directory to another user")
     with Talk() as invented, Talk("cmap") as real:
@@ -180,7 +181,7 @@ def without_noatime(monkeypatch):
 
 
 @pytest.mark.parametrize("restrict", [without_inotify, without_scheduler_functions, without_noatime])
-def test_connections_are_traced_without_optional_system_calls(monkeypatch, restrict):
+def test_optional_syscalls_may_be_missing(monkeypatch, restrict):
     restrict(monkeypatch)
     with Tracer(os.getpid()) as tracer:
         tracer.poll()
@@ -192,7 +193,7 @@ def test_connections_are_traced_without_optional_system_calls(monkeypatch, restr
     assert GETINFO.decode(call.request).nodeid == 7
 
 
-def test_it_works_with_file_descriptors_above_the_limit_of_select():
+def test_file_descriptors_above_fd_setsize():
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limits[1] < 2048:
         skip_unavailable("the limit on open files is too low")
@@ -219,14 +220,14 @@ def test_other_service_is_not_paired():
     assert [(each.name, each.error) for each in seen] == [("request", ""), ("request", ""), ("response", "")]
 
 
-def test_other_server_refuses(monkeypatch, empty_directory):
+def test_other_server_is_not_called_corosync(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", 0.1)
     with Tracer(os.getpid(), is_corosync=False) as tracer:
         seen = until(tracer, lambda seen: troubles(seen, "was refused"))
     assert not troubles(seen, "corosync")
 
 
-def test_a_limited_number_of_connections_is_followed(monkeypatch):
+def test_connection_limit(monkeypatch):
     monkeypatch.setattr("votequorum_ipc.trace.tracer.MAX_CONNECTIONS", 1)
     with Talk(), Talk(), Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "the limit of 1 connections has been reached"))

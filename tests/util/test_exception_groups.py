@@ -25,21 +25,20 @@ TWO = ExceptionGroup("two", [INNER, ValueError()])
         (math.inf, ExceptionGroup("nested", [TWO]), TWO),
     ],
 )
-def test_groups_of_one_are_collapsed_down_to_the_given_level(
-    levels: float, raised: Exception, seen: Exception
-) -> None:
+def test_single_exception_is_unwrapped(levels: float, raised: Exception, seen: Exception) -> None:
+    """Nested groups are unwrapped only down to the given level."""
     with pytest.raises(type(seen)) as caught, collapse_exception_group(levels):
         raise raised
     assert caught.value is seen
 
 
-def test_of_tasks_that_do_the_same_the_first_exception_is_raised() -> None:
+def test_alike_raises_first_exception() -> None:
     with pytest.raises(KeyError) as caught, collapse_exception_group(alike=True):
         raise TWO
     assert caught.value is INNER
 
 
-def test_the_cause_of_an_exception_is_kept() -> None:
+def test_cause_is_preserved() -> None:
     cause, error = OSError("cause"), KeyError("error")
     error.__cause__ = cause
     with pytest.raises(KeyError) as caught, collapse_exception_group():

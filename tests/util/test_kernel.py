@@ -5,6 +5,6 @@ from types import SimpleNamespace
 from votequorum_ipc._util import kernel
 
 
-def test_timers_are_found_where_the_c_library_has_none() -> None:
+def test_timers_fall_back_to_librt() -> None:
     """As with a glibc older than 2.34."""
     assert kernel._find_timer_library(SimpleNamespace())._name == "librt.so.1"

@@ -28,16 +28,14 @@ def cluster() -> Iterator[SimulatedClusterProxy]:
         yield cluster
 
 
-def test_the_name_of_a_device_that_is_unregistered(cluster: SimulatedClusterProxy) -> None:
+def test_device_name_is_escaped(cluster: SimulatedClusterProxy) -> None:
     with Votequorum.initialize(address=cluster.address(1)) as votequorum:
         votequorum.qdevice_register(f"device{TITLE}")
     done = without_daemon("qdevice", "unregister", "--address", cluster.address(1))
     assert done.stdout == f"Unregistered: device{SHOWN}\n"
 
 
-def test_the_reason_for_killing_a_node(
-    cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_kill_reason_is_escaped(cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture) -> None:
     with Cfg.initialize(address=cluster.address(1)) as cfg:
         cfg.kill_node(3, f"bye{TITLE}")
         cfg.local_get()
@@ -45,7 +43,7 @@ def test_the_reason_for_killing_a_node(
 
 
 @all_backends()
-async def test_the_cause_of_a_state(cluster: SimulatedClusterProxy) -> None:
+async def test_notice_cause_is_escaped(cluster: SimulatedClusterProxy) -> None:
     cluster.kill(2, 3)
     async with watch_quorum(cluster.address(1)) as watcher:
         notices = [*NoticeTracker().of_view(await watcher.current())]
@@ -53,7 +51,9 @@ async def test_the_cause_of_a_state(cluster: SimulatedClusterProxy) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_why_work_waits(cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture) -> None:
+async def test_wait_reason_is_escaped(
+    cluster: SimulatedClusterProxy, caplog: pytest.LogCaptureFixture
+) -> None:
     cluster.kill(2, 3)
 
     async def run() -> None:

@@ -20,7 +20,7 @@ def request(id_, body):
 
 
 @pytest.mark.parametrize("id_", [0, 7, -5, 2**31 - 1])
-def test_id_is_an_ordinary_field(id_):
+def test_id_is_ordinary_field(id_):
     raw = struct.pack("=i4xi4xi4xI", id_, 28, 1, 9)
     assert TICK.encode(id=id_, count=9) == TICK.construct.build({"id": id_, "count": 9}) == raw
     assert TICK.decode(raw)._asdict() == {"id": id_, "error": 1, "count": 9}
@@ -58,9 +58,9 @@ def test_handshake_keeps_its_id():
     assert wire.identify(MESSAGES, handshake.encode(max_msg_size=1)) is handshake
 
 
-def test_serial_zero_is_no_refusal():
+def test_id_zero_is_not_refusal():
     assert wire.identify(MESSAGES, ACK.encode(id=0), from_server=True) is ACK
 
 
-def test_dump_of_an_error_response():
+def test_dump_error_response():
     assert "error = 7" in ACK.dump(ACK.encode(id=3, error=7))

@@ -201,7 +201,7 @@ def corrupted(data, raw):
 
 @given(samples(), st.data())
 @settings(max_examples=200, deadline=None)
-def test_a_fast_struct_builds_and_parses_like_a_struct(sample, data):
+def test_fast_struct_matches_struct(sample, data):
     fast, reference = FastStruct(*sample.fields), c.Struct(*sample.reference)
     raw = reference.build(sample.values)
     assert fast.build(sample.values) == raw
@@ -219,7 +219,7 @@ def trailing_lists(draw):
 
 @given(samples() | trailing_lists(), st.data())
 @settings(max_examples=300, deadline=None)
-def test_a_layout_encodes_and_decodes_like_a_struct(sample, data):
+def test_layout_matches_struct(sample, data):
     layout = request("random", 9, "req_random", *sample.fields)
     reference = c.Struct(*sample.reference, c.Terminated)
 
@@ -281,7 +281,7 @@ STREAM_FIELDS = {
 @pytest.mark.parametrize("kind", STREAM_FIELDS)
 @given(before=samples(nest=False), after=samples(nest=False), offset=st.sampled_from([0, 3]))
 @settings(max_examples=5, deadline=None)
-def test_stream_fields_match_a_struct(kind, before, after, offset):
+def test_stream_fields_match_struct(kind, before, after, offset):
     """A message behaves like a plain Struct that is given the right header, and has a stream of its own."""
     field, value = STREAM_FIELDS[kind]
     fields = [*before.fields, "tested" / field, "after" / FastStruct(*after.fields), "last" / c.Int32un]
@@ -330,7 +330,7 @@ def stream_at(offset, data=b""):
 
 @given(samples())
 @settings(max_examples=60, deadline=None)
-def test_copies_match_a_struct(sample):
+def test_copies_match_struct(sample):
     """Compiling, copying and pickling work for our definitions whenever they work for construct's."""
     reference = c.Struct(*sample.reference)
     raw = reference.build(sample.values)
@@ -348,7 +348,7 @@ def pickled(value):
 
 
 @pytest.mark.parametrize("value", [None, -1, 2**70, 1e300, "x", b"toolong", b"", [1], bytearray(3), True])
-def test_an_unfit_value_has_the_same_effect_as_in_a_struct(value):
+def test_invalid_values_match_struct(value):
     for field, _ in CONSTRUCTS_OWN:
         fields = ["before" / c.Int8un, "tested" / field]
         values = {"before": 1, "tested": value}
@@ -359,7 +359,7 @@ def test_an_unfit_value_has_the_same_effect_as_in_a_struct(value):
                 request("own", 1, "req_own", *fields).encode(**values)
 
 
-def test_a_parsed_hook_is_called():
+def test_parsed_hook_is_called():
     seen = []
     hooked = ("second" / c.Int8un) * (lambda obj, _: seen.append(obj))
     FastStruct("first" / c.Int8un, hooked).parse(b"\x01\x02")

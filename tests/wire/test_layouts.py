@@ -61,9 +61,8 @@ def plain(value: Any) -> Any:
 @every_shape
 @given(data=st.data())
 @few
-def test_encode_decode_and_construct_agree_whatever_the_padding_holds(
-    layout: Layout, data: st.DataObject
-) -> None:
+def test_round_trip_ignores_padding(layout: Layout, data: st.DataObject) -> None:
+    """`encode` and `decode` must also agree with the construct definition."""
     fields = data.draw(fields_of(layout))
     message = layout.encode(**fields)
     assert message_id(message) == layout.id
@@ -91,7 +90,7 @@ def numbers_in(value: Any) -> Iterator[int]:
 
 
 @every_layout
-def test_a_response_reports_success_by_default(layout: Layout) -> None:
+def test_error_field_defaults_to_ok(layout: Layout) -> None:
     if "error" not in layout.record._fields:
         assert layout.kind is Kind.REQUEST or layout.name in ("deliver_callback", "partial_deliver_callback")
         return
@@ -117,19 +116,19 @@ def empty_value(bare: c.Construct) -> Any:
 
 @given(st.sampled_from(LAYOUTS), st.binary(max_size=400))
 @many
-def test_any_bytes_decode_or_are_a_message_error(layout: Layout, data: bytes) -> None:
-    decode_or_complain(layout, data)
+def test_decode_arbitrary_bytes(layout: Layout, data: bytes) -> None:
+    """`MessageError` is the only exception allowed."""
+    check_decode(layout, data)
 
 
 @given(valid(), st.data())
 @many
-def test_a_message_with_changed_bytes_decodes_or_is_a_message_error(
-    message: Frame, data: st.DataObject
-) -> None:
+def test_decode_corrupted_message(message: Frame, data: st.DataObject) -> None:
+    """`MessageError` is the only exception allowed."""
     raw = bytearray(message.data)
     for _ in range(data.draw(st.integers(1, 4))):
         raw[data.draw(st.integers(0, min(len(raw), 80) - 1))] = data.draw(st.integers(0, 255))
-    decode_or_complain(message.layout, bytes(raw))
+    check_decode(message.layout, bytes(raw))
 
 
 def outcome(read: Callable[[bytes], Any], data: bytes) -> Any:
@@ -140,7 +139,7 @@ def outcome(read: Callable[[bytes], Any], data: bytes) -> Any:
         return error
 
 
-def decode_or_complain(layout: Layout, data: bytes) -> None:
+def check_decode(layout: Layout, data: bytes) -> None:
     """Check that `decode` either agrees with `construct.parse` or raises an error that names a field."""
     decoded = outcome(layout.decode, data)
     if isinstance(decoded, MessageError):
@@ -154,22 +153,20 @@ def decode_or_complain(layout: Layout, data: bytes) -> None:
 @every_shape
 @given(data=st.data(), said=st.integers(*RANGES["l"]))
 @few
-def test_a_wrong_id_a_wrong_size_and_truncation_are_reported(
-    layout: Layout, data: st.DataObject, said: int
-) -> None:
+def test_bad_id_size_or_truncation_raises(layout: Layout, data: st.DataObject, said: int) -> None:
     message = layout.encode(**data.draw(fields_of(layout)))
     for name, offset, truth in (("id", 0, layout.id), ("size", SIZE_OFFSET, len(message))):
         wrong = bytearray(message)
         SIZE.pack_into(wrong, offset, said if said != truth else said + 1)
-        assert named(layout, wrong) == f"{layout}.{name}"
+        assert blamed_field(layout, wrong) == f"{layout}.{name}"
     cut = bytearray(message[: data.draw(st.integers(0, len(message) - 1))])
-    assert named(layout, cut).startswith(f"{layout}.")
+    assert blamed_field(layout, cut).startswith(f"{layout}.")
     if len(cut) >= SIZE_OFFSET + SIZE.size and not still_fits(layout, len(cut)):
         SIZE.pack_into(cut, SIZE_OFFSET, len(cut))
-        assert named(layout, cut).startswith(f"{layout}.")
+        assert blamed_field(layout, cut).startswith(f"{layout}.")
 
 
-def named(layout: Layout, message: bytearray) -> str:
+def blamed_field(layout: Layout, message: bytearray) -> str:
     """Decode an invalid message, and return the name of the field that the error blames."""
     with pytest.raises(MessageError) as caught:
         layout.decode(bytes(message))
@@ -187,10 +184,10 @@ def still_fits(layout: Layout, size: int) -> bool:
 @pytest.mark.parametrize("layout", [layout for layout in SHAPES if counts_of(layout)], ids=str)
 @given(data=st.data())
 @few
-def test_a_wrong_count_is_reported(layout: Layout, data: st.DataObject) -> None:
+def test_wrong_count_raises(layout: Layout, data: st.DataObject) -> None:
     message = bytearray(layout.encode(**data.draw(fields_of(layout))))
     count = data.draw(st.sampled_from(counts_of(layout)))
-    offset, integer = place_of(layout, count)
+    offset, integer = offset_and_format(layout, count)
     (truth,) = integer.unpack_from(message, offset)
     letter = integer.format[-1]
     integer.pack_into(message, offset, data.draw(st.integers(*RANGES[letter]).filter(lambda n: n != truth)))
@@ -201,7 +198,7 @@ def test_a_wrong_count_is_reported(layout: Layout, data: st.DataObject) -> None:
     assert sorted(counts.split("/")) == sorted(counts_of(layout))
 
 
-def place_of(layout: Layout, name: str) -> tuple[int, struct.Struct]:
+def offset_and_format(layout: Layout, name: str) -> tuple[int, struct.Struct]:
     """The offset of an integer field, and its format."""
     offset = 0
     for field in layout.construct.subcons:
@@ -227,20 +224,20 @@ def of_length(layout: Layout, name: str, length: int) -> dict[str, Any]:
     return fields | {name: (empty_value(item.subcon),) * length}
 
 
-def beyond_the_limit(layout: Layout, name: str, excess: int) -> bytes:
+def oversized_message(layout: Layout, name: str, excess: int) -> bytes:
     """Build a message in which a field has `excess` items too many, but `size` and the counts match."""
     field = named_fields(layout)[name]
     full = layout.encode(**of_length(layout, name, field.most))
     message = bytearray(full + bytes(excess * field.width))
     SIZE.pack_into(message, SIZE_OFFSET, len(message))
     if field.count_field:
-        offset, integer = place_of(layout, field.count_field)
+        offset, integer = offset_and_format(layout, field.count_field)
         integer.pack_into(message, offset, field.most + excess)
     return bytes(message)
 
 
 @every_counted_field
-def test_a_field_holds_as_much_as_corosync_may_send(layout: Layout, name: str) -> None:
+def test_maximum_length_round_trip(layout: Layout, name: str) -> None:
     fields = of_length(layout, name, named_fields(layout)[name].most)
     message = layout.encode(**fields)
     assert layout.decode(message)._asdict() == fields
@@ -249,7 +246,7 @@ def test_a_field_holds_as_much_as_corosync_may_send(layout: Layout, name: str) -
 
 @every_counted_field
 def test_decode_rejects_one_item_too_many(layout: Layout, name: str) -> None:
-    message = beyond_the_limit(layout, name, 1)
+    message = oversized_message(layout, name, 1)
     with pytest.raises(MessageError) as caught:
         layout.decode(message)
     assert caught.value.field == f"{layout}.{named_fields(layout)[name].count_field or name}"
@@ -265,8 +262,8 @@ def test_encode_rejects_one_item_too_many(layout: Layout, name: str) -> None:
 
 
 @every_counted_field
-def test_an_impossible_count_costs_no_memory(layout: Layout, name: str) -> None:
-    message = beyond_the_limit(layout, name, 200_000)
+def test_huge_count_does_not_allocate(layout: Layout, name: str) -> None:
+    message = oversized_message(layout, name, 200_000)
     tracemalloc.start()
     try:
         with pytest.raises(MessageError):
@@ -282,7 +279,7 @@ def test_an_impossible_count_costs_no_memory(layout: Layout, name: str) -> None:
     [(x, n) for x in LAYOUTS for n, bare in named_fields(x).items() if isinstance(bare, CharArray)],
     ids=lambda value: str(value),
 )
-def test_an_unterminated_string_is_reported(layout: Layout, name: str) -> None:
+def test_unterminated_string_raises(layout: Layout, name: str) -> None:
     fields = {n: empty_value(bare) for n, bare in named_fields(layout).items()}
     length = named_fields(layout)[name].length
     message = bytearray(layout.encode(**{**fields, name: "x" * (length - 1)}))
@@ -302,7 +299,7 @@ every_name = pytest.mark.parametrize(
 
 @pytest.mark.parametrize("length", [257, 0xFFFF])
 @every_name
-def test_a_name_longer_than_its_array_is_reported(layout: Layout, name: str, length: int) -> None:
+def test_oversized_name_length_raises(layout: Layout, name: str, length: int) -> None:
     fields = {n: empty_value(bare) for n, bare in named_fields(layout).items()}
     message = bytearray(layout.encode(**{**fields, name: "xyz"}))
     struct.pack_into(
@@ -324,9 +321,8 @@ def test_a_name_longer_than_its_array_is_reported(layout: Layout, name: str, len
         (b"abcde", 0, ""),
     ],
 )
-def test_a_name_ends_at_its_length_and_only_a_group_name_may_contain_nul(
-    layout: Layout, name: str, raw: bytes, length: int, text: str
-) -> None:
+def test_name_length_and_embedded_nul(layout: Layout, name: str, raw: bytes, length: int, text: str) -> None:
+    """A name ends at its length. Only a CPG group name may contain NUL."""
     field = named_fields(layout)[name]
     if not isinstance(field, MarCpgName):
         text = text.partition("\0")[0]
@@ -341,7 +337,8 @@ def test_a_name_ends_at_its_length_and_only_a_group_name_may_contain_nul(
 
 @given(st.binary(max_size=60))
 @many
-def test_any_header_can_be_read_or_is_a_message_error(data: bytes) -> None:
+def test_read_arbitrary_header(data: bytes) -> None:
+    """`MessageError` is the only exception allowed."""
     for read in (message_id, reply_error):
         found = outcome(read, data)
         assert isinstance(found, int) or found.field
@@ -361,7 +358,7 @@ def test_nested_values_may_be_mappings() -> None:
 # --- invalid values ---
 
 
-def misfits(bare: c.Construct) -> list[Any]:
+def invalid_values(bare: c.Construct) -> list[Any]:
     """Values that a field cannot hold."""
     match bare:
         case c.FormatField():
@@ -383,16 +380,16 @@ def misfits(bare: c.Construct) -> list[Any]:
 
 
 @every_shape
-def test_a_value_that_does_not_fit_is_an_invalid_param_that_names_its_field(layout: Layout) -> None:
+def test_invalid_value_error_names_field(layout: Layout) -> None:
     fields = {name: empty_value(bare) for name, bare in named_fields(layout).items()}
     for name, bare in named_fields(layout).items():
-        for value in misfits(bare):
+        for value in invalid_values(bare):
             with pytest.raises(InvalidParam, match=rf"{layout}\.{name}"):
                 layout.encode(**{**fields, name: value})
 
 
 @every_layout
-def test_a_missing_or_unknown_field_is_a_programming_error(layout: Layout) -> None:
+def test_bad_field_names_raise_type_error(layout: Layout) -> None:
     fields = {n: empty_value(bare) for n, bare in named_fields(layout).items()}
     with pytest.raises(TypeError):
         layout.encode(**fields, no_such_field=1)
@@ -414,9 +411,8 @@ def test_a_missing_or_unknown_field_is_a_programming_error(layout: Layout) -> No
         (votequorum.QDEVICE_SET_EXTRA_INFO, 20, b"12345", 29),
     ],
 )
-def test_extra_info_begins_before_the_structs_end_and_size_counts_its_padding(
-    layout: Layout, start: int, data: bytes, size: int
-) -> None:
+def test_extra_info_offset_and_padding(layout: Layout, start: int, data: bytes, size: int) -> None:
+    """The data starts before the end of the struct, and `size` includes the struct's padding."""
     # These sizes and offsets come from corosync's main branch as of August 2026.
     header = 16 if layout.kind is Kind.REQUEST else 24
     message = bytearray(size)
@@ -433,7 +429,7 @@ def test_extra_info_begins_before_the_structs_end_and_size_counts_its_padding(
 # --- type stubs ---
 
 
-def test_the_stubs_describe_the_definitions() -> None:
+def test_type_stubs_are_up_to_date() -> None:
     pytest.importorskip("ruff")
     check = [sys.executable, "-m", "tools.wire_stubs", "--check"]
     run = subprocess.run(check, capture_output=True, text=True, cwd=ROOT)

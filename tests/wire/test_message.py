@@ -29,13 +29,14 @@ def shop():
     return wire.ServiceMessages("shop")
 
 
-def test_build_fills_in_the_header_and_counts():
+def test_build_fills_header_and_counts():
     assert votequorum.GETINFO.construct.build({"nodeid": 1}) == GETINFO
     built = quorum.NOTIFICATION.construct.build({"quorate": 1, "ring_seq": 9, "view_list": [4, 5]})
     assert built == struct.pack("=i4xi4xi4xi4xQIII4x", 3, 56, 1, 1, 9, 2, 4, 5)
 
 
-def test_explicit_values_win_even_if_they_are_wrong():
+def test_explicit_values_override_computed():
+    """They are used even if they are wrong."""
     values = {"id": 77, "size": 5, "error": 6, "quorate": 1, "ring_seq": 9, "view_list_entries": 1000}
     built = quorum.NOTIFICATION.construct.build(values | {"view_list": [4]})
     assert built == struct.pack("=i4xi4xi4xi4xQII4x", 77, 5, 6, 1, 9, 1000, 4)
@@ -51,7 +52,8 @@ def test_explicit_values_win_even_if_they_are_wrong():
         (struct.pack("=i4xi4x8x", 0, -1), "size"),
     ],
 )
-def test_parse_errors_are_both_message_errors_and_construct_errors(raw, field):
+def test_parse_error_is_construct_error(raw, field):
+    """The exception is also a `MessageError`."""
     for definition in (votequorum.GETINFO.construct, votequorum.GETINFO.construct.compile()):
         with pytest.raises(c.ConstructError) as caught:
             definition.parse(raw)
@@ -59,12 +61,12 @@ def test_parse_errors_are_both_message_errors_and_construct_errors(raw, field):
         assert caught.value.field.endswith(field)
 
 
-def test_select_tells_messages_apart():
+def test_select_distinguishes_messages():
     either = c.Select(votequorum.GETINFO.construct, votequorum.SETVOTES.construct)
     assert either.parse(SETVOTES) == {"id": 2, "size": 24, "votes": 3, "nodeid": 2}
 
 
-def test_a_variable_length_message_ends_after_size_bytes():
+def test_parse_stops_after_size_bytes():
     response = cmap.GET_RESPONSE.encode(value_len=2, type=12, value=b"ab")
     assert [each.value for each in c.GreedyRange(cmap.GET_RESPONSE.construct).parse(response * 3)] == [
         b"ab"
@@ -74,7 +76,7 @@ def test_a_variable_length_message_ends_after_size_bytes():
     assert stream.read() == b"rest"
 
 
-def test_a_message_can_be_embedded_in_a_struct():
+def test_message_embedded_in_struct():
     record = c.Struct("time" / c.Int8un, "message" / cpg.MCAST.construct, "end" / c.Const(b"!"))
     built = record.build({"time": 5, "message": {"guarantee": 2, "message": b"hi"}})
     assert built == b"\x05" + cpg.MCAST.encode(guarantee=2, message=b"hi") + b"!"
@@ -87,7 +89,7 @@ def test_parsed_lists_have_named_items():
 
 
 @pytest.mark.parametrize("service", wire.SERVICES)
-def test_one_construct_per_direction_parses_every_recorded_message(service):
+def test_recorded_messages_parse_by_direction(service):
     messages = wire.service_messages(service)
     recorded = [(frame, layout) for frame in load(service) if (layout := layout_of(service, frame))]
     assert recorded
@@ -98,12 +100,12 @@ def test_one_construct_per_direction_parses_every_recorded_message(service):
         assert definition.parse(definition.build(parsed)) == parsed
 
 
-def test_a_refusal_parses_as_a_header():
+def test_refusal_parses_as_header():
     refusal = struct.pack("=i4xi4xi4x", 0, 24, 7)
     assert quorum.MESSAGES.from_server.parse(refusal) == {"id": 0, "size": 24, "error": 7, "body": b""}
 
 
-def test_an_unknown_id_is_an_error():
+def test_unknown_id_raises():
     with pytest.raises(MessageError, match="unknown id 99"):
         quorum.MESSAGES.from_client.parse(struct.pack("=i4xi4x", 99, 16))
 
@@ -111,11 +113,11 @@ def test_an_unknown_id_is_an_error():
 @pytest.mark.parametrize(
     "payload", [array.array("I", [1, 2, 3, 4]), bytearray(b"abc"), memoryview(b"abcdef")[::2], [1, 2]]
 )
-def test_a_payload_is_counted_in_bytes(payload):
+def test_payload_is_counted_in_bytes(payload):
     assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=payload)).message == bytes(payload)
 
 
-def test_a_number_out_of_range_names_the_type():
+def test_range_error_names_integer_type():
     with pytest.raises(InvalidParam, match=r"^getinfo request\.nodeid: expected uint32, got -1$"):
         votequorum.GETINFO.encode(nodeid=-1)
 
@@ -124,23 +126,23 @@ def test_decode_accepts_any_buffer():
     assert votequorum.GETINFO.decode(array.array("I", GETINFO)).nodeid == 1
 
 
-def test_a_decoded_message_is_unpickled_in_another_process():
+def test_unpickle_in_another_process():
     program = "import pickle, sys; print(pickle.load(sys.stdin.buffer))"
     pickled = pickle.dumps(votequorum.SETVOTES.decode(SETVOTES))
     done = subprocess.run([sys.executable, "-c", program], input=pickled, capture_output=True, check=True)
     assert done.stdout == b"setvotes_request(votes=3, nodeid=2)\n"
 
 
-def test_a_layout_can_be_copied_with_another_id():
+def test_replace_layout_id():
     assert wire.message_id(dataclasses.replace(votequorum.GETINFO, id=77).encode(nodeid=1)) == 77
 
 
-def test_events_and_failures_can_be_defined_without_a_service():
+def test_event_and_failure_without_service():
     assert event("tick", 3, "tick").encode() == struct.pack("=i4xi4xi4x", 3, 24, 1)
     assert failure("no", 4, "no").is_failure
 
 
-def test_messages_of_a_custom_service_are_identified(shop):
+def test_identify_custom_service_message(shop):
     order = shop.request("order", 0, "amount" / c.Int32ub)
     receipt = shop.response("order", 0, "text" / c.GreedyBytes)
     assert shop.layouts == (order, receipt)
@@ -150,20 +152,20 @@ def test_messages_of_a_custom_service_are_identified(shop):
         shop.request("order", 1)
 
 
-def test_fields_that_supply_their_own_value_are_optional(shop):
+def test_const_and_rebuild_are_optional(shop):
     count = "count" / c.Rebuild(c.Int8un, c.len_(c.this.numbers))
     layout = shop.request("list", 1, "magic" / c.Const(b"M"), count, "numbers" / c.Int8un[c.this.count])
     assert layout.encode(numbers=[5, 6]) == struct.pack("=i4xi4x", 1, 20) + b"M\x02\x05\x06"
 
 
-def test_a_field_that_depends_on_the_size_needs_it_explicitly(shop):
+def test_size_dependent_field_needs_size(shop):
     layout = shop.request("blob", 1, "data" / c.Bytes(c.this.size - 16))
     assert layout.decode(layout.encode(size=18, data=b"ab")).data == b"ab"
     with pytest.raises(InvalidParam, match=r"blob request\.data"):
         layout.encode(data=b"ab")
 
 
-def test_errors_name_nested_fields_and_failing_adapters(shop):
+def test_error_names_nested_or_adapter_field(shop):
     inverse = c.ExprAdapter(c.Int8un, lambda obj, _: 1 / obj, lambda obj, _: int(1 / obj))
     layout = shop.request("odd", 1, "point" / c.Struct("x" / c.OneOf(c.Int8un, [1])), "inverse" / inverse)
     header = struct.pack("=i4xi4x", 1, 18)
@@ -173,7 +175,7 @@ def test_errors_name_nested_fields_and_failing_adapters(shop):
         assert caught.value.field == field
 
 
-def test_dump_shows_constructs_own_types(shop):
+def test_dump_shows_construct_types(shop):
     layout = shop.request(
         "order",
         1,
@@ -212,7 +214,7 @@ def test_copies_of_built_in_messages(service, clone):
 
 
 @pytest.mark.parametrize("clone", [copy.deepcopy, pickled])
-def test_copy_of_a_custom_message(shop, clone):
+def test_copy_of_custom_message(shop, clone):
     """construct cannot pickle a CString, but it can pickle what a CString has parsed."""
     layout = shop.request("note", 1, "text" / c.CString("utf8"))
     parsed = clone(shop.from_client.parse(layout.encode(text="a")))
@@ -220,13 +222,13 @@ def test_copy_of_a_custom_message(shop, clone):
     assert parsed._layout is layout
 
 
-def test_unpickling_an_undeclared_layout(shop):
+def test_unpickle_undeclared_layout(shop):
     data = pickle.dumps(shop.request("order", 1)).replace(b"shop", b"chop")
     with pytest.raises(pickle.UnpicklingError, match="declare the order request of service 'chop'"):
         pickle.loads(data)
 
 
-def test_shallow_copy_is_a_new_layout():
+def test_shallow_copy_is_new_layout():
     assert copy.copy(votequorum.GETINFO) is not votequorum.GETINFO
 
 
@@ -240,7 +242,7 @@ def test_copies_of_construct_errors(clone):
         assert (type(copied), str(copied), copied.path) == (caught.type, str(caught.value), caught.value.path)
 
 
-def test_count_in_a_compiled_struct():
+def test_count_in_compiled_struct():
     def compiled(field):
         return c.Struct("count" / CountOf(c.Int8un, "items"), "items" / field).compile()
 
@@ -258,13 +260,13 @@ def test_fields_are_built_once(shop):
     assert shop.request("next", 1, *fields).encode(rest={"value": b"a"}).endswith(b"\x00a")
 
 
-def test_size_that_changes_the_length(shop):
+def test_circular_size_is_rejected(shop):
     layout = shop.request("odd", 1, c.Padding(lambda this: this._io.getvalue()[8] + 1))
     with pytest.raises(InvalidParam, match=r"odd request\.size: the length of the message depends"):
         layout.encode()
 
 
-def test_payload_that_is_also_a_number():
+def test_payload_with_index_is_buffer():
     class Scalar(ctypes.c_uint32):
         """A buffer with `__index__`, like `numpy.uint32`."""
 
@@ -274,6 +276,6 @@ def test_payload_that_is_also_a_number():
     assert cpg.MCAST.decode(cpg.MCAST.encode(guarantee=2, message=Scalar(1))).message == struct.pack("=I", 1)
 
 
-def test_user_string_is_a_string():
+def test_encode_accepts_userstring():
     layout = votequorum.QDEVICE_REGISTER
     assert layout.encode(name=collections.UserString("disk")) == layout.encode(name="disk")

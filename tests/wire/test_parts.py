@@ -13,26 +13,28 @@ from votequorum_ipc.wire import SERVICES, Kind, identify, quorum, setup, votequo
 from votequorum_ipc.wire.parts import parts, pieces
 
 
-def test_every_recorded_message_is_identified():
+def test_identify_recorded_messages():
     for service in SERVICES:
         for frame in load(service):
             if layout := layout_of(service, frame):
                 assert identify(service, frame.data, layout.kind is not Kind.REQUEST) is layout
 
 
-def test_a_refusal_is_not_mistaken_for_the_response_with_id_0():
+def test_identify_refusal():
+    """A refusal must not be mistaken for the response with id 0."""
     refused = find("votequorum", "refusal", "unknown message")
     assert identify("quorum", refused.data, from_server=True) is setup.REFUSAL
 
 
-def test_the_error_names_the_unknown_message_or_service():
+def test_identify_unknown_id_or_service():
     with pytest.raises(MessageError, match="quorum has no request with id 99"):
         identify("quorum", b"\x63\0\0\0")
     with pytest.raises(InvalidParam, match="unknown service 'ring'"):
         identify("ring", b"\0\0\0\0")
 
 
-def test_a_field_has_an_offset_unless_it_follows_a_list():
+def test_field_offset():
+    """A field that follows a list has no fixed offset."""
     assert votequorum.QDEVICE_POLL.offset("ring_id") == 280
     assert votequorum.QDEVICE_POLL.offset("ring_id.seq") == 288
     with pytest.raises(ValueError, match=r"starts at 60 \+ 4 \* member_list_entries \+ "):
@@ -43,7 +45,7 @@ def test_a_field_has_an_offset_unless_it_follows_a_list():
         votequorum.QDEVICE_POLL.offset("ring")
 
 
-def test_a_layout_shows_its_fields():
+def test_layout_repr_and_dump():
     assert repr(votequorum.SETVOTES) == "<setvotes request: votes, nodeid>"
     lines = votequorum.GETINFO_RESPONSE.dump().splitlines()
     assert [line.split() for line in lines if "qdevice_name" in line] == [
@@ -51,7 +53,7 @@ def test_a_layout_shows_its_fields():
     ]
 
 
-def test_a_dump_accounts_for_every_byte():
+def test_dump_covers_every_byte():
     for service in SERVICES:
         for frame in load(service):
             if layout := layout_of(service, frame):
@@ -63,18 +65,18 @@ def test_a_dump_accounts_for_every_byte():
                     assert start + size == end, line
 
 
-def test_a_dump_of_an_error_response_skips_the_uninitialized_body():
+def test_dump_skips_unused_error_body():
     answer = find("votequorum", "getinfo response", "unknown node")
     assert votequorum.GETINFO_RESPONSE.dump(answer.data).endswith("0018  … 296 unused bytes")
 
 
-def test_a_dump_of_another_message_is_an_error():
+def test_dump_of_wrong_message_raises():
     with pytest.raises(MessageError, match="getinfo request"):
         votequorum.GETINFO.dump(votequorum.TRACKSTOP.encode())
 
 
 @pytest.mark.parametrize("layout", [each for layouts in SERVICES.values() for each in layouts], ids=str)
-def test_parts_leave_no_gap(layout):
+def test_parts_are_contiguous(layout):
     end = 0
     for part in parts(layout.construct):
         assert part.start == end
@@ -82,7 +84,7 @@ def test_parts_leave_no_gap(layout):
     assert end == layout.least_size
 
 
-def test_pieces_of_a_message_cover_every_byte_once():
+def test_pieces_are_contiguous():
     data = quorum.V1_NODELIST_NOTIFICATION.encode(
         ring_id=(1, 2), member_list=[1, 2, 3], joined_list=[3], left_list=[]
     )
@@ -92,10 +94,10 @@ def test_pieces_of_a_message_cover_every_byte_once():
     assert (values["ring_id.seq"], values["joined_list"]) == (2, [3])
 
 
-def test_public_modules_are_attributes_of_the_package():
+def test_submodules_are_package_attributes():
     program = "import votequorum_ipc as v; print(v.wire.votequorum, v.ipc, v.blocking, v.testing, v.qdevice)"
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
-def test_dir_lists_the_services_and_public_names():
+def test_dir_lists_public_names():
     assert {"identify", "SERVICES", "votequorum", "cpg", "setup"} <= set(dir(wire))

@@ -12,24 +12,24 @@ from protocol_specs.generate import DOCUMENTS, Drift, path, without_meaning, wri
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
-def test_a_document_is_up_to_date(name: str) -> None:
+def test_document_is_up_to_date(name: str) -> None:
     text = path(name).read_text()
     assert written(text) == text, "run python -m protocol_specs.generate"
 
 
-def test_every_message_has_a_table_and_a_dump() -> None:
+def test_all_messages_documented() -> None:
     assert generate.missing() == []
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
-def test_links_between_documents_resolve(name: str) -> None:
+def test_cross_references_resolve(name: str) -> None:
     for document, anchor in re.findall(r"\]\(([\w-]*\.md)?#([^)]*)\)", path(name).read_text()):
         target = path(document.removesuffix(".md") if document else name).read_text()
         headings = re.findall(r"^#+ (.*)$", target, re.MULTILINE)
         assert anchor in {re.sub(r"[^\w -]", "", h).lower().replace(" ", "-") for h in headings}, anchor
 
 
-def test_a_changed_table_is_noticed_and_rewritten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stale_table_is_regenerated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in DOCUMENTS:
         (tmp_path / f"{name}.md").write_text(path(name).read_text())
     monkeypatch.setattr(generate, "DIRECTORY", tmp_path)
@@ -45,7 +45,7 @@ def test_a_changed_table_is_noticed_and_rewritten(tmp_path: Path, monkeypatch: p
     generate.main(["--check"])
 
 
-def test_a_field_without_a_description_is_an_error() -> None:
+def test_undescribed_field_is_reported() -> None:
     block = "<!-- layout: quorum / getquorate response -->\n{}<!-- /layout -->"
     assert "if so" in written(block.format("| | | `quorate` | if so |\n"))
     assert without_meaning(written(block.format("| | | `quorate` | if so |\n"))) == []
@@ -53,9 +53,7 @@ def test_a_field_without_a_description_is_an_error() -> None:
     assert "quorum / getquorate response: the field `quorate` has no description" in complaint
 
 
-def test_a_field_without_a_description_fails_the_check(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_undescribed_field_fails_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in DOCUMENTS:
         (tmp_path / f"{name}.md").write_text(path(name).read_text())
     monkeypatch.setattr(generate, "DIRECTORY", tmp_path)
@@ -69,7 +67,7 @@ def test_a_field_without_a_description_fails_the_check(
 
 
 @pytest.mark.parametrize("text", ["layout: quorum / nothing", "layout: quorum", "nonsense: x"])
-def test_an_invalid_marker_is_an_error(text: str) -> None:
+def test_invalid_marker_raises(text: str) -> None:
     kind = text.split(":")[0]
     with pytest.raises(Drift):
         written(f"<!-- {text} -->\n<!-- /{kind} -->")

@@ -53,13 +53,13 @@ WHOLE = [(service, frame) for service, frame in MESSAGES if not is_failure(servi
 FAILURES = [(service, frame) for service, frame in MESSAGES if is_failure(service, frame)]
 
 
-def named(service: str, frame: Frame) -> Layout:
+def require_layout(service: str, frame: Frame) -> Layout:
     layout = layout_of(service, frame)
     assert layout
     return layout
 
 
-def same_but_for_padding(layout: Layout, recorded: bytes, ours: bytes) -> None:
+def assert_equal_except_padding(layout: Layout, recorded: bytes, ours: bytes) -> None:
     """Assert that `ours` equals `recorded`, except that its padding is all zeros."""
     assert len(ours) == len(recorded)
     noise = padding(layout.construct, recorded)
@@ -67,18 +67,18 @@ def same_but_for_padding(layout: Layout, recorded: bytes, ours: bytes) -> None:
 
 
 @parametrize(WHOLE)
-def test_a_recorded_message_is_written_as_it_was_read(service: str, frame: Frame) -> None:
-    layout = named(service, frame)
-    same_but_for_padding(layout, frame.data, layout.encode(**layout.decode(frame.data)._asdict()))
+def test_recorded_message_round_trip(service: str, frame: Frame) -> None:
+    layout = require_layout(service, frame)
+    assert_equal_except_padding(layout, frame.data, layout.encode(**layout.decode(frame.data)._asdict()))
 
 
 @parametrize(WHOLE)
-def test_construct_itself_reads_and_writes_it_the_same_way(service: str, frame: Frame) -> None:
-    layout = named(service, frame)
+def test_recorded_construct_round_trip(service: str, frame: Frame) -> None:
+    layout = require_layout(service, frame)
     parsed = layout.construct.parse(frame.data)
     assert (parsed.id, parsed.size) == (layout.id, len(frame.data))
     assert [tupled(parsed[name]) for name in layout.record._fields] == list(layout.decode(frame.data))
-    same_but_for_padding(layout, frame.data, layout.construct.build(parsed))
+    assert_equal_except_padding(layout, frame.data, layout.construct.build(parsed))
 
 
 def tupled(value: Any) -> Any:
@@ -86,8 +86,8 @@ def tupled(value: Any) -> Any:
 
 
 @parametrize(FAILURES)
-def test_a_recorded_failure_has_a_valid_header(service: str, frame: Frame) -> None:
-    layout = named(service, frame)
+def test_recorded_error_has_valid_header(service: str, frame: Frame) -> None:
+    layout = require_layout(service, frame)
     assert message_id(frame.data) == layout.id
     assert len(frame.data) >= (layout.fixed_size or 0)
     error = reply_error(frame.data)
@@ -98,19 +98,20 @@ def test_a_recorded_failure_has_a_valid_header(service: str, frame: Frame) -> No
 
 
 @parametrize([(service, frame) for service, frame in FRAMES if frame.message == REFUSAL])
-def test_a_refusal_is_a_bare_header_with_id_0(service: str, frame: Frame) -> None:
+def test_refusal_is_header_with_id_0(service: str, frame: Frame) -> None:
     assert (message_id(frame.data), len(frame.data)) == (0, 24)
     assert reply_error(frame.data) in OTHER_REFUSALS
 
 
 @parametrize([(service, frame) for service, frame in FRAMES if frame.message in STRUCTURES])
-def test_structures_in_shared_memory_are_as_long_as_their_declaration(service: str, frame: Frame) -> None:
+def test_shm_structure_round_trip(service: str, frame: Frame) -> None:
     declaration = STRUCTURES[frame.message]
     assert len(frame.data) == declaration.sizeof()
     assert declaration.build(declaration.parse(frame.data)) == frame.data
 
 
-def test_every_message_that_corosync_3_1_7_has_is_recorded() -> None:
+def test_all_messages_are_recorded() -> None:
+    """This covers every message that corosync 3.1.7 has."""
     recorded = {(service, frame.message) for service, frame in FRAMES}
     known = {
         (service, str(layout))
@@ -122,7 +123,7 @@ def test_every_message_that_corosync_3_1_7_has_is_recorded() -> None:
     assert {("votequorum", REFUSAL), ("setup", "ring header"), ("setup", "control block")} <= recorded
 
 
-def test_every_vector_names_its_content_and_its_origin() -> None:
+def test_vector_metadata_is_complete() -> None:
     for service, frame in FRAMES:
         assert layout_of(service, frame) or frame.message in {REFUSAL, *STRUCTURES}, frame
         assert frame.context, frame
@@ -134,7 +135,8 @@ def test_every_vector_names_its_content_and_its_origin() -> None:
 
 
 @parametrize(FRAMES)
-def test_a_dump_without_its_lines_of_zeros_can_be_read_back(service: str, frame: Frame) -> None:
+def test_hex_dump_round_trip(service: str, frame: Frame) -> None:
+    """The dump omits lines that contain only zeros."""
     assert from_hex_lines(len(frame.data), hex_lines(frame.data)) == frame.data
 
 
@@ -143,10 +145,10 @@ def test_a_dump_without_its_lines_of_zeros_can_be_read_back(service: str, frame:
 
 def decoded(service: str, message: str, case: str) -> Any:
     (frame,) = (f for f in load(service) if (f.message, f.case) == (message, case))
-    return named(service, frame).decode(frame.data)
+    return require_layout(service, frame).decode(frame.data)
 
 
-def test_getinfo_includes_the_vote_of_the_quorum_device() -> None:
+def test_getinfo_includes_qdevice_vote() -> None:
     info = decoded("votequorum", "getinfo response", "with a device's vote")
     assert (info.nodeid, info.state, info.votes, info.expected_votes) == (1, 1, 3, 4)
     assert (info.highest_expected, info.total_votes, info.quorum) == (4, 4, 3)
@@ -155,18 +157,18 @@ def test_getinfo_includes_the_vote_of_the_quorum_device() -> None:
     assert (info.qdevice_votes, info.qdevice_name) == (1, "Example")
 
 
-def test_a_quorum_device_has_node_id_0_and_state_0() -> None:
+def test_qdevice_has_node_id_0_and_state_0() -> None:
     event = decoded("votequorum", "quorum_notification event", "with a device")
     assert event.node_list == ((1, 1), (0, 0))
 
 
-def test_the_context_of_a_notification_is_the_one_that_trackstart_gave() -> None:
+def test_notification_echoes_context() -> None:
     request = decoded("votequorum", "trackstart request", "trackstart")
     assert request == (0x1122334455667788, 2)
     assert decoded("votequorum", "expectedvotes_notification event", "four votes") == (1, request.context, 4)
 
 
-def test_an_isolated_node_reports_the_other_nodes_as_dead() -> None:
+def test_isolated_node_sees_peers_dead() -> None:
     members = decoded("votequorum", "nodelist_notification event", "one node left")
     assert members.node_list == (1,)
     states = decoded("votequorum", "quorum_notification event", "one node left")
@@ -174,24 +176,24 @@ def test_an_isolated_node_reports_the_other_nodes_as_dead() -> None:
     assert dict(states.node_list) == {1: 1, 2: 2, 3: 2}
 
 
-def test_a_model_1_node_list_says_who_joined_and_who_left() -> None:
+def test_v1_nodelist_has_joined_and_left() -> None:
     left = decoded("quorum", "v1_nodelist_notification event", "model 1, two nodes left")
     assert (left.member_list, left.joined_list, left.left_list) == ((1, 2), (), (3,))
     joined = decoded("quorum", "v1_nodelist_notification event", "model 1, three again")
     assert (joined.member_list, joined.joined_list, joined.left_list) == ((1, 2, 3), (3,), ())
 
 
-def test_quorum_trackstop_succeeds_even_if_the_client_is_not_tracking() -> None:
+def test_trackstop_without_tracking_succeeds() -> None:
     assert decoded("quorum", "trackstop response", "model 0, too early").error == CsErrorCode.OK
 
 
-def test_a_cmap_get_response_contains_the_whole_requested_buffer() -> None:
+def test_cmap_get_returns_whole_buffer() -> None:
     answer = decoded("cmap", "get response", "with room")
     assert (answer.value_len, len(answer.value)) == (6, 64)
     assert answer.value.rstrip(b"\0") == b"node1"
 
 
-def test_a_connection_response_names_the_files_of_both_transports() -> None:
+def test_connection_response_paths() -> None:
     shm = decoded("setup", "connection response", "over shm")
     assert (shm.error, shm.connection_type, shm.max_msg_size) == (0, 1, 1 << 20)
     stems = [Path(stem).name for stem in (shm.request, shm.response, shm.event)]
@@ -201,7 +203,7 @@ def test_a_connection_response_names_the_files_of_both_transports() -> None:
     assert sockets.request.removesuffix("control-votequorum") + "votequorum" == sockets.response
 
 
-def test_a_ring_header_has_word_offsets_and_a_reference_from_each_side() -> None:
+def test_ring_header_fields() -> None:
     (frame,) = (frame for frame in load("setup") if frame.message == "ring header")
     header = RING_HEADER.parse(frame.data)
     assert (header.write_pt, header.read_pt, header.ref_count, header.flow_control) == (8, 8, 2, 0)

@@ -56,12 +56,12 @@ BOOTED = (
     "tests/ipc/test_connection.py::test_the_daemons_counts_stay_right_over_many_requests_and_events",
     "tests/ipc/test_connection.py::test_requests_are_sent_whatever_is_next_to_their_count",
     "tests/ipc/test_connection.py::test_any_service_answers_raw_messages",
-    "tests/against_corosync/test_calls.py::test_getinfo_gives_what_the_c_library_gives",
-    "tests/against_corosync/test_calls.py::test_the_quorum_service_gives_what_the_c_library_gives",
-    "tests/against_corosync/test_calls.py::test_trackstart_sends_the_events_that_the_c_library_gets",
-    "tests/against_corosync/test_calls.py::test_cmap_reads_and_lists_what_the_c_library_does",
-    "tests/ring/test_buffer.py::test_a_chunk_is_released_only_after_it_was_copied",
-    "tests/ring/test_buffer.py::test_a_reader_stores_nothing_into_the_chunks_that_it_reads",
+    "tests/against_corosync/test_calls.py::test_getinfo_matches_libvotequorum",
+    "tests/against_corosync/test_calls.py::test_quorum_calls_match_libquorum",
+    "tests/against_corosync/test_calls.py::test_events_match_libvotequorum",
+    "tests/against_corosync/test_calls.py::test_cmap_matches_libcmap",
+    "tests/ring/test_buffer.py::test_chunk_released_after_copy",
+    "tests/ring/test_buffer.py::test_reader_does_not_modify_data",
     "tests/against_corosync/test_protocol.py",
 )
 """A smaller version of `PROCESSOR` for full-system emulation, which is about fifty times slower."""
@@ -162,7 +162,7 @@ CELLS = (
         "arm64",
         "qemu-aarch64",
         explained={
-            "tests/ring/test_semaphore.py::test_a_post_wakes_a_waiter": (
+            "tests/ring/test_semaphore.py::test_post_wakes_uncounted_libc_waiter": (
                 "The test waits for arm64's futex system call number to appear in /proc, but under qemu-user "
                 "/proc shows the host's number."
             )

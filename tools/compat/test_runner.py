@@ -41,27 +41,27 @@ def test_is_skipped(): pass
 """
 
 
-def test_every_path_of_a_cell_is_there() -> None:
+def test_cell_test_paths_exist() -> None:
     for cell in CELLS:
         for path in cell.paths:
             file, _, test = path.partition("::")
             assert f"def {test}" in (ROOT / file).read_text() if test else (ROOT / file).exists(), path
 
 
-def test_no_name_means_all_cells_and_an_unknown_one_is_an_error() -> None:
+def test_select_cells_by_name() -> None:
     assert named([]) == list(CELLS)
     assert [cell.name for cell in named(["i386"])] == ["i386"]
     with pytest.raises(ValueError, match="no such cell: vax; choose from user"):
         named(["vax"])
 
 
-def test_what_the_tests_need_is_read_from_the_project() -> None:
+def test_requirements_from_pyproject() -> None:
     names = {name_of(need) for need in wanted(ROOT / "pyproject.toml")}
     assert {"construct", "trio", "click", "pytest"} <= names
     assert not {"votequorum-ipc", "mypy"} & names
 
 
-def test_the_command_of_a_cell_runs_with_the_first_python_on_the_path(tmp_path: Path) -> None:
+def test_entry_point_uses_python_on_path(tmp_path: Path) -> None:
     write_commands(ROOT / "pyproject.toml", tmp_path / "bin")
     path = f"{tmp_path / 'bin'}:{Path(sys.executable).parent}:/usr/bin:/bin"
     done = subprocess.run(
@@ -74,7 +74,7 @@ def test_the_command_of_a_cell_runs_with_the_first_python_on_the_path(tmp_path: 
     assert done.stdout.startswith("votequorum-ipc, version ")
 
 
-def test_a_report_of_pytest_is_counted(tmp_path: Path) -> None:
+def test_read_junit_report(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(SUITE)
     report = tmp_path / "report.xml"
     command = [sys.executable, "-m", "pytest", "-q", "-c", "/dev/null", "--rootdir", str(tmp_path)]
@@ -86,7 +86,7 @@ def test_a_report_of_pytest_is_counted(tmp_path: Path) -> None:
     assert read(report) == Report(("test_it.py::test_passes",), 1, failed)
 
 
-def test_the_table_names_what_failed_and_what_could_not_be_run() -> None:
+def test_table_lists_failed_and_untested() -> None:
     outcomes = [
         Outcome(
             CELL, Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, skipped=1, seconds=90, commit="0123abcd"
@@ -139,7 +139,7 @@ def place(tmp_path: Path) -> Place:
     return Place(tmp_path, tmp_path, str(python), {})
 
 
-def test_a_test_that_fails_is_run_again_alone(tmp_path: Path, place: Place) -> None:
+def test_failed_test_is_rerun_serially(tmp_path: Path, place: Place) -> None:
     matrix = Matrix(tmp_path, None, workers=2, pytest_args=[])
     outcome = matrix.tried(CELL, place, tmp_path / "log", Versions())
     assert (outcome.passed, outcome.alone, outcome.failures) == (
@@ -149,15 +149,16 @@ def test_a_test_that_fails_is_run_again_alone(tmp_path: Path, place: Place) -> N
     )
 
 
-def test_the_directory_of_a_corosync_is_no_program_for_the_tests(
+def test_corosync_variable_not_inherited(
     tmp_path: Path, place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """For `make compat`, COROSYNC names a directory, but the tests would treat it as a program."""
     monkeypatch.setenv("COROSYNC", "/opt/corosync")
     Matrix(tmp_path, None, workers=2, pytest_args=[]).tried(CELL, place, tmp_path / "log", Versions())
     assert "COROSYNC is not set" in (tmp_path / "log").read_text()
 
 
-def test_outcomes_of_earlier_runs_stay_in_the_table(tmp_path: Path) -> None:
+def test_earlier_outcomes_are_kept(tmp_path: Path) -> None:
     first, second, again = (
         Outcome(
             CELLS[1], Versions("3.1.7", "2.0.6", "3.11.2"), passed=5, failures=("a::b",), commit="0123abcd"
@@ -172,11 +173,11 @@ def test_outcomes_of_earlier_runs_stay_in_the_table(tmp_path: Path) -> None:
     assert stored(tmp_path) == [second, again]
 
 
-def test_a_cell_in_which_no_test_ran_is_not_good() -> None:
+def test_all_skipped_cell_fails() -> None:
     assert not Outcome(CELL, skipped=3).good
 
 
-def test_the_report_of_an_emulated_machine_comes_out_of_its_console(tmp_path: Path) -> None:
+def test_vm_report_read_from_console(tmp_path: Path) -> None:
     report = tmp_path / "report.xml"
     report.write_text("<testsuites/>\n" * 100)
     script = init_script(["echo", "two words"], {"WAY": "a b"}, report)
@@ -189,9 +190,7 @@ def test_the_report_of_an_emulated_machine_comes_out_of_its_console(tmp_path: Pa
 
 
 @pytest.mark.skipif(not shutil.which("pivot_root"), reason="pivot_root is not installed")
-def test_a_command_sees_the_chroot_and_the_directories_that_are_bound_into_it(
-    real_corosync: None, tmp_path: Path
-) -> None:
+def test_chroot_sees_bind_mounts(real_corosync: None, tmp_path: Path) -> None:
     chroot = Chroot(CELL, tmp_path)
     for name in ("bin", "dev", "lib", "lib64", "proc", "run", "sys", "tmp", "usr"):
         (chroot.path / name).mkdir(parents=True)

@@ -23,7 +23,7 @@ def least(values: list[int], other: bool = True) -> int:
 '''
 
 
-def test_no_two_mutants_are_the_same() -> None:
+def test_mutants_are_distinct() -> None:
     sources = [each.source for each in mutants(SOURCE)]
     assert len(set(sources)) == len(sources) > 5
 
@@ -32,24 +32,24 @@ def test_no_two_mutants_are_the_same() -> None:
     "change",
     ["`value < found` becomes `value <= found`", "`note(found)` becomes `pass`", "`True` becomes `False`"],
 )
-def test_comparisons_statements_and_constants_are_changed(change: str) -> None:
+def test_mutation_operators(change: str) -> None:
     assert f"least: {change}" in [each.name for each in mutants(SOURCE)]
 
 
-def test_texts_and_annotations_are_left_alone() -> None:
+def test_docstrings_and_hints_not_mutated() -> None:
     assert all("Docstring: 1 < 2." in each.source for each in mutants(SOURCE))
     assert all("values: list[int]" in each.source for each in mutants(SOURCE))
 
 
 @pytest.mark.parametrize("module", ["ipc/waiting.py", "qdevice/schedule.py"])
-def test_the_mutants_of_a_module_have_unique_names_and_compile(module: str) -> None:
+def test_mutants_compile_with_unique_names(module: str) -> None:
     every = mutants((ROOT / PACKAGE / module).read_text())
     assert len({each.name for each in every}) == len(every) > 20
     for each in every:
         compile(each.source, module, "exec")
 
 
-def test_every_planned_module_and_its_tests_exist() -> None:
+def test_planned_paths_exist() -> None:
     paths = [
         *(Path(PACKAGE, module) for module in PLAN),
         *(Path(test) for tests in PLAN.values() for test in tests),
@@ -58,13 +58,13 @@ def test_every_planned_module_and_its_tests_exist() -> None:
 
 
 @pytest.mark.parametrize("module", sorted({module for module, _ in judgments()}))
-def test_every_judgment_names_an_existing_mutant(module: str) -> None:
+def test_judged_mutants_exist(module: str) -> None:
     existing = {mutant.name for mutant in mutants((ROOT / PACKAGE / module).read_text())}
     judged = {name for judged_module, name in judgments() if judged_module == module}
     assert judged - existing == set()
 
 
-def test_a_survivor_without_a_judgment_needs_a_test() -> None:
+def test_unjudged_survivor_is_flagged() -> None:
     mutant = mutants(SOURCE)[0]
     results = [Result("ipc/waiting.py", mutant, outcome) for outcome in (Outcome.SURVIVED, Outcome.KILLED)]
     assert score(results) == 0.5

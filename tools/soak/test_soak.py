@@ -16,7 +16,7 @@ from .report import Report
 
 
 @pytest.mark.timeout(240)
-def test_a_short_soak_ends_without_violations(real_corosync: None, tmp_path: Path) -> None:
+def test_short_soak_has_no_violations(real_corosync: None, tmp_path: Path) -> None:
     report = Report(minutes=0.4, seed=random.randrange(1 << 32))
     soak(report, tmp_path)
     assert report.violations == [], report.text()
@@ -35,7 +35,7 @@ def events(*numbers: int) -> list[list[object]]:
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 3, 4, 5), (2, 3, 4, 5), (2, 4, 5), (5,)])
-def test_a_contiguous_piece_up_to_the_end_fits(numbers: tuple[int, ...]) -> None:
+def test_gap_accepts_log_suffix(numbers: tuple[int, ...]) -> None:
     assert gap(events(*numbers), LOG, until=6, lost=False) is None
 
 
@@ -49,11 +49,12 @@ def test_a_contiguous_piece_up_to_the_end_fits(numbers: tuple[int, ...]) -> None
         ((2, 4, 3, 5), False),  # two are swapped
     ],
 )
-def test_missing_repeated_or_reordered_events_do_not_fit(numbers: tuple[int, ...], lost: bool) -> None:
+def test_gap_detects_wrong_events(numbers: tuple[int, ...], lost: bool) -> None:
+    """Missing, duplicated and reordered events are all detected."""
     assert gap(events(*numbers), LOG, until=6, lost=lost)
 
 
-def test_events_that_a_lost_daemon_may_owe_fit() -> None:
+def test_gap_tolerates_daemon_crash() -> None:
     assert gap(events(1, 2, 4), LOG, until=6, lost=True) is None
     # The daemon sent an event, but died before logging it.
     assert gap([*events(4, 5), ["quorum", "1.6", True, [1]]], LOG, until=6, lost=True) is None
@@ -61,14 +62,16 @@ def test_events_that_a_lost_daemon_may_owe_fit() -> None:
     assert gap(events(1, 2), LOG, until=3.5, lost=False) is None
 
 
-def test_a_history_may_begin_with_a_ring_that_is_announced_later() -> None:
+def test_gap_accepts_early_initial_ring() -> None:
+    """A history may start with a ring that is announced again later."""
     assert gap(events(2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True) is None
     assert gap(events(2, 2, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
     assert gap(events(2, 1, 2, 4, 5), LOG, until=6, lost=False, starts_early=True)
     assert gap(events(2, 4), LOG, until=6, lost=False, starts_early=True)
 
 
-def test_memberships_between_two_equal_lines_about_quorum_may_have_been_either() -> None:
+def test_ambiguous_quorum_log_is_unknown() -> None:
+    """Between two identical quorum lines, a membership may or may not have been quorate."""
     run = Run()
     primary, other = (
         "This node is within the primary component",

@@ -14,7 +14,7 @@ from tests.cli.command import AS_NOBODY, ENVIRONMENT
 
 @pytest.mark.parametrize("words", [("check",), ("check", "--from")])
 @pytest.mark.real_root
-def test_a_file_of_another_user_cannot_be_read(words: tuple[str, ...]) -> None:
+def test_unreadable_file_exits_1(words: tuple[str, ...]) -> None:
     with tempfile.TemporaryDirectory() as directory:
         Path(directory).chmod(0o755)
         file = write(Path(directory), conf(3))
@@ -24,7 +24,7 @@ def test_a_file_of_another_user_cannot_be_read(words: tuple[str, ...]) -> None:
     assert (done.returncode, done.stderr) == (1, f"votequorum-ipc check: {file}: Permission denied\n")
 
 
-def test_a_provider_in_a_section_that_is_not_closed_is_missing_for_that_reason(tmp_path: Path) -> None:
+def test_unclosed_section_hides_provider(tmp_path: Path) -> None:
     text = conf(3).replace("}\nquorum", "quorum") + "}\n"
     result = run(write(tmp_path, text))
     first, second = result.stderr.splitlines()

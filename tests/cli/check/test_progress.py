@@ -9,7 +9,7 @@ from votequorum_ipc.cli.check.progress import ProgressPrinter
 
 
 @pytest.mark.parametrize(("is_terminal", "count"), [(True, 1), (False, 0)])
-def test_a_finding_is_printed_once_and_only_on_a_terminal(is_terminal, count, capsys, monkeypatch):
+def test_finding_printed_once_on_tty_only(is_terminal, count, capsys, monkeypatch):
     monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal)
     printer = ProgressPrinter()
     for states in (10, 20):

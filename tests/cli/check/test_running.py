@@ -29,7 +29,7 @@ def outcomes(report: Line) -> dict[str, Any]:
     return {verdict["name"]: verdict["outcome"] for verdict in report["verdicts"]}
 
 
-def test_three_real_nodes_are_checked_and_their_margin_is_shown(cluster3: Cluster) -> None:
+def test_real_cluster_reports_margin(cluster3: Cluster) -> None:
     code, report = checked(cluster3[1])
     assert (code, report["warnings"]) == (0, [])
     assert report["rules"][0] == "3 nodes, 1 vote each."
@@ -45,7 +45,7 @@ def test_three_real_nodes_are_checked_and_their_margin_is_shown(cluster3: Cluste
     ],
     ids=["two_node", "auto_tie_breaker", "device"],
 )
-def test_the_options_of_a_real_corosync_are_those_of_its_file(
+def test_options_are_read_from_daemon(
     start_daemon: StartDaemon, config: Config, rule: str, code: int
 ) -> None:
     found, report = checked(start_daemon(config))
@@ -53,7 +53,7 @@ def test_the_options_of_a_real_corosync_are_those_of_its_file(
     assert (found, report["running"]["quorate"]) == (code, False)
 
 
-def test_votes_changed_at_run_time_are_named() -> None:
+def test_changed_node_votes_are_reported() -> None:
     with simulated_cluster_in_process(nodes=3) as cluster:
         address = cluster.address()
         changed = without_daemon("setvotes", "2", "3", "--address", address)
@@ -63,7 +63,7 @@ def test_votes_changed_at_run_time_are_named() -> None:
     assert "Current state\n  Quorate; members 1 2 3.\n" in result.stdout
 
 
-def test_expected_votes_that_an_operator_changed_are_named() -> None:
+def test_changed_expected_votes_are_reported() -> None:
     with simulated_cluster_in_process(nodes=3) as cluster:
         address = cluster.address()
         before = without_daemon("check", "--running", "--no-remedies", "--address", address)

@@ -19,7 +19,7 @@ DEVICE = ("device {", "model: net", "net {", "host: q", "}", "}")
         (conf(3, "expected_votes: 2"), "expected_votes 2 is less than the 3 votes"),
     ],
 )
-def test_what_looks_wrong_comes_directly_below_the_first_line(text: str, cause: str, tmp_path: Path) -> None:
+def test_warnings_follow_summary_line(text: str, cause: str, tmp_path: Path) -> None:
     _, _, title, first, *others = run("--no-remedies", write(tmp_path, text)).stdout.splitlines()
     assert title == "Warnings"
     assert first.strip().startswith(cause)

@@ -34,7 +34,7 @@ from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_clu
 
 EXAMPLES = ROOT / "examples" / "monitor"
 LOG = 'echo "$QUORUM_CHANGE: $QUORUM_STATE" >> "$LOG"'
-PATIENCE = 20.0
+QUERY_TIMEOUT = 20.0
 
 
 @dataclass
@@ -65,7 +65,7 @@ async def monitoring(
     printer = Recorded()
     told = hook.Hook(SessionCommand(text, shell=True), on, seconds, report=printer.show)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(monitor, cluster.address(1), PATIENCE, printer.show, told)
+        nursery.start_soon(monitor, cluster.address(1), QUERY_TIMEOUT, printer.show, told)
         await eventually_async(lambda: printer.reports)
         yield printer
         nursery.cancel_scope.cancel()
@@ -85,7 +85,7 @@ async def logged(log: Path, *lines: str) -> None:
     await eventually_async(lambda: log.read_text().splitlines() == [*lines], otherwise=log.read_text)
 
 
-async def test_the_command_runs_at_the_start_for_each_change_and_at_the_end(log: Path) -> None:
+async def test_hook_runs_on_start_change_and_stop(log: Path) -> None:
     async with simulated_cluster(nodes=3) as cluster:
         async with monitoring(cluster, LOG, "quorum", "membership"):
             await logged(log, "status: quorate")
@@ -102,7 +102,7 @@ async def test_the_command_runs_at_the_start_for_each_change_and_at_the_end(log:
         assert log.read_text().splitlines() == [*lines, "stopped: unknown"]
 
 
-async def test_losing_and_regaining_the_daemon_are_changes_of_quorum(log: Path) -> None:
+async def test_daemon_loss_counts_as_quorum_change(log: Path) -> None:
     async with simulated_cluster(nodes=3) as cluster, monitoring(cluster, LOG, "quorum"):
         await logged(log, "status: quorate")
         cluster.kill(1)
@@ -111,10 +111,10 @@ async def test_losing_and_regaining_the_daemon_are_changes_of_quorum(log: Path) 
         await logged(log, "status: quorate", "lost: unknown", "status: quorate")
 
 
-async def test_after_a_restart_between_two_questions_the_state_is_reported_again() -> None:
+async def test_restart_between_polls_is_reported() -> None:
     notices: list[Notice] = []
     async with simulated_cluster(nodes=3) as cluster, trio.open_nursery() as nursery:
-        nursery.start_soon(watching.Watching(cluster.address(1), PATIENCE, notices.append).run)
+        nursery.start_soon(watching.Watching(cluster.address(1), QUERY_TIMEOUT, notices.append).run)
         await eventually_async(lambda: notices)
         cluster.kill(1)
         cluster.up(1)
@@ -123,7 +123,7 @@ async def test_after_a_restart_between_two_questions_the_state_is_reported_again
     assert [notice.event for notice in notices[:3]] == ["status", "lost", "status"]
 
 
-async def test_a_daemon_that_never_answers_is_unknown_from_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unresponsive_daemon_starts_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     device = DeviceConfig(votes=1, timeout=100_000, sync_timeout=100_000)
     notices: list[Notice] = []
     async with simulated_cluster(nodes=3, device=device) as cluster:
@@ -145,7 +145,8 @@ async def test_a_daemon_that_never_answers_is_unknown_from_the_start(monkeypatch
     assert notices[0].event == "unknown"
 
 
-async def test_a_change_whose_command_had_not_started_at_the_end_counts_as_dropped(log: Path) -> None:
+async def test_pending_change_is_dropped_on_stop(log: Path) -> None:
+    """The final command sees it in QUORUM_DROPPED."""
     asked = trio.Event()
 
     async def never() -> QuorumView:
@@ -164,16 +165,17 @@ async def test_a_change_whose_command_had_not_started_at_the_end_counts_as_dropp
     assert log.read_text().splitlines() == ["stopped: 1"]
 
 
-async def test_a_daemon_without_a_provider_is_unknown_whatever_it_reports(log: Path) -> None:
+async def test_no_provider_is_unknown(log: Path) -> None:
     async with simulated_cluster(nodes=1, provider="") as cluster, monitoring(cluster, LOG):
         await logged(log, "status: unknown")
 
 
-HELD = f'{LOG}; while [ ! -e "$LOG.go" ]; do sleep 0.01; done'
+BLOCKING_LOG = f'{LOG}; while [ ! -e "$LOG.go" ]; do sleep 0.01; done'
 
 
-async def test_no_change_is_lost_while_the_command_runs_and_the_state_is_that_of_its_start(log: Path) -> None:
-    async with simulated_cluster(nodes=3) as cluster, monitoring(cluster, HELD, "quorum") as printer:
+async def test_changes_queue_while_hook_runs(log: Path) -> None:
+    """No change is lost, and each command sees the state at the time it starts."""
+    async with simulated_cluster(nodes=3) as cluster, monitoring(cluster, BLOCKING_LOG, "quorum") as printer:
         await logged(log, "status: quorate")
         for _ in range(3):
             cluster.kill(2, 3)
@@ -188,11 +190,10 @@ async def test_no_change_is_lost_while_the_command_runs_and_the_state_is_that_of
         await eventually_async(lambda: len(printer.outcomes) == 8)
 
 
-async def test_a_full_queue_drops_the_oldest_changes_and_counts_them(
-    log: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_full_queue_drops_oldest_changes(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """QUORUM_DROPPED counts the dropped changes."""
     monkeypatch.setattr(hook, "QUEUE_LIMIT", 2)
-    text = HELD.replace("$QUORUM_STATE", "$QUORUM_DROPPED")
+    text = BLOCKING_LOG.replace("$QUORUM_STATE", "$QUORUM_DROPPED")
     async with simulated_cluster(nodes=3) as cluster, monitoring(cluster, text, "quorum") as printer:
         await logged(log, "status: 0")
         for _ in range(3):
@@ -203,7 +204,8 @@ async def test_a_full_queue_drops_the_oldest_changes_and_counts_them(
         await logged(log, "status: 0", "quorum: 4", "quorum: 0")
 
 
-async def test_a_command_that_takes_too_long_is_killed_and_the_next_one_runs(log: Path) -> None:
+async def test_hook_is_killed_on_timeout(log: Path) -> None:
+    """The command for the next change still runs."""
     async with (
         simulated_cluster(nodes=3) as cluster,
         monitoring(cluster, f"{LOG}; exec sleep 1000", "quorum", seconds=0.05) as printer,
@@ -213,7 +215,7 @@ async def test_a_command_that_takes_too_long_is_killed_and_the_next_one_runs(log
     assert [outcome.detail for _, outcome in printer.outcomes[:2]] == ["timed out and was killed"] * 2
 
 
-async def test_the_exit_status_is_reported(log: Path) -> None:
+async def test_exit_status_is_reported(log: Path) -> None:
     async with simulated_cluster(nodes=1) as cluster, monitoring(cluster, "exit 3", "quorum") as printer:
         await eventually_async(lambda: printer.outcomes)
     assert printer.outcomes[0] == ("status", Outcome("exit 3", False, "exit status 3"))
@@ -224,9 +226,7 @@ def links_of(printer: Recorded) -> list[bool]:
     return [bool(told.values["connected"]) for told in printer.reports if told.event == "link"]
 
 
-async def test_a_link_and_a_device_are_reported_with_their_values(
-    log: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_link_and_device_variables(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watching, "LINK_SECONDS", 0.01)
     text = 'echo "$QUORUM_CHANGE $QUORUM_CHANGE_NODE_ID $QUORUM_CHANGE_LINK$QUORUM_CHANGE_FLAGS" >> "$LOG"'
     async with (
@@ -252,9 +252,7 @@ async def test_a_link_and_a_device_are_reported_with_their_values(
 
 
 @pytest.mark.parametrize("memfd", ["available", "missing", "denied"])
-async def test_the_command_reads_the_change_and_the_state_as_json_from_standard_input(
-    log: Path, memfd: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_hook_gets_json_on_stdin(log: Path, memfd: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def denied(name: str) -> int:
         raise PermissionError
 
@@ -289,19 +287,19 @@ async def started(log: Path, **how: Any) -> AsyncIterator[tuple[Started, Simulat
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-async def test_a_signal_ends_the_monitor_and_a_last_command_runs(log: Path, number: signal.Signals) -> None:
+async def test_signal_exits_after_final_hook(log: Path, number: signal.Signals) -> None:
     async with started(log) as (process, _):
         process.send_signal(number)
 
 
-async def test_the_end_of_its_terminal_ends_the_monitor(log: Path) -> None:
+async def test_terminal_hangup_exits(log: Path) -> None:
     ours, its = os.openpty()
     async with started(log, stdin=its, has_terminal=True):
         os.close(its)
         os.close(ours)
 
 
-async def test_without_a_terminal_a_hangup_does_not_end_the_monitor(log: Path) -> None:
+async def test_sighup_without_terminal_is_ignored(log: Path) -> None:
     async with started(log) as (process, cluster):
         process.send_signal(signal.SIGHUP)
         cluster.kill(1)
@@ -318,7 +316,7 @@ async def test_without_a_terminal_a_hangup_does_not_end_the_monitor(log: Path) -
         (["--exec", "'"], "--exec: No closing quotation"),
     ],
 )
-def test_wrong_usage_is_reported(arguments: list[str], complaint: str) -> None:
+def test_usage_errors(arguments: list[str], complaint: str) -> None:
     result = without_daemon("monitor", *arguments)
     assert result.returncode == 64
     assert complaint in " ".join(result.stderr.split())
@@ -327,7 +325,7 @@ def test_wrong_usage_is_reported(arguments: list[str], complaint: str) -> None:
 # --- the examples ---
 
 
-def test_the_floating_address_is_present_only_with_quorum(start_daemon: StartDaemon, tmp_path: Path) -> None:
+def test_floating_address_follows_quorum(start_daemon: StartDaemon, tmp_path: Path) -> None:
     daemon = start_daemon(Config())
 
     def has_address() -> bool:
@@ -379,9 +377,10 @@ def fake_ip(tmp_path: Path, log: Path) -> dict[str, str]:
         ("unknown", "", False, ""),
     ],
 )
-def test_only_the_first_node_of_a_quorate_partition_has_the_floating_address(
+def test_floating_address_on_first_node_only(
     fake_ip: dict[str, str], log: Path, state: str, members: str, has: bool, done: str
 ) -> None:
+    """Only the first node of a quorate partition holds the address."""
     log.with_name("log.has").write_text("2: eth0    inet 192.0.2.10/24 scope global eth0\n" if has else "")
     told = {"QUORUM_STATE": state, "QUORUM_MEMBERS": members, "QUORUM_NODE_ID": "1"}
     argv = [str(EXAMPLES / "floating-address"), "192.0.2.10/24", "eth0"]
@@ -389,9 +388,8 @@ def test_only_the_first_node_of_a_quorate_partition_has_the_floating_address(
     assert log.read_text() == (f"{done} 192.0.2.10/24 dev eth0\n" if done else "")
 
 
-def test_the_floating_address_is_removed_even_if_ip_cannot_show_it(
-    fake_ip: dict[str, str], log: Path
-) -> None:
+def test_floating_address_removed_on_error(fake_ip: dict[str, str], log: Path) -> None:
+    """The address is removed even if `ip address show` fails."""
     log.with_name("log.broken").touch()
     told = {"QUORUM_STATE": "unknown", "QUORUM_MEMBERS": "", "QUORUM_NODE_ID": ""}
     argv = [str(EXAMPLES / "floating-address"), "192.0.2.10/24", "eth0"]
@@ -399,9 +397,7 @@ def test_the_floating_address_is_removed_even_if_ip_cannot_show_it(
     assert log.read_text() == "address del 192.0.2.10/24 dev eth0\n"
 
 
-async def test_the_mail_has_the_change_and_the_current_state(
-    log: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_mail_has_change_and_state(log: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     sendmail = tmp_path / "sendmail"
     sendmail.write_text('#!/bin/sh\n[ "$*" = "-t -oi" ] && cat >> "$LOG"\n')
     sendmail.chmod(0o755)
@@ -446,7 +442,7 @@ def received() -> Iterator[tuple[str, list[dict[str, Any]]]]:
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
-async def test_the_webhook_posts_each_change(received: tuple[str, list[dict[str, Any]]], log: Path) -> None:
+async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any]]], log: Path) -> None:
     url, posted = received
     async with (
         simulated_cluster(nodes=3) as cluster,
@@ -459,7 +455,7 @@ async def test_the_webhook_posts_each_change(received: tuple[str, list[dict[str,
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
-def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
+def test_systemd_unit_is_valid(tmp_path: Path) -> None:
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     copy = tmp_path / "votequorum-monitor@test.service"
     copy.write_text(unit.replace("ExecStart=votequorum-ipc", "ExecStart=/bin/true"))
@@ -469,7 +465,8 @@ def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
     assert done.stderr == ""
 
 
-def test_after_a_killed_monitor_the_unit_runs_the_command_as_the_monitor_would() -> None:
+def test_unit_variables_match_final_hook() -> None:
+    """If monitor is killed, the unit runs the command with the variables that monitor would set."""
     unit = (ROOT / "contrib" / "votequorum-monitor@.service").read_text()
     told = dict(re.findall(r"(QUORUM_\w+)=(\S*)", unit))
     variables = hook._variables(hook._payload(notice("stopped", ""), None, 0))

@@ -12,7 +12,8 @@ from votequorum_ipc.cli.serve.console import Console
 from votequorum_ipc.testing import configuration, simulated_cluster
 
 
-async def test_nodes_whose_address_is_in_use_are_neither_started_nor_moved() -> None:
+async def test_failed_up_changes_nothing() -> None:
+    """If an address is in use or a node is unknown, no node is started or moved."""
     async with simulated_cluster(4) as cluster:
         cluster.kill(3, 4)
         console = Console(cluster)
@@ -37,7 +38,7 @@ async def test_nodes_whose_address_is_in_use_are_neither_started_nor_moved() -> 
         assert cluster.model.partitions() == [(1, 2, 3, 4)]
 
 
-async def test_nodes_leave_and_all_partitions_are_healed() -> None:
+async def test_leave_and_heal() -> None:
     async with simulated_cluster(4, allow_downscale=True) as cluster:
         console = Console(cluster)
         console.run("leave 3,4")
@@ -53,7 +54,7 @@ async def test_nodes_leave_and_all_partitions_are_healed() -> None:
                 console.run(wrong)
 
 
-async def test_a_changed_configuration_is_reloaded() -> None:
+async def test_reload_applies_new_config() -> None:
     configs = [configuration(3), configuration(2), configuration(3, {"expected_votes": 5})]
     async with simulated_cluster(2) as cluster:
         console = Console(cluster, lambda: configs.pop(0))
@@ -66,7 +67,7 @@ async def test_a_changed_configuration_is_reloaded() -> None:
         assert cluster.model.node(1).votequorum.db.us.expected_votes == 5
 
 
-async def test_a_node_that_a_client_of_cfg_has_loaded_is_known() -> None:
+async def test_console_sees_external_reload() -> None:
     async with simulated_cluster(2) as cluster:
         console = Console(cluster)
         console.run("split 1:2")
@@ -76,7 +77,7 @@ async def test_a_node_that_a_client_of_cfg_has_loaded_is_known() -> None:
         assert cluster.model.partitions() == [(1, 3), (2,)]
 
 
-async def test_without_a_file_there_is_nothing_to_reload() -> None:
+async def test_reload_requires_config_file() -> None:
     async with simulated_cluster(2) as cluster:
         with pytest.raises(ValueError, match="--config"):
             Console(cluster).run("reload")

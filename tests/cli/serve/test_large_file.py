@@ -3,6 +3,6 @@
 from tests.cli.command import without_daemon
 
 
-def test_endless_file_is_refused():
+def test_oversized_config_is_rejected():
     result = without_daemon("serve", "--config", "/dev/zero")
     assert "the limit is 16 MiB" in result.stderr

@@ -45,7 +45,7 @@ def refusal(content: bytes, version: str) -> str:
         (conf(KEY, after="uidgid {\nuid: 0\ninner {\ngid: 0\n}\n}\n"), True, False),
     ],
 )
-def test_releases_refuse_different_files(content: bytes, starts: bool, starts_with_main: bool) -> None:
+def test_files_accepted_by_3_1_7_and_main(content: bytes, starts: bool, starts_with_main: bool) -> None:
     assert (refusal(content, "3.1.7") == "", refusal(content, "main") == "") == (starts, starts_with_main)
 
 
@@ -58,20 +58,20 @@ def test_releases_refuse_different_files(content: bytes, starts: bool, starts_wi
         ("secauth: on", ""),
     ],
 )
-def test_a_file_says_what_it_needs_before_an_upgrade(totem: str, said: str) -> None:
+def test_before_upgrade_advice(totem: str, said: str) -> None:
     needed = parse_corosync_conf(conf(totem, KEY)).before_upgrade
     assert said in needed
     assert bool(said) == bool(needed)
     assert parse_corosync_conf(conf("secauth: on", KEY), MAIN).before_upgrade == ""
 
 
-def test_a_key_that_came_later_has_no_effect_before() -> None:
+def test_key_from_newer_release_warns() -> None:
     [warning] = parse_corosync_conf(conf("ip_dscp: 46")).warnings
     assert "requires corosync 3.1.10" in warning
     assert parse_corosync_conf(conf("ip_dscp: 46"), MAIN).warnings == ()
 
 
-def test_versions_after_the_last_release_are_read_as_main() -> None:
+def test_future_version_parses_as_main() -> None:
     assert (release("3.1.7"), release("3.1.11"), release("4.0")) == (REFERENCE, MAIN, MAIN)
 
 
@@ -112,13 +112,13 @@ def test_logger_subsection_in_3_1_10():
     assert keys["logging.logger_subsys.A.inner.debug"] == "x"
 
 
-def test_no_break_byte_inside_a_value():
+def test_no_break_byte_inside_value():
     """The byte 0xA0 is whitespace only around a value. It is also the second byte of "à"."""
     assert (
         keys_in_3_1_10(conf("\xa0cluster_name\xa0:\xa0l\xc3\xa0-bas\xa0"))["totem.cluster_name"] == "là-bas"
     )
 
 
-def test_name_of_the_corosync_logger():
+def test_corosync_logging_daemon_keys():
     keys = keys_in_3_1_10(conf(after="logging {\nlogging_daemon {\nname: corosync\ndebug: on\n}\n}\n"))
     assert [name for name in keys if name.startswith("logging.")] == ["logging.debug"]

@@ -21,7 +21,7 @@ NOT_CLOSED = {
 }
 
 
-def said(text: str) -> tuple[str, ...]:
+def messages_for(text: str) -> tuple[str, ...]:
     """Return the warnings about a file, or the suggested fix if the file is rejected."""
     try:
         return parse_corosync_conf(text).warnings
@@ -31,16 +31,18 @@ def said(text: str) -> tuple[str, ...]:
 
 @pytest.mark.parametrize("text", NOT_CLOSED.values(), ids=NOT_CLOSED)
 @pytest.mark.parametrize("end", ["", "}\n"])
-def test_a_section_that_is_not_closed_is_named_where_the_next_one_begins(text: str, end: str) -> None:
+def test_unclosed_section_is_named(text: str, end: str) -> None:
+    """The message gives the line on which the next section begins."""
     [cause] = [cause for cause, file in NOT_CLOSED.items() if file == text]
-    assert cause in said(text + end)
+    assert cause in messages_for(text + end)
 
 
-def test_a_section_with_a_point_in_its_name_is_inside_no_other() -> None:
-    assert said("old.quorum {\n}\n" + conf(3)) == ()
+def test_dotted_section_name_is_not_nested() -> None:
+    assert messages_for("old.quorum {\n}\n" + conf(3)) == ()
 
 
-def test_an_error_before_the_section_that_is_not_closed_keeps_its_remedy() -> None:
+def test_earlier_error_keeps_its_remedy() -> None:
+    """An unclosed section later in the file does not replace the remedy."""
     text = conf(3).replace("version: 2", "version: two").replace(f"{NODE}    }}\n", NODE)
     with pytest.raises(ConfigurationError, match=r"line 2: .* expected to be integer"):
         parse_corosync_conf(text)
@@ -58,7 +60,7 @@ def test_an_error_before_the_section_that_is_not_closed_keeps_its_remedy() -> No
         ("ring0_addr: ", "10.0.0.3"),
     ],
 )
-def test_a_comment_behind_a_value_that_corosync_refuses_is_the_cause(key: str, value: str) -> None:
+def test_trailing_comment_named_as_cause(key: str, value: str) -> None:
     before = key.partition("\n")[0] if "\n" in key else key + value
     text = conf(3).replace(before, f"{key}{value}  # note")
     with pytest.raises(ConfigurationError, match=f"on its own line; corosync reads '{value}  # note'"):
@@ -66,14 +68,14 @@ def test_a_comment_behind_a_value_that_corosync_refuses_is_the_cause(key: str, v
 
 
 @pytest.mark.parametrize("value", ["db1  # old box", '"db1"'])
-def test_a_name_is_read_with_the_comment_and_the_quotation_marks(value: str) -> None:
+def test_name_keeps_comment_and_quotes(value: str) -> None:
     conf_ = parse_corosync_conf(conf(3).replace("nodeid: 1", f"nodeid: 1\n        name: {value}"))
     assert conf_.cluster.nodes[0].name == value
     [warning] = conf_.warnings
     assert warning.startswith("line 8: ")
 
 
-def test_two_nodes_with_the_same_name_are_named_once() -> None:
+def test_duplicate_node_name_warns_once() -> None:
     text = (
         conf(3)
         .replace("nodeid: 1", "nodeid: 1\n        name: db")
