@@ -6,6 +6,8 @@ Helper programs such as the fork server import this module too, so pytest is imp
 import collections
 import functools
 import os
+import subprocess
+import sys
 from pathlib import Path
 from typing import NoReturn
 
@@ -39,6 +41,18 @@ def require_real_root() -> None:
         import pytest
 
         pytest.skip("switching users and changing limits takes real root: run the tests as root")
+
+
+def require_python_in_user_namespace() -> None:
+    """Skip the current test if Python cannot run in a new user namespace.
+
+    Root loses its access to other users' files there, so this also fails in another user's private checkout.
+    """
+    command = ["unshare", "--user", "--map-root-user", sys.executable, "-c", "import votequorum_ipc"]
+    if subprocess.run(command, capture_output=True, check=False).returncode:
+        import pytest
+
+        pytest.skip("user namespaces are not available, or the checkout cannot be read in one")
 
 
 def write_summary(reporter) -> None:

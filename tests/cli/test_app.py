@@ -7,6 +7,7 @@ import modulefinder
 import os
 import pty
 import select
+import shlex
 import shutil
 import subprocess
 import sys
@@ -233,14 +234,14 @@ def with_command(tmp_path: Path) -> dict[str, str]:
     """An environment in which a shell finds `votequorum-ipc`."""
     program = tmp_path / "bin" / "votequorum-ipc"
     program.parent.mkdir()
-    program.write_text(f'#!/bin/sh\nexec {sys.executable} -m votequorum_ipc "$@"\n')
+    program.write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m votequorum_ipc "$@"\n')
     program.chmod(0o755)
     return {**ENVIRONMENT, "PATH": f"{program.parent}:{os.environ['PATH']}", "HOME": str(tmp_path)}
 
 
 def test_bash_completion(with_command: dict[str, str]) -> None:
     script = (
-        f"source {COMPLETIONS / 'votequorum-ipc.bash'}\n"
+        f"source {shlex.quote(str(COMPLETIONS / 'votequorum-ipc.bash'))}\n"
         'try() { COMP_WORDS=(votequorum-ipc "$@"); COMP_CWORD=$#; COMPREPLY=()\n'
         '  _votequorum_ipc_completion votequorum-ipc; echo "${COMPREPLY[@]}"; }\n'
     )
@@ -253,7 +254,7 @@ def test_bash_completion(with_command: dict[str, str]) -> None:
 
 @pytest.mark.skipif(shutil.which("fish") is None, reason="fish is not installed")
 def test_fish_completion(with_command: dict[str, str]) -> None:
-    script = f"source {COMPLETIONS / 'votequorum-ipc.fish'}\n"
+    script = f"source {shlex.quote(str(COMPLETIONS / 'votequorum-ipc.fish'))}\n"
     script += "\n".join(f'complete -C "votequorum-ipc {words}"; echo' for words in WORDS)
     done = subprocess.run(
         ["fish", "-c", script], capture_output=True, text=True, env=with_command, check=True, timeout=DEADLINE

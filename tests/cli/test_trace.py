@@ -31,7 +31,7 @@ from votequorum_ipc.trace.messages import Client, Program, SeenCall, Trouble
 from votequorum_ipc.trace.recording import Recorder
 from votequorum_ipc.wire import cpg, votequorum
 
-from .command import as_nobody, start, votequorum_ipc, without_daemon
+from .command import as_nobody, on_host, start, votequorum_ipc
 
 
 def replay_lines(name: str, *options: str) -> list[str]:
@@ -308,10 +308,10 @@ def test_needs_only_requested_service(tmp_path, monkeypatch):
             assert tracing.end() == 0
 
 
-def test_no_daemon_leaves_file_unchanged(tmp_path):
+def test_no_daemon_leaves_file_unchanged(host, tmp_path):
     kept = tmp_path / "kept"
     kept.write_text("before")
-    result = without_daemon("trace", "--write", str(kept))
+    result = on_host(host, "trace", "--write", str(kept))
     assert (result.returncode, result.stdout, kept.read_text()) == (1, "", "before")
     assert "corosync is not running" in result.stderr
 

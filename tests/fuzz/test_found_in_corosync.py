@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import struct
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 import pytest
 
@@ -19,10 +23,12 @@ from harness import installation
 from harness.config import Config
 from harness.daemon import Daemon
 from harness.host import ROOT
-from harness.waiting import eventually
+from harness.waiting import eventually, eventually_async
 from tests.conftest import StartDaemon
+from tests.daemon.test_hostile import Liar, words
 from votequorum_ipc._runtime.blocking_backend import run_blocking
 from votequorum_ipc.ipc import connect
+from votequorum_ipc.ipc.handshake import set_up
 from votequorum_ipc.strategies.mutations import mutation_sites
 from votequorum_ipc.strategies.steps import Close
 from votequorum_ipc.wire import cmap
@@ -109,9 +115,9 @@ def test_a_failure_that_depends_on_earlier_cases_includes_their_steps(
     session.check(once)
     with pytest.raises(Died):
         session.check(once)
-    steps, words = session.learn(once, time.monotonic() + 60)
+    steps, report = session.learn(once, time.monotonic() + 60)
     assert steps == tuple(step for step in twice if not isinstance(step, Close))
-    assert words.startswith("looks like: truncated_file_twice\n")
+    assert report.startswith("looks like: truncated_file_twice\n")
 
 
 def test_the_table_of_versions_has_a_column_for_the_daemon_of_these_tests(real_corosync: None) -> None:
@@ -161,3 +167,23 @@ def test_reproducers_need_no_hypothesis() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert done.stdout == "3\n", done.stderr
+
+
+FATAL_CORRUPTIONS: dict[str, Callable[[Liar], Any]] = {
+    "a truncated ring": lambda liar: os.truncate(liar.file("response"), 0),
+    "a semaphore with an impossible way to wake waiters": lambda liar: liar.poke(
+        "response", "posted_sem", words(0, 1, 0x7FFFFFFF, 0x7FFFFFFF)
+    ),
+}
+
+
+@pytest.mark.parametrize("lie", FATAL_CORRUPTIONS)
+async def test_corrupt_ring_crashes_corosync(start_daemon: StartDaemon, lie: str) -> None:
+    daemon = start_daemon(Config())
+    with daemon.namespace():
+        liar = Liar(await set_up("votequorum", 8192, None))
+    FATAL_CORRUPTIONS[lie](liar)
+    with contextlib.suppress(BrokenPipeError):
+        liar.ask()
+    await eventually_async(lambda: not daemon.alive)
+    liar.close()

@@ -22,6 +22,7 @@ import trio
 
 import votequorum_ipc.ipc.identity as identity
 from harness.host import Host
+from harness.skipping import require_python_in_user_namespace
 from tests.cli.command import AS_NOBODY, COMMAND, ENVIRONMENT, NOBODY
 from tests.cli.test_serve import Served
 from tests.support import nothing_left
@@ -234,8 +235,7 @@ def test_a_user_that_is_not_mapped_in_a_user_namespace_is_not_identified(caller:
     Even if the caller is also 65534, that doesn't mean that they are the same user.
     """
     identity = "--map-root-user" if caller == 0 else "--user"
-    if subprocess.run(["unshare", "--user", identity, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("user namespaces are not available")
+    require_python_in_user_namespace()
     done = subprocess.run(
         ["unshare", "--user", identity, sys.executable, "-c", IN_A_USER_NAMESPACE],
         env=ENVIRONMENT,

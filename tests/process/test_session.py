@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.skipping import skip_unavailable
+from harness.skipping import require_python_in_user_namespace, skip_unavailable
 from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
 from tests.qdevice.test_commands import alive
@@ -138,6 +138,7 @@ def run_in_namespaces(options, program, tmp_path):
     unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount"]
     if subprocess.run([*unshare, "--mount-proc", "true"], capture_output=True, check=False).returncode:
         skip_unavailable("user and pid namespaces are not available")
+    require_python_in_user_namespace()
     argv = [*unshare, *options, sys.executable, "-c", program]
     done = subprocess.run(
         argv, cwd=tmp_path, env=ENVIRONMENT, capture_output=True, text=True, timeout=DEADLINE, check=False

@@ -160,7 +160,7 @@ trio.run(main)
 
 
 def test_works_without_procfs(real_corosync: None) -> None:
-    hide = f'mount -t tmpfs tmpfs /proc && exec {sys.executable} -c "$1"'
-    argv = ["unshare", "--mount", "sh", "-c", hide, "sh", WITHOUT_PROC]
+    hide = 'mount -t tmpfs tmpfs /proc && exec "$@"'
+    argv = ["unshare", "--mount", "sh", "-c", hide, "sh", sys.executable, "-c", WITHOUT_PROC]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT)
     assert done.stdout + done.stderr == "shm 1\nsocket 1\n"

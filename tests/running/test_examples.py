@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import shlex
 import socket
 import subprocess
 import sys
@@ -53,7 +54,7 @@ def test_documented_commands_run(cluster3: Cluster, tmp_path: Path) -> None:
         program = tmp_path / name
         program.write_text('#!/bin/sh\necho "$(basename "$0") $*"\n')
         program.chmod(0o755)
-    path = f"PATH={tmp_path}:{Path(sys.executable).parent}:$PATH"
+    path = "PATH=" + shlex.quote(f"{tmp_path}:{Path(sys.executable).parent}") + ":$PATH"
     commands = re.findall(r"```sh\n(votequorum-ipc .*)\n", (ROOT / "docs" / "run.md").read_text())
     printed = [cluster3[1].run(["sh", "-c", f"{path} {command}"], check=True).stdout for command in commands]
     assert printed == [

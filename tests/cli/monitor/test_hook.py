@@ -7,6 +7,7 @@ import http.server
 import json
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -35,6 +36,10 @@ from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_clu
 EXAMPLES = ROOT / "examples" / "monitor"
 LOG = 'echo "$QUORUM_CHANGE: $QUORUM_STATE" >> "$LOG"'
 QUERY_TIMEOUT = 20.0
+
+
+def example_command(name: str, *arguments: str) -> str:
+    return shlex.join([str(EXAMPLES / name), *arguments])
 
 
 @dataclass
@@ -331,7 +336,7 @@ def test_floating_address_follows_quorum(start_daemon: StartDaemon, tmp_path: Pa
     def has_address() -> bool:
         return "192.0.2.77/32" in daemon.run(["ip", "address", "show", "dev", "lo"], check=True).stdout
 
-    example = f"{EXAMPLES / 'floating-address'} 192.0.2.77/32 lo"
+    example = example_command("floating-address", "192.0.2.77/32", "lo")
     words = ("monitor", "--on", "quorum,membership", "--exec", example)
     with (
         (tmp_path / "output").open("w") as output,
@@ -409,7 +414,7 @@ async def test_mail_has_change_and_state(log: Path, tmp_path: Path, monkeypatch:
 
     async with (
         simulated_cluster(nodes=3) as cluster,
-        monitoring(cluster, f"{EXAMPLES / 'mail'} root@example.org", "quorum"),
+        monitoring(cluster, example_command("mail", "root@example.org"), "quorum"),
     ):
         cluster.kill(2, 3)
         mail = await eventually_async(mail_of_the_loss, otherwise=log.read_text)
@@ -446,7 +451,7 @@ async def test_webhook_posts_each_change(received: tuple[str, list[dict[str, Any
     url, posted = received
     async with (
         simulated_cluster(nodes=3) as cluster,
-        monitoring(cluster, f"{EXAMPLES / 'webhook'} {url}", "quorum") as printer,
+        monitoring(cluster, example_command("webhook", url), "quorum") as printer,
     ):
         await eventually_async(lambda: len(posted) == 1)
         cluster.kill(2, 3)
