@@ -11,4 +11,5 @@ the task order. Whenever a program receives a result, we check that result again
 - `actors` has the client programs: watchers, status readers and quorum devices.
 - `history` runs one plan and returns the outcome.
 - `defects` deliberately injects bugs into the library, to check that the claims catch them.
+- `callers` is a second simulation, which also draws how the program calls: backend, timeouts, threads.
 """

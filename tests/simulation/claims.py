@@ -292,7 +292,7 @@ class WatchClaims(StatusClaims):
         if self._connected and self._life is not None:
             told = _told(gathered)
             if not any(_begins(self._all_after(position), told, dropped) for position in self._positions):
-                self.violate(f"changes before the loss were not announced: {_short(told)}")
+                self.violate(f"changes before the loss were not announced: {short(told)}")
         self._connected, self._life, self._figures, self._expected_from = False, None, None, None
         self._positions = set()
 
@@ -335,7 +335,7 @@ class WatchClaims(StatusClaims):
         }
         if not reached and self.world.violation is None:
             announced = self._all_after(min(self._positions)) if self._positions else []
-            self.violate(f"reported {_short(told)}, but {_short(announced)} was announced")
+            self.violate(f"reported {short(told)}, but {short(announced)} was announced")
         self._positions = reached
 
     def _judge_figures(
@@ -396,7 +396,7 @@ def _is_all(announced: list[Told], told: list[Told], dropped: int) -> bool:
     return announced == told
 
 
-def _short(changes: Sequence[Told]) -> str:
+def short(changes: Sequence[Told]) -> str:
     texts = [
         f"ring {change.ring_id}" if isinstance(change, MembershipChanged) else f"quorate {change.quorate}"
         for change in changes

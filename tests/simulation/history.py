@@ -65,12 +65,12 @@ def run(seed: int) -> Outcome:
     async def program(clock: MockClock) -> Outcome:
         return await _carry_out(chosen, clock)
 
-    with _limited(chosen), _quiet():
+    with _limited(chosen), slow_daemons(chosen.pace, chosen.seed), quiet():
         return schedule.run(program, seed)
 
 
 @contextlib.contextmanager
-def _quiet() -> Iterator[None]:
+def quiet() -> Iterator[None]:
     """Silence the log: devices log each failed decision, and many fail here."""
     before = logging.root.manager.disable
     logging.disable(logging.CRITICAL)
@@ -87,8 +87,15 @@ def _limited(chosen: Plan) -> Iterator[None]:
             module, constant = _LIMITS[name]
             undo.callback(setattr, module, constant, getattr(module, constant))
             setattr(module, constant, value)
-        if chosen.pace:
-            SlowConnection.pace, SlowConnection.chance = chosen.pace, random.Random(chosen.seed)
+        yield
+
+
+@contextlib.contextmanager
+def slow_daemons(pace: float, seed: int) -> Iterator[None]:
+    """Make the daemons take up to `pace` seconds for each request."""
+    with contextlib.ExitStack() as undo:
+        if pace:
+            SlowConnection.pace, SlowConnection.chance = pace, random.Random(seed)
             undo.enter_context(mock.patch.object(daemon_connection, "MAX_BATCH", 1))
             undo.enter_context(mock.patch.object(daemon_listener, "ServerConnection", SlowConnection))
         yield

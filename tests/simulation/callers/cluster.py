@@ -1,0 +1,101 @@
+"""The simulated cluster: injects a plan's faults, and records what the program's node announces."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+
+from votequorum_ipc.cluster import ModelGetType, Output, ServiceKind, TrackStart
+from votequorum_ipc.testing import SimulatedCluster
+
+from ..world import Announced
+from .lockstep import Lockstep
+from .plan import Episode, Fault, Plan
+
+NODE: Final = 1
+PEERS: Final = (2, 3)
+
+_TOKEN_AGE: Final = "stats.srp.time_since_token_last_received"
+
+
+class Cluster:
+    """A cluster that has a tracker connected directly to the model of `NODE`."""
+
+    def __init__(self, simulated: SimulatedCluster, lockstep: Lockstep) -> None:
+        self.announced: list[Announced] = []
+        self.log: list[tuple[float, str]] = []
+        self._simulated = simulated
+        self._lockstep = lockstep
+        self._track()
+
+    def _track(self) -> None:
+        engine = self._simulated._engine
+        connection = engine.attach(NODE, ServiceKind.QUORUM, self._receive)
+        engine.submit(connection, ModelGetType(1))
+        engine.submit(connection, TrackStart())
+
+    def _receive(self, output: Output) -> None:
+        if isinstance(output, Announced):
+            self.announced.append(output)
+            self._note(f"node {NODE} announces {output}")
+
+    def _note(self, text: str) -> None:
+        self.log.append((self._lockstep.now(), text))
+
+    async def suffer(self, plan: Plan) -> None:
+        """Inject and repair each fault at its time."""
+        for episode in plan.episodes:
+            await trio.sleep_until(episode.start)
+            self._note(f"{episode.fault} begins")
+            self._inject(episode.fault)
+            if episode.fault in (Fault.PAUSE, Fault.FREEZE):
+                await trio.sleep_until(episode.resume)
+                self._note("the daemon resumes")
+                self._simulated.resume(NODE)
+                self._lockstep.frozen = False
+            if episode.fault in (Fault.PARTITION, Fault.PEER_CRASH):
+                await self._lose_token(episode, plan)
+            await trio.sleep_until(episode.end)
+            self._note(f"{episode.fault} ends")
+            self._repair(episode.fault)
+
+    async def _lose_token(self, episode: Episode, plan: Plan) -> None:
+        """Report an overdue token until the next ring forms, as corosync does and the simulator does not.
+
+        We don't do this after a pause, because a token that was waiting in corosync's socket resets the age.
+        """
+        lost_at = episode.start + plan.token
+        if episode.end <= lost_at:
+            return
+        await trio.sleep_until(lost_at)
+        self._note("the token is lost")
+        self._simulated.set_statistic(NODE, _TOKEN_AGE, round(plan.token * 1000) + 1)
+        await trio.sleep_until(min(lost_at + plan.consensus, episode.end))
+        self._simulated.set_statistic(NODE, _TOKEN_AGE, 0)
+
+    def _inject(self, fault: Fault) -> None:
+        cluster = self._simulated
+        match fault:
+            case Fault.HANG | Fault.HICCUP:
+                cluster.pause(NODE)
+            case Fault.PAUSE | Fault.FREEZE:
+                cluster.pause(NODE)
+                cluster.partition([NODE], PEERS)
+                self._lockstep.frozen = fault is Fault.FREEZE
+            case Fault.PARTITION:
+                cluster.partition([NODE], PEERS)
+            case Fault.CRASH:
+                cluster.kill(NODE)
+            case Fault.DESERTION:
+                cluster.leave(*PEERS)
+            case Fault.PEER_CRASH:
+                cluster.kill(PEERS[0])
+
+    def _repair(self, fault: Fault) -> None:
+        cluster = self._simulated
+        cluster.resume(NODE)
+        cluster.heal()
+        cluster.up(NODE, *PEERS)
+        if fault is Fault.CRASH:
+            self._track()

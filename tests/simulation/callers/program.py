@@ -1,0 +1,126 @@
+"""The program on the node. It calls the library as its plan says, and only records the results."""
+
+from __future__ import annotations
+
+import functools
+import math
+import random
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from votequorum_ipc import QuorumView, run_while_quorate
+
+from .backends import Backend
+from .plan import DEFAULT_PATIENCE, Habits, Plan
+
+_MAX_STEPS: Final = 40
+"""A call is cancelled after at most this many steps."""
+
+_MAX_CANCEL_DELAY: Final = 0.03
+"""A blocking call has no steps, so it is cancelled by a random timeout of at most this many seconds."""
+
+_CLOCK_RESOLUTION: Final = 1e-6
+"""A shorter timeout may get lost in rounding, and then no time passes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A view, and the call that returned it."""
+
+    called_at: float
+    returned_at: float
+    is_current: bool
+    """Whether the call was `current()`."""
+    view: QuorumView
+
+
+@dataclass(slots=True)
+class Record:
+    """What the program has observed."""
+
+    results: list[list[Result]] = field(default_factory=list)
+    """The results of each task."""
+    work: list[tuple[float, bool]] = field(default_factory=list)
+    """The times at which `run_while_quorate` started (True) and stopped (False) its function."""
+
+
+class Program:
+    """A program that watches quorum, or runs a function while the node is quorate."""
+
+    def __init__(self, plan: Plan, backend: Backend, address: str, now: Callable[[], float]) -> None:
+        self.record = Record([[] for _ in plan.tasks])
+        self._plan = plan
+        self._backend = backend
+        self._address = address
+        self._now = now
+        self._chance = random.Random(plan.seed)
+
+    async def main(self) -> None:
+        await self._sleep_until(self._plan.start)
+        if self._plan.tasks:
+            await self._watch()
+        else:
+            run = functools.partial(run_while_quorate, self._work, watchdog=False, address=self._address)
+            await self._backend.call(run, self._time_left(), None)
+
+    async def _work(self) -> None:
+        self.record.work.append((self._now(), True))
+        try:
+            await self._backend.sleep(2 * self._plan.end)
+        finally:
+            self.record.work.append((self._now(), False))
+
+    async def _watch(self) -> None:
+        options = {}
+        if self._plan.patience == math.inf:
+            options["patience"] = None
+        elif self._plan.patience != DEFAULT_PATIENCE:
+            options["patience"] = self._plan.patience
+        watcher = self._backend.watch_quorum(self._address, **options)
+        tasks = [
+            functools.partial(self._keep_calling, watcher, habits, results)
+            for habits, results in zip(self._plan.tasks, self.record.results, strict=True)
+        ]
+        try:
+            await self._backend.gather(tasks)
+        finally:
+            await self._backend.close(watcher)
+
+    async def _keep_calling(self, watcher: Any, habits: Habits, results: list[Result]) -> None:
+        chance = self._chance
+        while self._time_left() > _CLOCK_RESOLUTION:
+            for start, end in habits.idle:
+                if start <= self._now() < end:
+                    await self._sleep_until(end)
+            if chance.random() < habits.mixed:
+                await self._call(watcher, results, True, self._timeout(habits, results))
+            if chance.random() < habits.cancelled:
+                timeout = chance.choice([0, chance.uniform(0, _MAX_CANCEL_DELAY)])
+                await self._call(
+                    watcher, results, not habits.iterates, timeout, chance.randint(1, _MAX_STEPS)
+                )
+            await self._call(watcher, results, not habits.iterates, self._timeout(habits, results))
+            await self._backend.sleep(habits.interval)
+
+    def _timeout(self, habits: Habits, results: list[Result]) -> float:
+        if habits.waits_for_first_view and not results:
+            return self._time_left()
+        return min(habits.timeout, self._time_left())
+
+    async def _call(
+        self, watcher: Any, results: list[Result], is_current: bool, timeout: float, steps: int | None = None
+    ) -> None:
+        called_at = self._now()
+        if is_current:
+            view = await self._backend.current(watcher, timeout, steps)
+        else:
+            view = await self._backend.next_view(watcher, timeout, steps)
+        if view is not None:
+            results.append(Result(called_at, self._now(), is_current, view))
+
+    async def _sleep_until(self, moment: float) -> None:
+        await self._backend.sleep(max(moment - self._now(), 0))
+
+    def _time_left(self) -> float:
+        return max(self._plan.end - self._now(), 0)

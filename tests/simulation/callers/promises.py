@@ -1,0 +1,252 @@
+"""The promises of docs/reliability.md and docs/run.md, checked against the record of a history.
+
+The faults determine a list of `Expectation`s. They come from the plan and the documented bounds alone.
+
+1. No call returns QUORATE later than the bound after a fault.
+2. A task that keeps asking for the next view doesn't keep a QUORATE view beyond that bound, give or take its
+   polling interval. `run_while_quorate` doesn't keep its function running beyond its own bound.
+3. Soon after the cluster has recovered, every view is QUORATE and the function runs, until the next fault.
+4. `current()` never returns a known state without a response to a query that began after the call.
+5. A task that iterates, or is the only one, sees each announced change exactly once and in order.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from votequorum_ipc import Connected, Lost, MembershipChanged, QuorumChanged, QuorumState, QuorumView
+
+from ..actors import told
+from ..claims import Told, derived, short
+from ..world import Announced
+from .plan import DEFAULT_PATIENCE, Episode, Fault, Habits, Plan
+from .program import Record, Result
+
+SLACK: Final = 0.25
+"""The seconds that we add to each bound, for the round trips to a slow daemon."""
+
+_POLL_INTERVAL: Final = 1.0
+"""The maximum time between two queries of a loop over a watcher, in seconds."""
+
+_TOKEN_AGE_LAG: Final = 1.5
+"""How many seconds corosync may take to report that the token is overdue."""
+
+_OVERRUN: Final = 0.05
+"""By how many seconds a call may overrun its timeout."""
+
+_RECONNECT_DELAY: Final = 2.0
+"""The maximum delay between two attempts to connect, in seconds."""
+
+_FAILOVER_MARGIN: Final = 2.0
+"""`run` tolerates an unknown state for this many seconds longer than the token and consensus timeouts."""
+
+Period = tuple[float, float]
+Belief = tuple[float, bool]
+"""A time, and whether the program considers its node quorate from then on."""
+
+
+@dataclass(frozen=True, slots=True)
+class Expectation:
+    """From `within` seconds after `since` up to `until`, the belief of a program must equal `quorate`."""
+
+    quorate: bool
+    since: float
+    within: float
+    until: float
+    cause: str
+
+    def describe(self, moment: float) -> str:
+        return f"{moment - self.since:.2f} s after {self.cause} (the bound is {self.within:.2f} s)"
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """How many seconds a program may take to notice each kind of fault."""
+
+    hang: float
+    partition: float
+    crash: float
+    pause: float
+    """Measured from the start of the pause, but a program is never required to notice before it is over."""
+
+
+def _current_bounds(plan: Plan) -> Bounds:
+    partition = plan.token + min(_TOKEN_AGE_LAG, plan.consensus)
+    return Bounds(hang=0, partition=partition, crash=0, pause=0)
+
+
+def _loop_bounds(plan: Plan) -> Bounds:
+    delay = _TOKEN_AGE_LAG + _POLL_INTERVAL
+    if plan.patience != DEFAULT_PATIENCE:
+        delay += plan.patience * 2 / 3
+    partition = plan.token + min(delay, plan.consensus)
+    return Bounds(hang=_POLL_INTERVAL + plan.patience, partition=partition, crash=0, pause=0)
+
+
+def _run_bounds(plan: Plan) -> Bounds:
+    failover = plan.token + plan.consensus
+    grace = failover + _FAILOVER_MARGIN
+    return Bounds(hang=grace, partition=failover, crash=grace, pause=grace)
+
+
+def expectations(plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
+    """Yield what the faults of a plan demand from its program."""
+    episodes = [episode for episode in plan.episodes if episode.fault is not Fault.HICCUP]
+    starts = [*(episode.start for episode in episodes), plan.end - SLACK]
+    yield Expectation(True, 0, 0, starts[0], "the start")
+    settled_at = 0.0
+    for episode, next_start in zip(episodes, starts[1:], strict=True):
+        yield from _during(episode, plan, bounds)
+        if episode.fault in (Fault.HANG, Fault.PAUSE, Fault.FREEZE):
+            # Quorum is unknown until a new ring forms or totem's timeouts expire. A new watcher can't tell
+            # whether its first ring is new, and a short pause leads to no new ring.
+            resumed_at = episode.end if episode.fault is Fault.HANG else episode.resume
+            settled_at = resumed_at + plan.token + plan.consensus
+        within = max(settled_at - episode.end, 0) + _RECONNECT_DELAY
+        yield Expectation(True, episode.end, within, next_start, f"the end of the {episode.fault}")
+
+
+def _during(episode: Episode, plan: Plan, bounds: Bounds) -> Iterator[Expectation]:
+    start, resume, end = episode.start, episode.resume, episode.end
+    cause = f"the {episode.fault} began"
+    match episode.fault:
+        case Fault.HANG:
+            yield Expectation(False, start, bounds.hang, end, cause)
+        case Fault.PAUSE | Fault.FREEZE:
+            yield Expectation(False, start, bounds.hang, resume, cause)
+            due = start + bounds.pause
+            if resume - start <= plan.token:
+                # A short pause is ignored, so the program may notice no earlier than `getinfo` does.
+                due = max(due, start + plan.token + plan.consensus)
+            yield Expectation(False, resume, max(due - resume, 0), end, "the isolated daemon resumed")
+        case Fault.PARTITION:
+            yield Expectation(False, start, bounds.partition, end, cause)
+        case Fault.CRASH:
+            yield Expectation(False, start, bounds.crash, end, cause)
+        case Fault.DESERTION:
+            yield Expectation(False, start, 0, end, cause)
+
+
+def violations(plan: Plan, record: Record, announced: Sequence[Announced]) -> Iterator[str]:
+    """Yield a description of each broken promise."""
+    if not plan.tasks:
+        yield from _check_work(plan, record.work)
+        return
+    for result in itertools.chain(*record.results):
+        yield from _check_result(plan, result)
+    habits, results = plan.tasks[0], record.results[0]
+    if habits.iterates:
+        yield from _check_iteration(plan, habits, results)
+    if len(plan.tasks) > 1:
+        # Tasks that only call `current()` share the changes between them.
+        results = list(itertools.dropwhile(lambda result: result.is_current, results))
+    yield from _check_changes([result.view for result in results], derived(announced, False))
+
+
+def _check_result(plan: Plan, result: Result) -> Iterator[str]:
+    """Promises 1, 3 and 4, for one view."""
+    view, returned_at = result.view, result.returned_at
+    bounds = _current_bounds(plan) if result.is_current else _loop_bounds(plan)
+    for expected in expectations(plan, bounds):
+        applies = expected.since + expected.within + SLACK < returned_at < expected.until
+        if applies and (view.state is QuorumState.QUORATE) != expected.quorate:
+            yield f"at {returned_at:.3f} a call returns {told(view)}, {expected.describe(returned_at)}"
+    if result.is_current and view.state is not QuorumState.UNKNOWN:
+        for start, end in map(_stopped, plan.episodes):
+            if start < result.called_at and returned_at < end:
+                yield f"at {returned_at:.3f} current() returns {told(view)} from a stopped daemon"
+
+
+def _stopped(episode: Episode) -> Period:
+    """Return the period during which an episode stops the daemon. It may be empty."""
+    if episode.fault in (Fault.HANG, Fault.HICCUP):
+        return episode.start, episode.end
+    return episode.start, episode.resume
+
+
+def _check_iteration(plan: Plan, habits: Habits, results: list[Result]) -> Iterator[str]:
+    """Promises 2 and 3, for the most recent view of the task that iterates."""
+    beliefs = [(result.returned_at, result.view.state is QuorumState.QUORATE) for result in results]
+    # One call notices a problem, and a later one finds that it has lasted too long. If that call is async and
+    # gets cancelled, a third one returns the view.
+    intervals = 2 if plan.backend == "blocking" else 3
+    lag = intervals * (habits.interval + _OVERRUN)
+    for belief, moment, expected in _wrong_beliefs(plan, _loop_bounds(plan), beliefs, habits.idle, lag):
+        state = "is still QUORATE" if belief else "is still not QUORATE"
+        yield f"at {moment:.3f} the latest view {state}, {expected.describe(moment)}"
+
+
+def _check_work(plan: Plan, work: list[Belief]) -> Iterator[str]:
+    """Promises 1 to 3, for `run_while_quorate`."""
+    for is_running, moment, expected in _wrong_beliefs(plan, _run_bounds(plan), work, (), 0):
+        state = "is running" if is_running else "is not running"
+        yield f"at {moment:.3f} the function {state}, {expected.describe(moment)}"
+
+
+def _wrong_beliefs(
+    plan: Plan, bounds: Bounds, beliefs: list[Belief], idle: Sequence[Period], lag: float
+) -> Iterator[tuple[bool, float, Expectation]]:
+    """Yield each belief that outlasts an expectation's bound, with the last moment at which it was wrong."""
+    spans = list(itertools.pairwise([(0.0, False), *beliefs, (plan.end, False)]))
+    for active_from, active_until in _active_periods(plan, idle):
+        for expected in expectations(plan, bounds):
+            # The bound starts over when a program returns from an idle period.
+            due = max(expected.since, active_from) + expected.within + lag + SLACK
+            for (held_from, belief), (held_until, _) in spans:
+                last = min(held_until, active_until, expected.until)
+                if belief != expected.quorate and max(held_from, due) < last:
+                    yield belief, last, expected
+
+
+def _active_periods(plan: Plan, idle: Sequence[Period]) -> Iterator[Period]:
+    """Yield the periods during which a task is neither idle nor frozen."""
+    frozen = [_stopped(episode) for episode in plan.episodes if episode.fault is Fault.FREEZE]
+    active_from = plan.start
+    for start, end in [*sorted([*idle, *frozen]), (plan.end, math.inf)]:
+        if active_from < start:
+            yield active_from, start
+        active_from = max(active_from, end)
+
+
+def _check_changes(views: list[QuorumView], announced: list[Told]) -> Iterator[str]:
+    """Promise 5. Changes may be missing only if the connection was lost in between."""
+    positions = _positions(announced)
+    position = None
+    changes = []
+    for view in views:
+        changes += view.changes
+        if view.status is None:
+            continue
+        reached = positions[view.status.ring_id, view.status.quorate]
+        reported = [change for change in changes if isinstance(change, Told)]
+        expected = announced[position:reached]
+        if position is None or any(isinstance(change, Connected | Lost) for change in changes):
+            is_right = _is_subsequence(reported, expected)
+        else:
+            is_right = reported == expected and position <= reached
+        if not is_right:
+            yield f"the changes up to {told(view)} are {short(reported)}, but {short(expected)} was announced"
+        position, changes = reached, []
+
+
+def _positions(announced: list[Told]) -> dict[tuple[object, bool], int]:
+    """Map each ring and quorum state to the number of changes that led to it."""
+    positions = {}
+    ring_id, quorate = None, False
+    for position, change in enumerate(announced, start=1):
+        match change:
+            case MembershipChanged():
+                ring_id = change.ring_id
+            case QuorumChanged():
+                quorate = change.quorate
+        positions[ring_id, quorate] = position
+    return positions
+
+
+def _is_subsequence(part: list[Told], whole: list[Told]) -> bool:
+    remaining = iter(whole)
+    return all(change in remaining for change in part)

@@ -1,0 +1,57 @@
+"""Runs the callers that once got stale quorum, and a few drawn ones. `make soak` runs many more."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+
+from ..__main__ import CALLERS, summary
+from ..schedule import CAN_SEED_SCHEDULER
+from .history import run, run_plan
+from .plan import Episode, Fault, Habits, Plan
+
+pytestmark = pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler")
+
+HANG = (Episode(Fault.HANG, start=2, resume=2, end=12),)
+DESERTION = (Episode(Fault.DESERTION, start=2, resume=2, end=12),)
+PAUSE = (Episode(Fault.PAUSE, start=2, resume=14, end=20),)
+FREEZE = (Episode(Fault.FREEZE, start=2, resume=14, end=20),)
+
+POLLING = Habits(timeout=0, interval=0.1, waits_for_first_view=True)
+SAMPLING = Habits(interval=1, iterates=False)
+
+KNOWN_CALLERS = {
+    "next_view-1s": Plan(0, "blocking", HANG, end=24, tasks=(Habits(timeout=1),)),
+    "wait_for-1s": Plan(0, "wait_for", HANG, end=24, tasks=(Habits(timeout=1),)),
+    "next_view-0s": Plan(0, "blocking", DESERTION, end=16, tasks=(POLLING,)),
+    "idle": Plan(0, "trio", PAUSE, end=26, tasks=(Habits(interval=1, iterates=False, idle=((1.5, 14.5),)),)),
+    "new": Plan(0, "asyncio", PAUSE, end=26, tasks=(Habits(),), start=14.5),
+    "frozen": Plan(0, "blocking", FREEZE, end=26, tasks=(SAMPLING,)),
+    "patient": Plan(0, "trio", PAUSE, end=26, tasks=(SAMPLING,), patience=math.inf),
+    "patient-loop": Plan(0, "trio", PAUSE, end=26, tasks=(Habits(),), patience=30),
+    "beside-current": Plan(0, "blocking", HANG, end=24, tasks=(Habits(timeout=0.2), SAMPLING)),
+    "run": Plan(0, "trio", PAUSE, end=26, start=13),
+}
+
+
+@pytest.mark.parametrize("name", KNOWN_CALLERS)
+def test_known_caller(name):
+    """Each of these callers has reported quorum long after its node had lost it."""
+    outcome = run_plan(KNOWN_CALLERS[name])
+    assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(4, 100))]
+)
+def test_drawn_caller(seed):
+    outcome = run(seed)
+    assert outcome.violation is None, summary(outcome, CALLERS)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(20))
+def test_seed_replays_history(seed):
+    """Threads and asyncio must not make a history depend on the operating system's scheduler."""
+    assert run(seed).trace == run(seed).trace
