@@ -12,4 +12,5 @@ witness       the timestamped observations of one client
 partitioning  the measurement loop
 figures       the results, their summary and their JSON format
 drawing       the plot
+callers       a separate check of the bounds, for each way of calling a watcher
 """
