@@ -15,7 +15,7 @@ import pytest
 
 import votequorum_ipc
 from harness.waiting import DEADLINE
-from tests.running.support import hurry
+from tests.running.support import shorten_timeouts
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
 WATCHER = """
@@ -123,7 +123,7 @@ def test_the_exporter_has_metrics_again(tmp_path: Path) -> None:
 def test_a_supervisor_tells_the_other_nodes(tmp_path: Path) -> None:
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
     with simulated_cluster_in_thread(nodes=3) as cluster:
-        hurry(cluster)
+        shorten_timeouts(cluster)
         with upgraded(tmp_path, *run, "--address", cluster.address(1), "sleep", "1000") as program:
             program.says("starts: ")
             program.upgrade()

@@ -26,8 +26,8 @@ their messages arrive, in an order that depends on the scheduler. In a few scena
 two_node or a tie breaker, this changes the final state: the node receives a message that it sent while it was
 still quorate, and treats the sender as a quorate node. If vqsim and the model disagree, we therefore use
 `WithoutBarrier` to run the same nodes on vqsim's schedule. The scenario passes if some order of events
-explains vqsim's reports at every step. Such scenarios are counted separately. `on_real` runs them on real
-clusters, and all 28 agree with the model.
+explains vqsim's reports at every step. Such scenarios are counted separately. `record_scenarios` runs them on
+real clusters, and all 28 agree with the model.
 """
 
 from __future__ import annotations

@@ -187,7 +187,7 @@ uidgid {
 }
 """,
 )
-"""Valid files that use the addresses and host names from `real_reader`."""
+"""Valid files that use the addresses and host names from `real_parser`."""
 
 
 def _listed(text: str) -> list[str]:

@@ -3,8 +3,8 @@
 Two things in a cluster depend only on timing: which intermediate rings form between two memberships, and
 which node sends first in each ring. With wait_for_all, both affect which nodes are quorate. Both are visible
 in the debug log. `rings_in` extracts the rings that a node completed, along with the order in which the
-members' messages arrived. Totem guarantees that all members see the same order. `Following` is a model that
-uses exactly these rings and this order, so its nodes must report the same state as the real nodes.
+members' messages arrived. Totem guarantees that all members see the same order. `ReplayCluster` is a model
+that uses exactly these rings and this order, so its nodes must report the same state as the real nodes.
 
 In the log of corosync 3.1.7, a ring looks like this, with many other lines in between:
 
@@ -26,7 +26,7 @@ from votequorum_ipc.cluster.membership import Membership
 _LINE = re.compile(
     r"\[QUORUM\] Sync members\[\d+\]: (?P<members>[\d ]+)"
     r"|\[VOTEQ \] Sending nodelist callback\. ring_id = [0-9a-f]+\.(?P<seq>[0-9a-f]+)"
-    r"|\[VOTEQ \] got nodeinfo message from cluster node (?P<speaker>\d+)"
+    r"|\[VOTEQ \] got nodeinfo message from cluster node (?P<sender>\d+)"
     r"|\[QUORUM\] (?P<complete>Members\[\d+\]: )"
 )
 
@@ -37,7 +37,7 @@ class Ring(NamedTuple):
     seq: int
     """The sequence number, which is higher than in any earlier ring with one of these members."""
     members: tuple[int, ...]
-    speakers: tuple[int, ...]
+    senders: tuple[int, ...]
     """The members, in the order in which their first messages arrived."""
 
 
@@ -45,17 +45,17 @@ def rings_in(log: str) -> Iterator[Ring]:
     """Yield the completed rings in a node's debug log. Rings that were interrupted are skipped."""
     members: tuple[int, ...] = ()
     seq = 0
-    speakers: list[int] = []
+    senders: list[int] = []
     for line in _LINE.finditer(log):
         if line["members"]:
             members, seq = tuple(map(int, line["members"].split())), 0
         elif line["seq"]:
-            seq, speakers = int(line["seq"], 16), []
-        elif line["speaker"]:
-            if int(line["speaker"]) not in speakers:
-                speakers.append(int(line["speaker"]))
+            seq, senders = int(line["seq"], 16), []
+        elif line["sender"]:
+            if int(line["sender"]) not in senders:
+                senders.append(int(line["sender"]))
         elif seq:
-            yield Ring(seq, members, tuple(speakers))
+            yield Ring(seq, members, tuple(senders))
             seq = 0
 
 
@@ -64,7 +64,7 @@ def in_order(logs: Iterable[str]) -> list[Ring]:
     return sorted({ring for log in logs for ring in rings_in(log)})
 
 
-class Following(Cluster):
+class ReplayCluster(Cluster):
     """A model whose rings form only when `follow` is called, not when the network allows them."""
 
     _order: tuple[int, ...] = ()
@@ -76,7 +76,7 @@ class Following(Cluster):
 
     def follow(self, ring: Ring) -> None:
         """Form a ring as observed."""
-        self._order = ring.speakers
+        self._order = ring.senders
         self._form_ring(ring.members)
         self._order = ()
         self._take_outputs()

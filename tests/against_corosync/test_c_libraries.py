@@ -1,4 +1,4 @@
-"""corosync's unmodified C libraries get the same results from the embedded daemon as from corosync.
+"""corosync's unmodified C libraries get the same results from the simulator as from corosync.
 
 A script makes the same calls on both daemons and records each response, including error codes and events. We
 record only the increase in the ring sequence number, because its absolute value depends on how many
@@ -17,7 +17,7 @@ from harness.config import Config, Device, Node
 from harness.cref import CS_OK, CMap, CQuorum, CVotequorum
 from harness.host import Host
 from harness.waiting import eventually
-from tests.against_corosync.subjects import as_model, each_transport, served
+from tests.against_corosync.simulator import as_model, each_transport, served
 from tests.conftest import StartDaemon
 from votequorum_ipc.cluster import ClusterConfig
 
@@ -43,7 +43,7 @@ def in_host(host: Host, script: Script) -> Results:
 async def run_on_both(
     start_daemon: StartDaemon, host: Host, config: Config, transport: Transport, script: Script
 ) -> tuple[Results, Results]:
-    """Return a script's results from the embedded daemon and from a real daemon."""
+    """Return a script's results from the simulator and from a real daemon."""
     real = start_daemon(config)
     theirs = await trio.to_thread.run_sync(in_host, real.host, script)
     async with served(as_model(config), transport, up=(1,)):

@@ -1,4 +1,4 @@
-"""The embedded daemon responds like corosync to cmap writes, cmap statistics and all cfg calls.
+"""The simulator responds like corosync to cmap writes, cmap statistics and all cfg calls.
 
 A `Scenario` is a list of calls. We run it against a single-node corosync cluster and against the simulator,
 and compare all results, errors and events in order.
@@ -19,7 +19,7 @@ from harness import installation
 from harness.config import Config, Node
 from harness.host import Host
 from harness.waiting import DEADLINE
-from tests.against_corosync.subjects import as_model, each_transport, flush_totem, served
+from tests.against_corosync.simulator import as_model, each_transport, flush_totem, served
 from tests.conftest import StartDaemon
 from tests.daemon.events import delivered
 from votequorum_ipc import Cmap, CsError, Votequorum
@@ -183,7 +183,7 @@ WRITABLE_NAMES = (
 
 
 WRITABLE_SINCE = {"totem.rrp_mode": (3, 1, 10)}
-"""Keys that are read-only in older versions of corosync. The embedded daemon behaves like 3.1.7."""
+"""Keys that are read-only in older versions of corosync. The simulator behaves like 3.1.7."""
 
 
 def attempt(call: str, name: str) -> Callable[[Session], Awaitable[Any]]:
@@ -397,7 +397,7 @@ async def test_statistic_changes(start_daemon, host):
 
 @contextlib.asynccontextmanager
 async def served_in_real_time(config: Config) -> AsyncIterator[None]:
-    """Run the embedded daemon in real time."""
+    """Run the simulator in real time."""
     async with (
         served(as_model(config), config.transport, up=[1]) as simulation,
         trio.open_nursery() as nursery,

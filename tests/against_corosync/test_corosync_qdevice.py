@@ -15,7 +15,7 @@ from harness.daemon import Daemon
 from harness.host import ROOT, Process
 from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartDaemon
-from tests.qdevice.support import CAST, need, no
+from tests.qdevice.support import CAST, no, require_program
 from votequorum_ipc import Cmap, Exist, NodelistNotification, Votequorum
 from votequorum_ipc.qdevice import QuorumDevice, run_qdevice
 
@@ -27,8 +27,8 @@ OURS = [sys.executable, "-m", "votequorum_ipc", "qdevice", "run", "--name", "Qde
 @pytest.fixture
 def node(start_daemon: StartDaemon) -> Iterator[Daemon]:
     """One of two nodes, the other of which never starts, with corosync's arbitrator on the same host."""
-    need("corosync-qdevice", "corosync-qdevice")
-    need("corosync-qnetd", "corosync-qnetd")
+    require_program("corosync-qdevice", "corosync-qdevice")
+    require_program("corosync-qnetd", "corosync-qnetd")
     config = Config(
         nodes=(Node(1), Node(2, "127.0.0.2")), device=Device(votes=1, timeout=2000, options=QNETD)
     )

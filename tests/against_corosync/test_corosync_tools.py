@@ -1,4 +1,4 @@
-"""corosync's unmodified programs print the same output for the embedded daemon as for corosync."""
+"""corosync's unmodified programs print the same output for the simulator as for corosync."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from harness.daemon import Daemon
 from harness.host import Host
 from harness.skipping import skip_unavailable
 from harness.waiting import DEADLINE, eventually_async
-from tests.against_corosync.subjects import (
+from tests.against_corosync.simulator import (
     Argv,
-    Printed,
+    Output,
     as_model,
     client_of,
     comparable,
     each_transport,
-    printed,
+    output_of,
     served,
 )
 from tests.conftest import StartCluster, StartDaemon
@@ -125,21 +125,21 @@ PAIR = (Node(1), Node(2, address="127.0.0.2", name="beta", votes=2))
 
 async def compare(real: Daemon, ours: Host, *commands: Argv) -> None:
     """Run the commands in order against both daemons, and check that the output is the same."""
-    seen: dict[Host, Printed] = {}
+    seen: dict[Host, Output] = {}
     async with trio.open_nursery() as nursery:
         for host in (ours, real.host):
             nursery.start_soon(_print, host, commands, seen)
     assert seen[ours] == seen[real.host]
 
 
-async def _print(host: Host, commands: Sequence[Argv], seen: dict[Host, Printed]) -> None:
+async def _print(host: Host, commands: Sequence[Argv], seen: dict[Host, Output]) -> None:
     """Run all commands in one shell. Print a heading before each command, and its exit code afterwards."""
     lines = [
         f"echo {heading}; echo {heading} >&2; {shlex.join(argv)}; echo exit code $?"
         for argv in commands
         for heading in [shlex.quote("$ " + shlex.join(argv))]
     ]
-    seen[host] = await printed(host, ["sh", "-c", "\n".join(lines)])
+    seen[host] = await output_of(host, ["sh", "-c", "\n".join(lines)])
 
 
 async def compare_settled(real: Daemon, ours: Host, *commands: Argv) -> None:
@@ -372,6 +372,6 @@ async def test_access_rule_for_other_users(
 ) -> None:
     """Another user may connect only if the configuration lists its uid or gid."""
     async with served(as_model(Config()), transport, access=access):
-        seen = await printed(host, [QUORUMTOOL], uid=65534, gid=65533)
+        seen = await output_of(host, [QUORUMTOOL], uid=65534, gid=65533)
         assert (seen.status == 0) is allowed
-        assert (seen == await printed(host, [QUORUMTOOL])) is allowed
+        assert (seen == await output_of(host, [QUORUMTOOL])) is allowed

@@ -17,7 +17,7 @@ from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.switch import address
 from harness.waiting import DEADLINE, eventually_async
-from tests.against_corosync.subjects import as_model, printed, served
+from tests.against_corosync.simulator import as_model, output_of, served
 from votequorum_ipc import Cfg, Cmap, CsErrorCode, Quorum, TryAgain, Votequorum
 from votequorum_ipc.cluster.corosync_conf import parse_corosync_conf
 from votequorum_ipc.ipc import connect
@@ -222,11 +222,11 @@ async def test_busy_daemon_refuses_connection(host, tmp_path):
 @pytest.mark.real_root
 async def test_denied_access_matches_corosync(start_daemon, host):
     command = ["corosync-cmapctl", "-g", "totem.version"]
-    expected = await printed(start_daemon(Config()).host, command, uid=65534, gid=65534)
+    expected = await output_of(start_daemon(Config()).host, command, uid=65534, gid=65534)
     assert "CS_ERR_ACCESS" in expected.err
     async with served(as_model(Config()), "shm") as simulation:
         simulation.deny_access(1)
-        assert await printed(host, command) == expected
+        assert await output_of(host, command) == expected
 
 
 TOTEM_SECTIONS = {

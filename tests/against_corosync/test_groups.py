@@ -1,6 +1,6 @@
-"""The embedded daemon handles cpg groups like corosync.
+"""The simulator handles cpg groups like corosync.
 
-As in `test_cmap_and_cfg`, we run each scenario against corosync and the embedded daemon, and compare all
+As in `test_cmap_and_cfg`, we run each scenario against corosync and the simulator, and compare all
 responses and events. The clients claim different process ids, which corosync trusts, so that they can join
 the same group. There are also tests with our own client and with corosync's programs.
 """
@@ -19,7 +19,7 @@ from harness.config import Config, Node
 from harness.cref import CS_OK, CCpg, in_thread
 from harness.host import Host
 from harness.waiting import DEADLINE
-from tests.against_corosync.subjects import as_model, each_transport, printed, served
+from tests.against_corosync.simulator import as_model, each_transport, output_of, served
 from tests.conftest import StartDaemon
 from votequorum_ipc import CpgReason
 from votequorum_ipc.cluster import ClusterConfig
@@ -195,7 +195,7 @@ async def test_cpgtool_output_matches_corosync(
                 await member.ask(wire.JOIN, group_name=group, flags=0)
                 await member.seen(1)
             return [
-                await printed(on, ["corosync-cpgtool", *options]) for options in ([], ["-n"], ["-d", ","])
+                await output_of(on, ["corosync-cpgtool", *options]) for options in ([], ["-n"], ["-d", ","])
             ]
 
     with trio.fail_after(DEADLINE):
@@ -209,7 +209,7 @@ async def test_cpgtool_output_matches_corosync(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_libcpg_client_on_embedded_daemon(host: Host, transport: Transport) -> None:
+async def test_libcpg_client_on_simulator(host: Host, transport: Transport) -> None:
     message = bytes(range(256)) * (3 << 12)
 
     def in_c() -> list[Any]:

@@ -32,8 +32,8 @@ from tests.qdevice.support import (
     Watch,
     devices,
     log_times,
-    need,
     no,
+    require_program,
     start_device,
     watch,
     yes,
@@ -153,7 +153,7 @@ async def test_lease_failover_has_no_split_brain(
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=device(3.0)))
     switch, argument = pair.switch.host, str(tmp_path)
     if name == "redis_lease.py":
-        need("redis-server", "redis-server")
+        require_program("redis-server", "redis-server")
         on_both_bridges(switch)
         options = ["--bind", ARBITRATOR, "--save", "", "--protected-mode", "no"]
         switch.start(["redis-server", *options], tmp_path / "redis.log")

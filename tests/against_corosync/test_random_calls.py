@@ -1,4 +1,4 @@
-"""The same random calls get the same responses and events from corosync and from the embedded daemon.
+"""The same random calls get the same responses and events from corosync and from the simulator.
 
 A call only takes effect on the whole cluster shortly after its response. After each call, the test therefore
 waits until the real nodes report the same state as ours and have sent the same events. The test fails if a
@@ -20,7 +20,7 @@ from harness.config import PATIENT_TOTEM, Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import Host
 from harness.waiting import DEADLINE
-from tests.against_corosync.subjects import as_model, served
+from tests.against_corosync.simulator import as_model, served
 from tests.conftest import StartCluster, StartDaemon
 from tests.daemon.events import delivered
 from votequorum_ipc import CsError, Quorum, RingId, TrackFlags, Votequorum

@@ -1,4 +1,4 @@
-"""Reloaded configurations, and a daemon without a quorum provider: corosync and the embedded daemon agree."""
+"""Reloaded configurations, and a daemon without a quorum provider: corosync and the simulator agree."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import Host
-from tests.against_corosync.subjects import as_model, flush_totem, served
+from tests.against_corosync.simulator import as_model, flush_totem, served
 from tests.conftest import StartDaemon
 from votequorum_ipc import Cmap, CsError, Library, Quorum, TrackFlags, Votequorum, cluster_status
 from votequorum_ipc.node.explain import why_not_quorate

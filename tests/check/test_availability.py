@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 import pytest
 
-from tests.cluster.bench import quorate, started
+from tests.cluster.support import quorate, started
 from votequorum_ipc.check import DeviceKind
 from votequorum_ipc.check.availability import Estimate, FailureProbabilities, unavailability
 from votequorum_ipc.cli.check.options import combine_probabilities, parse_down

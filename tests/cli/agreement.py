@@ -11,22 +11,22 @@ from . import quorumtool
 from .command import status, votequorum_ipc
 
 
-def assert_agrees(daemon: Daemon) -> None:
+def assert_matches_quorumtool(daemon: Daemon) -> None:
     """Assert that `status` and `status --json` report the same values as corosync-quorumtool.
 
     On a busy machine, the cluster may form a new membership between our queries. To detect that, we run
     corosync-quorumtool both before and after, and retry if the results differ.
     """
-    ours, theirs, figures, shape = eventually(
+    ours, theirs, parsed, shape = eventually(
         lambda: _while_nothing_changes(daemon), otherwise="the cluster does not change during the comparison"
     )
     assert quorumtool.words(ours.stdout) == quorumtool.words(theirs)
     assert ours.returncode == (0 if ["Quorate:", "Yes"] in quorumtool.words(theirs) else 2)
-    assert quorumtool.comparable(shape) == figures
+    assert quorumtool.comparable(shape) == parsed
 
 
 def _while_nothing_changes(daemon: Daemon) -> Any:
     """Return the outputs to compare, or None if the cluster changed while we were collecting them."""
-    before = quorumtool.figures(daemon)
-    ours, theirs, shape = votequorum_ipc(daemon, "status"), quorumtool.shown(daemon), status(daemon)
-    return (ours, theirs, before, shape) if quorumtool.figures(daemon) == before else None
+    before = quorumtool.parsed_status(daemon)
+    ours, theirs, shape = votequorum_ipc(daemon, "status"), quorumtool.output(daemon), status(daemon)
+    return (ours, theirs, before, shape) if quorumtool.parsed_status(daemon) == before else None

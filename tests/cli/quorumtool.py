@@ -20,32 +20,32 @@ FLAG_WORDS = {
 }
 DEVICE_WORDS = {"A": "QDEVICE_ALIVE", "V": "QDEVICE_CAST_VOTE", "MW": "QDEVICE_MASTER_WINS"}
 
-_FIGURE = re.compile(r"^([A-Z][^:\n]*): +(.*?) *$", re.MULTILINE)
+_FIELD = re.compile(r"^([A-Z][^:\n]*): +(.*?) *$", re.MULTILINE)
 _MEMBER = re.compile(r"^ *(\d+) +(\d+) +([A-Z,]+) (.*?)( \(local\))?$")
 _DEVICE = re.compile(r"^ *0 +(\d+) +(\S+?)(?: \(votes (\d+)\))?$")
 
 
-def shown(daemon: Daemon, *options: str) -> str:
+def output(daemon: Daemon, *options: str) -> str:
     """Run `corosync-quorumtool -s` on the daemon's host, and return its output."""
     result = daemon.run(["corosync-quorumtool", "-s", *options])
     assert result.stdout, result.stderr
     return str(result.stdout)
 
 
-OURS_ALONE = ("Date:", "Reason:", "Missing:", "Margin:")
+IGNORED_LABELS = ("Date:", "Reason:", "Missing:", "Margin:")
 """The labels of the lines that we don't compare, because corosync-quorumtool omits them or differs."""
 
 
 def words(text: str) -> list[list[str]]:
     """Return the lines that must match corosync-quorumtool's output, each split into words."""
     text = re.split("\n(?:Link|Totem) information\n", text)[0]
-    return [line.split() for line in text.rstrip().splitlines() if not line.startswith(OURS_ALONE)]
+    return [line.split() for line in text.rstrip().splitlines() if not line.startswith(IGNORED_LABELS)]
 
 
-def figures(daemon: Daemon) -> Shape:
+def parsed_status(daemon: Daemon) -> Shape:
     """Everything that `corosync-quorumtool -s -p` shows, in the form of `votequorum-ipc status --json`."""
-    head, table = shown(daemon, "-p").split("Membership information\n")
-    found = dict(_FIGURE.findall(head))
+    head, table = output(daemon, "-p").split("Membership information\n")
+    found = dict(_FIELD.findall(head))
     rows = table.splitlines()[2:]
     quorum, _, blocked = found["Quorum"].partition(" ")
     assert bool(blocked) == (found["Quorate"] == "No")

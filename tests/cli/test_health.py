@@ -160,7 +160,7 @@ def test_real_device_dependency_is_warning(start_daemon: StartDaemon) -> None:
         ring = status(daemon)["ring_id"]
         assert votequorum.qdevice_register(b"dev") == CS_OK
         assert votequorum.qdevice_poll(b"dev", 1, (ring["nodeid"], ring["seq"])) == CS_OK
-        eventually(lambda: quorumtool.figures(daemon)["quorate"])
+        eventually(lambda: quorumtool.parsed_status(daemon)["quorate"])
         result = votequorum_ipc(daemon, "health")
     assert result.returncode == 1
     assert "quorate with 2 of 2 votes; quorum depends on the quorum device |" in result.stdout

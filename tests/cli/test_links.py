@@ -191,8 +191,8 @@ async def test_invalid_statistics_are_unknown(lie: float | str | bytes) -> None:
         async def get_all(self, keys: Sequence[str]) -> dict[str, float | str | bytes]:
             return dict.fromkeys(keys, lie)
 
-    told, (counted,) = await read_statistics(cast(Cmap, Lying()), [link(2, True)])
-    assert (told, counted.statistics) == (Statistics(None, ()), None)
+    second_link_events, (counted,) = await read_statistics(cast(Cmap, Lying()), [link(2, True)])
+    assert (second_link_events, counted.statistics) == (Statistics(None, ()), None)
 
 
 def test_unnamed_node_is_shown_by_id() -> None:
@@ -344,12 +344,17 @@ def test_faulty_link_matches_corosync_tools(start_cluster: StartCluster, tmp_pat
         # knet also counts the link's initial down state. `monitor` started too late to see that, so subtract
         # 1.
         eventually(
-            lambda: sum(line["times_down"] for line in told(monitor)) == flapped["down_count"] - 1,
-            otherwise=lambda: f"{flapped['down_count'] - 1} times down in {told(monitor)}",
+            lambda: (
+                sum(line["times_down"] for line in second_link_events(monitor)) == flapped["down_count"] - 1
+            ),
+            otherwise=lambda: f"{flapped['down_count'] - 1} times down in {second_link_events(monitor)}",
         )
-        eventually(lambda: told(monitor)[-1]["connected"], otherwise=lambda: f"up again in {told(monitor)}")
+        eventually(
+            lambda: second_link_events(monitor)[-1]["connected"],
+            otherwise=lambda: f"up again in {second_link_events(monitor)}",
+        )
 
 
-def told(monitor: Monitor) -> list[Line]:
+def second_link_events(monitor: Monitor) -> list[Line]:
     """Return the lines that `monitor` has printed about the second link."""
     return [line for line in monitor.lines() if line["event"] == "link" and line["link"] == 1]

@@ -29,7 +29,7 @@ from votequorum_ipc.cli import monitor
 from votequorum_ipc.node.notices import notice
 
 from . import quorumtool
-from .agreement import assert_agrees
+from .agreement import assert_matches_quorumtool
 from .command import Line, Monitor, start
 
 ANNOUNCED = ("membership", "quorum")
@@ -102,7 +102,7 @@ def test_first_line_is_current_state(daemon: Daemon, tmp_path: Path) -> None:
     with Monitor(daemon, tmp_path) as monitor:
         (first,) = monitor.lines()
     assert first.pop("event") == "status"
-    assert quorumtool.comparable(first) == quorumtool.figures(daemon)
+    assert quorumtool.comparable(first) == quorumtool.parsed_status(daemon)
 
 
 def test_partition_events_match_libquorum(cluster3: Cluster, tmp_path: Path) -> None:
@@ -195,9 +195,9 @@ def test_membership_reported_during_sync(start_cluster: StartCluster, tmp_path: 
     with votequorum, Monitor(cluster[1], tmp_path, "--patience", "4") as monitor:
         assert votequorum.qdevice_register(b"dev") == CS_OK
         assert votequorum.qdevice_poll(b"dev", 1, ring_of(monitor.wait_for("status"))) == CS_OK
-        eventually(lambda: quorumtool.figures(cluster[1])["votequorum"]["total_votes"] == 4)
+        eventually(lambda: quorumtool.parsed_status(cluster[1])["votequorum"]["total_votes"] == 4)
         for node in (cluster[1], cluster[2]):
-            assert_agrees(node)
+            assert_matches_quorumtool(node)
 
         # Until the device polls with the last ring id, votequorum decides nothing.
         cluster.isolate(3)

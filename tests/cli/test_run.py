@@ -16,7 +16,7 @@ import pytest
 from harness.host import ROOT
 from harness.waiting import DEADLINE
 from tests.cli.command import COMMAND, ENVIRONMENT, without_daemon
-from tests.running.support import STUBBORN, Run, hurry
+from tests.running.support import IGNORES_SIGTERM, Run, shorten_timeouts
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
 
@@ -35,79 +35,79 @@ def cluster() -> Iterator[SimulatedClusterProxy]:
 def test_command_runs_only_with_quorum(cluster: SimulatedClusterProxy) -> None:
     cluster.partition({1}, {2, 3})
     with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
-        assert "1 of 3 votes is present" in run.says("waits: no quorum")
+        assert "1 of 3 votes is present" in run.wait_for_log("waits: no quorum")
         for _ in range(2):
             cluster.heal()
-            run.says("sh starts: this node has quorum")
-            run.prints("works")
+            run.wait_for_log("sh starts: this node has quorum")
+            run.expect_stdout("works")
             cluster.partition({1}, {2, 3})
-            run.says("sh stops: no quorum")
-            run.says("waits: no quorum")
+            run.wait_for_log("sh stops: no quorum")
+            run.wait_for_log("waits: no quorum")
 
 
 def test_command_ignoring_sigterm_is_killed(cluster: SimulatedClusterProxy) -> None:
-    script = f"echo $$; {STUBBORN}"
+    script = f"echo $$; {IGNORES_SIGTERM}"
     with Run(cluster.address(1), "--stop-within", "0.2", "--", "sh", "-c", script) as run:
         assert run.process.stdout
         leader = int(run.process.stdout.readline())
-        run.prints("child")
+        run.expect_stdout("child")
         cluster.partition({1}, {2, 3})
-        run.says("waits: ")
+        run.wait_for_log("waits: ")
         with pytest.raises(ProcessLookupError):
             os.kill(leader, 0)
         # If any process survived, it would keep the output pipe open.
         run.send(signal.SIGTERM)
-        assert (run.rest(), run.exit_code()) == ("", 128 + signal.SIGTERM)
+        assert (run.remaining_stdout(), run.exit_code()) == ("", 128 + signal.SIGTERM)
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
 def test_command_ends_if_run_dies_or_hangs(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
-    hurry(cluster)
+    shorten_timeouts(cluster)
     options = ["--stop-within", "2", "--cleanup", "echo cleaned"]
-    with Run(cluster.address(1), *options, "--", "sh", "-c", STUBBORN) as run:
-        run.prints("child")
+    with Run(cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
+        run.expect_stdout("child")
         run.send(number)
-        run.prints("cleaned")
+        run.expect_stdout("cleaned")
         if number is signal.SIGKILL:
-            assert run.rest() == ""
+            assert run.remaining_stdout() == ""
         else:
             run.send(signal.SIGCONT)
-            run.says("sh stops: ")
-            run.says("sh starts: ")
-            run.prints("child")
+            run.wait_for_log("sh stops: ")
+            run.wait_for_log("sh starts: ")
+            run.expect_stdout("child")
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
 def test_command_ends_if_supervisor_fails(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
     options = ["--stop-within", "1", "--cleanup", "echo cleaned"]
-    with Run(cluster.address(1), *options, "--", "sh", "-c", STUBBORN) as run:
-        run.prints("child")
+    with Run(cluster.address(1), *options, "--", "sh", "-c", IGNORES_SIGTERM) as run:
+        run.expect_stdout("child")
         os.kill(supervisor(run), number)
         cluster.partition({1}, {2, 3})
-        assert (run.rest(), run.exit_code()) == ("cleaned\n", 125)
+        assert (run.remaining_stdout(), run.exit_code()) == ("cleaned\n", 125)
 
 
 def test_command_survives_corosync_restart(cluster: SimulatedClusterProxy) -> None:
     with Run(cluster.address(1), "--", "sh", "-c", "echo works; exec sleep 1000") as run:
-        run.prints("works")
+        run.expect_stdout("works")
         cluster.kill(1)
-        run.says("sh continues: quorum is unknown")
+        run.wait_for_log("sh continues: quorum is unknown")
         # Right after corosync starts, the node is the only member of its partition.
         cluster.up(1, groups=[{1}, {2, 3}])
-        run.says("sh continues: no quorum")
+        run.wait_for_log("sh continues: no quorum")
         cluster.heal()
-        run.says("sh continues: this node has quorum")
+        run.wait_for_log("sh continues: this node has quorum")
         run.send(signal.SIGTERM)
-        assert (run.rest(), run.exit_code()) == ("", 128 + signal.SIGTERM)
+        assert (run.remaining_stdout(), run.exit_code()) == ("", 128 + signal.SIGTERM)
 
 
 def test_command_stops_if_corosync_stays_down(cluster: SimulatedClusterProxy) -> None:
-    hurry(cluster)
+    shorten_timeouts(cluster)
     with Run(cluster.address(1), "--", "sleep", "1000") as run:
-        run.says("sleep starts")
+        run.wait_for_log("sleep starts")
         cluster.kill(1)
-        run.says("sleep stops: ")
-        run.says("waits: quorum is unknown")
+        run.wait_for_log("sleep stops: ")
+        run.wait_for_log("waits: quorum is unknown")
 
 
 @pytest.mark.parametrize(
@@ -163,9 +163,9 @@ def test_sigterm_works_if_inherited_blocked(cluster: SimulatedClusterProxy) -> N
 def test_signals_are_forwarded(cluster: SimulatedClusterProxy, number: signal.Signals) -> None:
     script = f"trap 'echo got it; exit 5' {number.name[3:]}; echo works; while :; do sleep 0.1; done"
     with Run(cluster.address(1), "sh", "-c", script) as run:
-        run.prints("works")
+        run.expect_stdout("works")
         run.send(number)
-        run.prints("got it")
+        run.expect_stdout("got it")
         assert run.exit_code() == 5
 
 
@@ -173,10 +173,10 @@ def test_sigterm_to_run_and_supervisor(cluster: SimulatedClusterProxy) -> None:
     """A service manager may signal all processes of a unit concurrently."""
     script = "trap 'exit 7' TERM; echo works; while :; do sleep 0.1; done"
     with Run(cluster.address(1), "--cleanup", "echo cleaned", "--", "sh", "-c", script) as run:
-        run.prints("works")
+        run.expect_stdout("works")
         for pid in (supervisor(run), run.process.pid):
             os.kill(pid, signal.SIGTERM)
-        assert (run.rest(), run.exit_code()) == ("cleaned\n", 7)
+        assert (run.remaining_stdout(), run.exit_code()) == ("cleaned\n", 7)
 
 
 def test_sd_notify_while_waiting_for_quorum(cluster: SimulatedClusterProxy, tmp_path: Path) -> None:
@@ -189,7 +189,7 @@ def test_sd_notify_while_waiting_for_quorum(cluster: SimulatedClusterProxy, tmp_
             assert ready == "READY=1"
             assert status.startswith("STATUS=waits: no quorum: 1 of 3 votes")
             run.send(signal.SIGTERM)
-            assert (run.rest(), run.exit_code()) == ("", 128 + signal.SIGTERM)
+            assert (run.remaining_stdout(), run.exit_code()) == ("", 128 + signal.SIGTERM)
             assert manager.recv(1000) == b"STOPPING=1"
 
 

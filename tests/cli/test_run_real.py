@@ -14,15 +14,15 @@ WORKS = ["--", "sh", "-c", "echo works; exec sleep 1000"]
 
 def test_command_stops_on_isolation_or_hang(cluster3: Cluster) -> None:
     with Run(cluster3[1].host, *WORKS) as run:
-        run.prints("works")
+        run.expect_stdout("works")
         cluster3.isolate(1)
-        run.says("sh stops: no quorum: 1 of 3 votes is present")
+        run.wait_for_log("sh stops: no quorum: 1 of 3 votes is present")
         cluster3.heal()
-        run.prints("works")
+        run.expect_stdout("works")
         with cluster3[1].frozen():
-            run.says("sh stops: ")
-            run.says("waits: ")
-        run.prints("works")
+            run.wait_for_log("sh stops: ")
+            run.wait_for_log("waits: ")
+        run.expect_stdout("works")
 
 
 def test_command_survives_corosync_restart(start_cluster: StartCluster) -> None:
@@ -30,24 +30,24 @@ def test_command_survives_corosync_restart(start_cluster: StartCluster) -> None:
     # of time to restart before the failover period runs out.
     cluster = start_cluster(Config(nodes=three_nodes(), totem={"token": 5000}))
     with Run(cluster[1].host, *WORKS) as run:
-        run.prints("works")
+        run.expect_stdout("works")
         cluster[1].stop()
-        run.says("sh continues: quorum is unknown")
+        run.wait_for_log("sh continues: quorum is unknown")
         cluster[1].start()
         cluster.wait_agreed()
-        run.says("sh continues: this node has quorum")
+        run.wait_for_log("sh continues: this node has quorum")
         run.process.terminate()
-        assert run.rest() == ""
+        assert run.remaining_stdout() == ""
 
 
 @pytest.mark.thorough  # corosync's own timeouts: the others notice after eight seconds
 def test_command_survives_peer_loss(start_cluster: StartCluster) -> None:
     cluster = start_cluster(Config(nodes=three_nodes(), totem={}))
     with Run(cluster[1].host, *WORKS) as run:
-        run.prints("works")
+        run.expect_stdout("works")
         for lose in (cluster[3].discard, cluster[3].stop):
             lose()
             cluster.wait_agreed()
             cluster.start()
         run.process.terminate()
-        assert run.rest() == ""
+        assert run.remaining_stdout() == ""

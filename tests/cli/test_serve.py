@@ -22,7 +22,7 @@ import trio.testing
 from harness.config import Config, Device, Node
 from harness.host import Host
 from harness.waiting import DEADLINE, eventually, eventually_async
-from tests.against_corosync.subjects import comparable
+from tests.against_corosync.simulator import comparable
 from tests.conftest import StartDaemon
 from votequorum_ipc import RingId, Votequorum
 from votequorum_ipc.blocking import Cmap
@@ -95,7 +95,7 @@ class Served:
     def __exit__(self, *exc_info: object) -> None:
         self._end()
 
-    def say(self, line: str) -> list[str]:
+    def run_command(self, line: str) -> list[str]:
         """Send a command, and return the node status lines that are printed in response."""
         before = len(self._shown())
         assert self._stdin.write(line + "\n")
@@ -106,7 +106,7 @@ class Served:
         )
         return self._shown()[-nodes:]
 
-    def complain(self, line: str) -> str:
+    def run_invalid_command(self, line: str) -> str:
         """Send an invalid command, and return the error message."""
         before = self.errors().count("\n")
         self._stdin.write(line + "\n")
@@ -170,30 +170,30 @@ def quorate(lines: list[str]) -> list[bool | None]:
 
 
 def test_node_and_partition_commands(served: Served) -> None:
-    assert quorate(served.say("show")) == [True, True, True]
-    assert quorate(served.say("down 3")) == [True, True, None]
-    assert quorate(served.say("down 2")) == [False, None, None]
-    assert quorate(served.say("up 2,3")) == [True, True, True]
-    assert quorate(served.say("split 1:1")) == [False, True, True]
-    assert quorate(served.say("move 1:2")) == [True, True, False]
-    assert quorate(served.say("join 0 1   # a comment")) == [True, True, True]
-    assert quorate(served.say("down 1,3")) == [None, False, None]
-    assert quorate(served.say("up 2:1 3")) == [False, True, True]
-    lines = served.say("SHOW")
+    assert quorate(served.run_command("show")) == [True, True, True]
+    assert quorate(served.run_command("down 3")) == [True, True, None]
+    assert quorate(served.run_command("down 2")) == [False, None, None]
+    assert quorate(served.run_command("up 2,3")) == [True, True, True]
+    assert quorate(served.run_command("split 1:1")) == [False, True, True]
+    assert quorate(served.run_command("move 1:2")) == [True, True, False]
+    assert quorate(served.run_command("join 0 1   # a comment")) == [True, True, True]
+    assert quorate(served.run_command("down 1,3")) == [None, False, None]
+    assert quorate(served.run_command("up 2:1 3")) == [False, True, True]
+    lines = served.run_command("SHOW")
     assert [line.split()[3] for line in lines] == ["2", "0", "0"]
     assert lines[1].endswith("members 2 3")
     assert "votes 2/3, quorum 2" in lines[1]
 
 
 def test_link_and_latency_commands(served: Served, prefix: str) -> None:
-    assert quorate(served.say("link down 1 2")) == [True, False, True]
-    assert quorate(served.say("link up 1 2 0")) == [True, True, True]
-    assert quorate(served.say("link down 1 2")) == [True, False, True]
-    assert quorate(served.say("heal")) == [True, True, True]
-    assert quorate(served.say("leave 2")) == [True, None, True]
-    served.say("up 2")
-    served.say("latency 1 2 0.1")
-    served.say("link latency 1 3 0.2")
+    assert quorate(served.run_command("link down 1 2")) == [True, False, True]
+    assert quorate(served.run_command("link up 1 2 0")) == [True, True, True]
+    assert quorate(served.run_command("link down 1 2")) == [True, False, True]
+    assert quorate(served.run_command("heal")) == [True, True, True]
+    assert quorate(served.run_command("leave 2")) == [True, None, True]
+    served.run_command("up 2")
+    served.run_command("latency 1 2 0.1")
+    served.run_command("link latency 1 3 0.2")
     with Cmap.initialize(map="stats", address=f"@{prefix}-{{service}}") as stats:
         assert stats.get("stats.knet.node3.link0.latency_max") == 200_000
         assert stats.get("stats.knet.node2.link0.latency_max") == 100_000
@@ -201,7 +201,7 @@ def test_link_and_latency_commands(served: Served, prefix: str) -> None:
 
 def test_invalid_link_command_is_rejected(served: Served) -> None:
     for rest in ("", " 1 2", " down 1", " down 1 9", " down 1 2 3", " loss 1 2", " loss 1 2 x"):
-        complaint = served.complain(f"link{rest}")
+        complaint = served.run_invalid_command(f"link{rest}")
         assert re.search("for example|there is no|no such node|have no link|is not a number", complaint), rest
 
 
@@ -210,11 +210,11 @@ def test_clients_see_console_commands(served: Served, prefix: str) -> None:
     assert f"node 1: --address '@{prefix}-{{service}}'" in served.output()
     assert f"node 3: --address '@{prefix}-3-{{service}}'" in served.output()
     assert [member["name"] for member in status(prefix)["members"]] == ["node1", "node2", "node3"]
-    served.say("split 1:1")
+    served.run_command("split 1:1")
     assert status(prefix)["quorate"] is False
     assert status(prefix, "-2")["quorate"] is True
     assert without_daemon("status", "--address", f"@{prefix}-{{service}}").returncode == 2
-    served.say("down 1")
+    served.run_command("down 1")
     assert without_daemon("status", "--address", f"@{prefix}-{{service}}").returncode == 1
 
 
@@ -223,27 +223,27 @@ def test_qdevice_on_and_off(tmp_path: Path, prefix: str) -> None:
     text = CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }")
     conf.write_text(text)
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
-        served.say("down 7")
+        served.run_command("down 7")
         assert status(prefix)["quorate"] is False
-        assert quorate(served.say("qdevice on 4")) == [True, None]
+        assert quorate(served.run_command("qdevice on 4")) == [True, None]
         shape = status(prefix)
         assert shape["quorate"] is True
         assert shape["qdevice"]["name"] == "simulated"
-        assert quorate(served.say("qdevice off 4")) == [False, None]
+        assert quorate(served.run_command("qdevice off 4")) == [False, None]
         assert status(prefix)["qdevice"] is None
-        assert "node 7 is down" in served.complain("qdevice on 7")
+        assert "node 7 is down" in served.run_invalid_command("qdevice on 7")
 
 
 def test_qdevice_on_without_model_fails(served: Served) -> None:
     for _ in range(2):
-        assert "node 1: quorum.device.model is not set" in served.complain("qdevice on 1")
-    assert quorate(served.say("show")) == [True, True, True]
+        assert "node 1: quorum.device.model is not set" in served.run_invalid_command("qdevice on 1")
+    assert quorate(served.run_command("show")) == [True, True, True]
 
 
 @pytest.mark.parametrize(("votes", "alone"), [(2, True), (3, False)])
 def test_excessive_device_votes_warn(tmp_path: Path, prefix: str, votes: int, alone: bool) -> None:
     with Served(tmp_path, "--prefix", prefix, "--device", str(votes)) as served:
-        assert quorate(served.say("show")) == [alone] * 3
+        assert quorate(served.run_command("show")) == [alone] * 3
         warning = "warning: the quorum device has 3 of 6 votes, so the nodes cannot reach quorum without it"
         advice = "give the device fewer votes than all the nodes combined"
         assert served.errors() == ("" if alone else f"{warning}; {advice}\n")
@@ -253,10 +253,10 @@ async def test_qdevice_on_after_external_unregister(tmp_path: Path, prefix: str)
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
-        served.say("qdevice on 4")
+        served.run_command("qdevice on 4")
         async with await Votequorum.initialize(address=f"@{prefix}-{{service}}") as vq:
             await vq.qdevice_unregister("simulated")
-        assert quorate(served.say("qdevice on 4")) == [True, True]
+        assert quorate(served.run_command("qdevice on 4")) == [True, True]
         assert status(prefix)["qdevice"]["name"] == "simulated"
 
 
@@ -276,15 +276,15 @@ INVALID_COMMANDS = {
 
 
 def test_invalid_command_changes_nothing(served: Served) -> None:
-    before = served.say("show")
+    before = served.run_command("show")
     for line, complaint in INVALID_COMMANDS.items():
-        assert complaint.replace("\\\\", "\\") in served.complain(line).replace("\\\\", "\\")
-        assert served.say("show") == before
+        assert complaint.replace("\\\\", "\\") in served.run_invalid_command(line).replace("\\\\", "\\")
+        assert served.run_command("show") == before
 
 
 def test_help_lists_every_command(served: Served) -> None:
     served.process.stdin.write("Help\n")  # type: ignore[union-attr]
-    served.say("show")
+    served.run_command("show")
     for word in (
         "up",
         "down",
@@ -305,7 +305,7 @@ def test_client_changes_are_shown(tmp_path: Path, prefix: str) -> None:
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF.replace("wait_for_all: 1", "device {\n model: net\n votes: 2\n }"))
     with Served(tmp_path, "--prefix", prefix, "--config", str(conf)) as served:
-        served.say("down 7")
+        served.run_command("down 7")
 
         def shown() -> str:
             return served.output().rstrip().splitlines()[-2]
@@ -339,14 +339,14 @@ def test_cfgtool_reloads_config_file(host_for_serve: Host, tmp_path: Path) -> No
     conf = tmp_path / "corosync.conf"
     conf.write_text(CONF)
     with Served(tmp_path, "--config", str(conf), host=host_for_serve) as served:
-        assert "votes 3/3" in served.say("show")[0]
+        assert "votes 3/3" in served.run_command("show")[0]
         conf.write_text(CONF.replace("quorum_votes: 2", "quorum_votes: 4"))
         done = host_for_serve.run(["corosync-cfgtool", "-R"])
         assert (done.returncode, done.stderr) == (0, "")
         eventually(lambda: "votes 5/5" in served.output(), otherwise=served.output)
         conf.write_text("nonsense\n")
         assert host_for_serve.run(["corosync-cfgtool", "-R"]).returncode != 0
-        assert "votes 5/5" in served.say("show")[0]
+        assert "votes 5/5" in served.run_command("show")[0]
 
 
 class TerminalSession:

@@ -35,7 +35,7 @@ from votequorum_ipc.cli import status as status_command
 from votequorum_ipc.testing import simulated_cluster
 
 from . import quorumtool
-from .agreement import assert_agrees
+from .agreement import assert_matches_quorumtool
 from .command import Result, status, votequorum_ipc, without_daemon
 from .quorumtool import words
 
@@ -43,13 +43,13 @@ TWO_NODES = (Node(1), Node(2, address="192.0.2.2"))
 
 
 def test_one_node_matches_quorumtool(daemon: Daemon) -> None:
-    assert_agrees(daemon)
+    assert_matches_quorumtool(daemon)
     assert status(daemon)["quorate"] is True
 
 
 def test_three_nodes_match_quorumtool(cluster3: Cluster) -> None:
     for daemon in cluster3:
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
         assert status(daemon)["votequorum"]["total_votes"] == 3
 
 
@@ -73,7 +73,7 @@ def test_partition_matches_quorumtool(cluster3: Cluster) -> None:
     cluster3.isolate(3)
     cluster3.wait_agreed()
     for daemon in cluster3:
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
     assert votequorum_ipc(cluster3[1], "status", "--json").returncode == 0
     assert votequorum_ipc(cluster3[3], "status", "--json").returncode == 2
 
@@ -93,7 +93,7 @@ def test_options_match_quorumtool(
     start_daemon: StartDaemon, nodes: tuple[Node, ...], options: dict[str, int], flags: set[str]
 ) -> None:
     daemon = start_daemon(Config(nodes=nodes, quorum=options))
-    assert_agrees(daemon)
+    assert_matches_quorumtool(daemon)
     assert set(status(daemon)["votequorum"]["flags"]) == flags
 
 
@@ -113,36 +113,36 @@ async def test_device_states_match_quorumtool(
     with daemon.namespace():
         votequorum = await Votequorum.initialize()
     async with votequorum:
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
         await votequorum.qdevice_register("a-device")
         await until(votequorum, lambda flags: InfoFlags.QDEVICE_REGISTERED in flags)
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
         assert status(daemon)["qdevice"] == {"name": "a-device", "votes": 2, "casts_vote": False}
 
         ring_id = await current_ring_id(votequorum)
         await votequorum.qdevice_poll("a-device", True, ring_id)
         await until(votequorum, lambda flags: InfoFlags.QDEVICE_CAST_VOTE in flags)
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
         assert status(daemon)["qdevice"] == {"name": "a-device", "votes": 2, "casts_vote": True}
 
         await votequorum.qdevice_master_wins("a-device", True)
         await until(votequorum, lambda flags: InfoFlags.QDEVICE_MASTER_WINS in flags)
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
 
         await votequorum.qdevice_poll("a-device", False, ring_id)
         await until(votequorum, lambda flags: InfoFlags.QDEVICE_CAST_VOTE not in flags)
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
 
         await votequorum.qdevice_unregister("a-device")
         await until(votequorum, lambda flags: InfoFlags.QDEVICE_REGISTERED not in flags)
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
         assert status(daemon)["qdevice"] is None
 
 
 def test_unnamed_node_uses_reverse_dns(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(nodes=(Node(1, name=None),)))
     text = words(votequorum_ipc(daemon, "status").stdout)
-    assert text == words(quorumtool.shown(daemon))
+    assert text == words(quorumtool.output(daemon))
     (member,) = status(daemon)["members"]
     assert (member["name"], member["address"]) == ("localhost", "127.0.0.1")
     assert ["1", "1", "localhost", "(local)"] in text

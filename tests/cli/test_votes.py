@@ -13,7 +13,7 @@ from harness.waiting import eventually
 from tests.conftest import StartDaemon
 
 from . import quorumtool
-from .agreement import assert_agrees
+from .agreement import assert_matches_quorumtool
 from .command import votequorum_ipc
 
 
@@ -22,7 +22,7 @@ def test_setexpected_reaches_all_nodes(cluster3: Cluster) -> None:
     assert (result.returncode, result.stdout, result.stderr) == (0, "Expected votes: 4\n", "")
     for daemon in cluster3:
         eventually(lambda daemon=daemon: expected_votes(daemon) == 4, otherwise="quorumtool shows 4")  # type: ignore[misc]
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
 
 
 def test_setvotes_reaches_all_nodes(cluster3: Cluster) -> None:
@@ -31,7 +31,7 @@ def test_setvotes_reaches_all_nodes(cluster3: Cluster) -> None:
     assert {**json.loads(result.stdout), "time": None} == {"node_id": 2, "votes": 3, "time": None}
     for daemon in cluster3:
         eventually(lambda daemon=daemon: votes(daemon)[2] == 3, otherwise="quorumtool shows 3")  # type: ignore[misc]
-        assert_agrees(daemon)
+        assert_matches_quorumtool(daemon)
 
 
 def test_setvotes_accepts_node_name(daemon: Daemon) -> None:
@@ -82,7 +82,7 @@ def test_frozen_daemon_times_out(start_daemon: StartDaemon, words: list[str]) ->
 def test_rejection_prints_reason_and_exits_1(
     daemon: Daemon, arguments: list[str], code: str, number: int, reason: str
 ) -> None:
-    before = quorumtool.figures(daemon)
+    before = quorumtool.parsed_status(daemon)
     people, programs = votequorum_ipc(daemon, *arguments), votequorum_ipc(daemon, *arguments, "--json")
     assert (people.returncode, people.stdout, programs.returncode) == (1, "", 1)
     assert people.stderr.startswith("votequorum-ipc: ")
@@ -92,7 +92,7 @@ def test_rejection_prints_reason_and_exits_1(
     assert (error["code"], error["number"]) == (code, number)
     assert reason in error["message"]
     assert programs.stderr == people.stderr
-    assert quorumtool.figures(daemon) == before
+    assert quorumtool.parsed_status(daemon) == before
 
 
 def test_setexpected_errors_name_the_limit(
@@ -119,8 +119,8 @@ def test_missing_provider_gets_advice(start_daemon: StartDaemon) -> None:
 
 
 def expected_votes(daemon: Daemon) -> int:
-    return int(quorumtool.figures(daemon)["votequorum"]["expected_votes"])
+    return int(quorumtool.parsed_status(daemon)["votequorum"]["expected_votes"])
 
 
 def votes(daemon: Daemon) -> dict[int, int]:
-    return {member["node_id"]: member["votes"] for member in quorumtool.figures(daemon)["members"]}
+    return {member["node_id"]: member["votes"] for member in quorumtool.parsed_status(daemon)["members"]}

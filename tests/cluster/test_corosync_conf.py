@@ -3,7 +3,7 @@
 The parser must produce the same configuration as corosync. If corosync would reject the file, the parser must
 report the same error, along with a line number and a suggested fix.
 
-`test_reader.py` compares the parser with a real corosync daemon.
+`test_conf_parser.py` compares the parser with a real corosync daemon.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import pytest
 
 from harness.cluster import three_nodes
 from harness.config import Config, Device, Node
-from tests.against_corosync.subjects import as_model
+from tests.against_corosync.simulator import as_model
 from votequorum_ipc import Cmap
 from votequorum_ipc.cluster import ConfigurationError, TieBreaker
 from votequorum_ipc.cluster.corosync_conf import AS_SIMULATED, CorosyncConf, parse_corosync_conf, totem

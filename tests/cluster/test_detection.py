@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.cluster.bench import ask, info, live_device, quorate, sent_to, tracker
+from tests.cluster.support import info, live_device, quorate, send_request, sent_to, tracker
 from votequorum_ipc.cluster import (
     Cluster,
     ClusterConfig,
@@ -90,7 +90,7 @@ def test_long_partition_forms_new_ring():
 def test_multicast_waits_for_new_ring():
     cluster = three()
     cluster.kill(3)
-    assert ask(cluster, 1, SetVotes(1, 2)).error is CsErrorCode.OK
+    assert send_request(cluster, 1, SetVotes(1, 2)).error is CsErrorCode.OK
     assert info(cluster, 2, of=1).node_votes == 1
     cluster.settle()
     assert info(cluster, 2, of=1).node_votes == 2

@@ -20,9 +20,8 @@ from votequorum_ipc.cluster import (
 from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.types import InfoFlags, Node, NodelistNotification, NodeState, QuorumNotification, RingId
 
-from .bench import (
+from .support import (
     DEVICE,
-    answer,
     cluster_of,
     error,
     info,
@@ -31,6 +30,7 @@ from .bench import (
     poll,
     quorate,
     register,
+    response_to,
     sent_to,
     started,
     tracker,
@@ -185,7 +185,7 @@ def test_calls_with_wrong_name_fail() -> None:
 def test_unregister_clears_vote_and_name() -> None:
     cluster = pair()
     conn = live_device(cluster, 1)
-    assert answer(cluster.request(conn, QdeviceUnregister(DEVICE)), conn).error is CsErrorCode.OK
+    assert response_to(cluster.request(conn, QdeviceUnregister(DEVICE)), conn).error is CsErrorCode.OK
     assert (info(cluster, 1).flags & ~InfoFlags.QUORATE, info(cluster, 2).qdevice_name) == (InfoFlags(0), "")
     assert cluster.next_deadline() is None
 

@@ -46,7 +46,7 @@ from votequorum_ipc.types import (
     ValueType,
 )
 
-from .bench import answer, cluster_of, error, info, live_device, quorate, sent_to, started, tracker
+from .support import cluster_of, error, info, live_device, quorate, response_to, sent_to, started, tracker
 
 MEMBER, DEAD = NodeState.MEMBER, NodeState.DEAD
 
@@ -214,7 +214,7 @@ def test_second_trackstart_keeps_context() -> None:
 def test_trackstop_stops_events() -> None:
     cluster = cluster_of(2)
     client = tracker(cluster, 1)
-    assert answer(cluster.request(client, TrackStop()), client).error is CsErrorCode.OK
+    assert response_to(cluster.request(client, TrackStop()), client).error is CsErrorCode.OK
     assert sent_to(client, cluster.kill(2)) == []
 
 
@@ -262,15 +262,15 @@ def test_event_order_across_services() -> None:
 def test_getquorate() -> None:
     cluster = cluster_of(3)
     conn = cluster.connect(3, ServiceKind.QUORUM)
-    assert answer(cluster.request(conn, GetQuorate()), conn).value is True
+    assert response_to(cluster.request(conn, GetQuorate()), conn).value is True
     cluster.kill(1, 2)
-    assert answer(cluster.request(conn, GetQuorate()), conn).value is False
+    assert response_to(cluster.request(conn, GetQuorate()), conn).value is False
 
 
 def test_gettype_returns_quorum_set() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
-    assert answer(cluster.request(conn, GetType()), conn).value is QuorumType.SET
+    assert response_to(cluster.request(conn, GetType()), conn).value is QuorumType.SET
 
 
 def test_model_0_membership_events() -> None:
@@ -315,7 +315,7 @@ def test_superseded_change_skips_quorum_event() -> None:
 def test_unknown_quorum_model_is_rejected() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
-    assert answer(cluster.request(conn, ModelGetType(2)), conn).error is CsErrorCode.INVALID_PARAM
+    assert response_to(cluster.request(conn, ModelGetType(2)), conn).error is CsErrorCode.INVALID_PARAM
 
 
 def test_quorum_trackstart_sends_state() -> None:
@@ -335,19 +335,19 @@ def test_quorum_second_trackstart_fails() -> None:
     cluster = cluster_of(1)
     conn = quorum_client(cluster, 1, model=0)
     outputs = cluster.request(conn, TrackStart(TrackFlags.CHANGES))
-    assert answer(outputs, conn).error is CsErrorCode.EXIST
+    assert response_to(outputs, conn).error is CsErrorCode.EXIST
 
 
 def test_quorum_trackstop_always_succeeds() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
-    assert answer(cluster.request(conn, TrackStop()), conn).error is CsErrorCode.OK
+    assert response_to(cluster.request(conn, TrackStop()), conn).error is CsErrorCode.OK
 
 
 def test_quorum_rejects_unknown_request() -> None:
     cluster = cluster_of(1)
     conn = cluster.connect(1, ServiceKind.QUORUM)
-    assert answer(cluster.request(conn, GetInfo()), conn).error is CsErrorCode.INVALID_PARAM
+    assert response_to(cluster.request(conn, GetInfo()), conn).error is CsErrorCode.INVALID_PARAM
 
 
 # -- connections -----------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from votequorum_ipc.cluster import Cluster, ClusterConfig, NodeConfig, SetExpect
 from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.types import InfoFlags, NodeState
 
-from .bench import cluster_of, error, info, quorate, started
+from .support import cluster_of, error, info, quorate, started
 
 
 @pytest.mark.parametrize(

@@ -1,1 +1,1 @@
-"""Tests of the embedded daemon: with our clients, and with hostile clients."""
+"""Tests of the simulator: with our clients, and with hostile clients."""

@@ -1,4 +1,4 @@
-"""Tests our clients against the embedded daemon, over both transports. These tests don't need corosync."""
+"""Tests our clients against the simulator, over both transports. These tests don't need corosync."""
 
 from __future__ import annotations
 

@@ -44,8 +44,8 @@ WORD = struct.Struct("=I")
 WORDS = ring_words(8192)
 
 
-class Liar:
-    """A client that completes the handshake honestly, and then misuses its files and its socket."""
+class HostileClient:
+    """A client that completes the handshake correctly, and then misuses its files and its socket."""
 
     def __init__(self, setup: Setup) -> None:
         self.setup = setup
@@ -53,7 +53,7 @@ class Liar:
         self.response = setup.response
 
     @classmethod
-    async def of(cls, cluster: SimulatedCluster, service: str = "votequorum") -> Liar:
+    async def connect(cls, cluster: SimulatedCluster, service: str = "votequorum") -> HostileClient:
         return cls(await set_up(service, 8192, cluster.address(1)))
 
     @property
@@ -63,7 +63,7 @@ class Liar:
     def file(self, way: str, part: str = "header") -> str:
         return f"{getattr(self.response, way)}-{part}"
 
-    def poke(self, way: str, field: str, value: bytes) -> Liar:
+    def poke(self, way: str, field: str, value: bytes) -> HostileClient:
         """Overwrite a field of a ring's header, without mapping it."""
         self.write(self.file(way), offset_of(RING_HEADER, field), value)
         return self
@@ -75,20 +75,20 @@ class Liar:
         finally:
             os.close(descriptor)
 
-    def ask(self, request: bytes = GETINFO) -> Liar:
+    def send_request(self, request: bytes = GETINFO) -> HostileClient:
         """Put a valid request into the ring, and send the notification byte."""
         ring = Ring.open(self.response.request, self.response.max_msg_size)
         try:
             assert ring.write(request)
         finally:
             ring.close()
-        self.ring()
+        self.ring_doorbell()
         return self
 
-    def ring(self, times: int = 1) -> None:
+    def ring_doorbell(self, times: int = 1) -> None:
         self.socket.send(bytes(times))
 
-    async def ended(self) -> None:
+    async def wait_closed(self) -> None:
         """Wait for the server to close the connection, and check that the connection's directory is gone."""
         with trio.fail_after(DEADLINE):
             while await self._more():
@@ -113,19 +113,19 @@ async def cluster() -> AsyncIterator[SimulatedCluster]:
 
 
 @pytest.fixture
-async def honest(cluster: SimulatedCluster) -> Votequorum:
+async def good_client(cluster: SimulatedCluster) -> Votequorum:
     """A well-behaved client that is connected to the same node as the malicious client."""
     return await cluster.connect(1)
 
 
 @pytest.fixture
-async def liar(cluster: SimulatedCluster) -> AsyncIterator[Liar]:
-    liar = await Liar.of(cluster)
-    yield liar
-    liar.close()
+async def hostile(cluster: SimulatedCluster) -> AsyncIterator[HostileClient]:
+    hostile = await HostileClient.connect(cluster)
+    yield hostile
+    hostile.close()
     await trio.testing.wait_all_tasks_blocked(0.01)
     # If the client has added a file to its directory, the server leaves the directory behind, as libqb does.
-    shutil.rmtree(liar.directory, ignore_errors=True)
+    shutil.rmtree(hostile.directory, ignore_errors=True)
 
 
 async def assert_served(vq: Votequorum) -> None:
@@ -137,92 +137,104 @@ def words(*values: int) -> bytes:
     return b"".join(map(WORD.pack, values))
 
 
-def announce(liar: Liar, size: int, magic: int = 0xA1A1A1A1) -> None:
+def announce(hostile: HostileClient, size: int, magic: int = 0xA1A1A1A1) -> None:
     """Write the header of a chunk with this length and magic at the start of the ring, by hand."""
-    liar.write(liar.file("request", "data"), 0, words(size, magic))
-    liar.poke("request", "write_pt", words(8))
-    liar.poke("request", "posted_sem", words(1))
+    hostile.write(hostile.file("request", "data"), 0, words(size, magic))
+    hostile.poke("request", "write_pt", words(8))
+    hostile.poke("request", "posted_sem", words(1))
 
 
-CORRUPTIONS: dict[str, Callable[[Liar], Any]] = {
-    "write pointer beyond the ring": lambda liar: liar.ask().poke(
+CORRUPTIONS: dict[str, Callable[[HostileClient], Any]] = {
+    "write pointer beyond the ring": lambda hostile: hostile.send_request().poke(
         "request", "write_pt", words(ring_words(8192))
     ),
-    "read pointer beyond the ring": lambda liar: liar.ask().poke("request", "read_pt", words(0xFFFFFFFF)),
-    "response ring's write pointer": lambda liar: liar.poke("response", "write_pt", words(0x7FFFFFFF)).ask(),
-    "response ring's read pointer": lambda liar: liar.poke("response", "read_pt", words(0x80000000)).ask(),
-    "a chunk that was never committed": lambda liar: announce(liar, 24, 0xA110CED0),
-    "a chunk without a magic": lambda liar: announce(liar, 24, 0),
-    "a chunk longer than a message": lambda liar: announce(liar, 8193),
-    "a chunk longer than the ring": lambda liar: announce(liar, 0xFFFFFFFF),
-    "a chunk longer than what is in use": lambda liar: announce(liar, 400),
-    "a semaphore that counts missing chunks": lambda liar: liar.poke("request", "posted_sem", words(9)),
-    "a semaphore of noise": lambda liar: liar.poke("request", "posted_sem", b"\xfe\x7f" * 16),
-    "a farewell": lambda liar: liar.ask(struct.pack("=i4xi4x", -3, 16)),
-    "the request header truncated": lambda liar: os.truncate(liar.file("request"), 0),
-    "the request data truncated": lambda liar: os.truncate(liar.file("request", "data"), 100),
-    "the response header truncated": lambda liar: os.truncate(liar.file("response"), 4096),
-    "the response data truncated": lambda liar: os.truncate(liar.file("response", "data"), 0),
-    "the event header truncated": lambda liar: os.truncate(liar.file("event"), 8192),
-    "the event data truncated": lambda liar: os.truncate(liar.file("event", "data"), 0),
+    "read pointer beyond the ring": lambda hostile: hostile.send_request().poke(
+        "request", "read_pt", words(0xFFFFFFFF)
+    ),
+    "response ring's write pointer": lambda hostile: hostile.poke(
+        "response", "write_pt", words(0x7FFFFFFF)
+    ).send_request(),
+    "response ring's read pointer": lambda hostile: hostile.poke(
+        "response", "read_pt", words(0x80000000)
+    ).send_request(),
+    "a chunk that was never committed": lambda hostile: announce(hostile, 24, 0xA110CED0),
+    "a chunk without a magic": lambda hostile: announce(hostile, 24, 0),
+    "a chunk longer than a message": lambda hostile: announce(hostile, 8193),
+    "a chunk longer than the ring": lambda hostile: announce(hostile, 0xFFFFFFFF),
+    "a chunk longer than what is in use": lambda hostile: announce(hostile, 400),
+    "a semaphore that counts missing chunks": lambda hostile: hostile.poke("request", "posted_sem", words(9)),
+    "a semaphore with garbage": lambda hostile: hostile.poke("request", "posted_sem", b"\xfe\x7f" * 16),
+    "a disconnect request": lambda hostile: hostile.send_request(struct.pack("=i4xi4x", -3, 16)),
+    "the request header truncated": lambda hostile: os.truncate(hostile.file("request"), 0),
+    "the request data truncated": lambda hostile: os.truncate(hostile.file("request", "data"), 100),
+    "the response header truncated": lambda hostile: os.truncate(hostile.file("response"), 4096),
+    "the response data truncated": lambda hostile: os.truncate(hostile.file("response", "data"), 0),
+    "the event header truncated": lambda hostile: os.truncate(hostile.file("event"), 8192),
+    "the event data truncated": lambda hostile: os.truncate(hostile.file("event", "data"), 0),
 }
 """Kinds of corruption that make the server close the connection as soon as it is notified."""
 
 
-@pytest.mark.parametrize("lie", CORRUPTIONS)
-async def test_corrupt_ring_drops_only_its_client(honest: Votequorum, liar: Liar, lie: str) -> None:
-    await assert_served(honest)
-    CORRUPTIONS[lie](liar)
-    liar.ring()
-    await liar.ended()
-    await assert_served(honest)
+@pytest.mark.parametrize("corruption", CORRUPTIONS)
+async def test_corrupt_ring_drops_only_its_client(
+    good_client: Votequorum, hostile: HostileClient, corruption: str
+) -> None:
+    await assert_served(good_client)
+    CORRUPTIONS[corruption](hostile)
+    hostile.ring_doorbell()
+    await hostile.wait_closed()
+    await assert_served(good_client)
 
 
-HARMLESS_CHANGES: dict[str, Callable[[Liar], Any]] = {
-    "another word size": lambda liar: liar.poke("request", "word_size", words(1)),
-    "false waiters, and an impossible way to wake them": lambda liar: liar.poke(
+HARMLESS_CHANGES: dict[str, Callable[[HostileClient], Any]] = {
+    "another word size": lambda hostile: hostile.poke("request", "word_size", words(1)),
+    "false waiters, and an impossible way to wake them": lambda hostile: hostile.poke(
         "response", "posted_sem", words(0, 1, 0x7FFFFFFF, 0x7FFFFFFF)
     ),
-    "a response semaphore at its maximum": lambda liar: liar.poke(
+    "a response semaphore at its maximum": lambda hostile: hostile.poke(
         "response", "posted_sem", words(0x7FFFFFFF)
     ),
-    "a response semaphore of noise": lambda liar: liar.poke("response", "posted_sem", b"\xfe\x7f" * 16),
-    "other paths": lambda liar: liar.poke("request", "data_path", b"/etc/passwd\0"),
-    "changed flow control": lambda liar: liar.poke("request", "flow_control", words(1)),
-    "a changed reference count": lambda liar: liar.poke("response", "ref_count", words(0xFFFFFFFF)),
-    "doorbells without requests": lambda liar: liar.ring(200),
-    "extra files": lambda liar: (liar.directory / "mine").write_bytes(b""),
-    "a file removed": lambda liar: Path(liar.file("event")).unlink(),
-    "a file replaced": lambda liar: Path(liar.file("event")).rename(liar.file("request")),
-    "a longer file": lambda liar: os.truncate(liar.file("request", "data"), 1 << 20),
+    "a response semaphore with garbage": lambda hostile: hostile.poke(
+        "response", "posted_sem", b"\xfe\x7f" * 16
+    ),
+    "other paths": lambda hostile: hostile.poke("request", "data_path", b"/etc/passwd\0"),
+    "changed flow control": lambda hostile: hostile.poke("request", "flow_control", words(1)),
+    "a changed reference count": lambda hostile: hostile.poke("response", "ref_count", words(0xFFFFFFFF)),
+    "doorbells without requests": lambda hostile: hostile.ring_doorbell(200),
+    "extra files": lambda hostile: (hostile.directory / "mine").write_bytes(b""),
+    "a file removed": lambda hostile: Path(hostile.file("event")).unlink(),
+    "a file replaced": lambda hostile: Path(hostile.file("event")).rename(hostile.file("request")),
+    "a longer file": lambda hostile: os.truncate(hostile.file("request", "data"), 1 << 20),
 }
 """Changes that a client can make without breaking anything, not even its own connection."""
 
 
-@pytest.mark.parametrize("whim", HARMLESS_CHANGES)
-async def test_harmless_tampering_is_ignored(honest: Votequorum, liar: Liar, whim: str) -> None:
-    ring = Ring.open(liar.response.request, 8192)
-    responses = Ring.open(liar.response.response, 8192)
+@pytest.mark.parametrize("change", HARMLESS_CHANGES)
+async def test_harmless_tampering_is_ignored(
+    good_client: Votequorum, hostile: HostileClient, change: str
+) -> None:
+    ring = Ring.open(hostile.response.request, 8192)
+    responses = Ring.open(hostile.response.response, 8192)
     try:
-        HARMLESS_CHANGES[whim](liar)
+        HARMLESS_CHANGES[change](hostile)
         for _ in range(3):
             assert ring.write(GETINFO)
-            liar.ring()
-            await assert_served(honest)
+            hostile.ring_doorbell()
+            await assert_served(good_client)
             assert wire.GETINFO_RESPONSE.decode(responses.read() or b"").nodeid == 1
     finally:
         ring.close()
         responses.close()
 
 
-async def test_one_doorbell_serves_all_requests(liar: Liar, honest: Votequorum) -> None:
-    ring = Ring.open(liar.response.request, 8192)
-    responses = Ring.open(liar.response.response, 8192)
+async def test_one_doorbell_serves_all_requests(hostile: HostileClient, good_client: Votequorum) -> None:
+    ring = Ring.open(hostile.response.request, 8192)
+    responses = Ring.open(hostile.response.response, 8192)
     try:
         for _ in range(60):
             assert ring.write(GETINFO)
-        liar.ring()
-        await assert_served(honest)
+        hostile.ring_doorbell()
+        await assert_served(good_client)
         with trio.fail_after(DEADLINE):
             answers = 0
             while answers < 60:
@@ -234,18 +246,18 @@ async def test_one_doorbell_serves_all_requests(liar: Liar, honest: Votequorum) 
         responses.close()
 
 
-async def test_full_response_ring_is_retried(liar: Liar, honest: Votequorum) -> None:
+async def test_full_response_ring_is_retried(hostile: HostileClient, good_client: Votequorum) -> None:
     """The server isn't notified when the response ring has space again, so it has to retry periodically."""
-    ring = Ring.open(liar.response.request, 8192)
-    responses = Ring.open(liar.response.response, 8192)
+    ring = Ring.open(hostile.response.request, 8192)
+    responses = Ring.open(hostile.response.response, 8192)
     asked = answered = 0
     try:
         while ring.write(GETINFO):
             asked += 1
-            liar.ring()
+            hostile.ring_doorbell()
             if asked == 100:
                 break
-        await assert_served(honest)
+        await assert_served(good_client)
         with trio.fail_after(DEADLINE):
             while answered < asked:
                 await trio.sleep(0.001)
@@ -257,28 +269,28 @@ async def test_full_response_ring_is_retried(liar: Liar, honest: Votequorum) -> 
 
 
 async def test_truncated_event_ring_drops_client(
-    cluster: SimulatedCluster, honest: Votequorum, liar: Liar
+    cluster: SimulatedCluster, good_client: Votequorum, hostile: HostileClient
 ) -> None:
     """Other clients still receive the event."""
-    await honest.trackstart()
-    liar.ask(wire.TRACKSTART.encode(context=0, track_flags=2))
-    await assert_served(honest)
-    os.truncate(liar.file("event", "data"), 0)
+    await good_client.trackstart()
+    hostile.send_request(wire.TRACKSTART.encode(context=0, track_flags=2))
+    await assert_served(good_client)
+    os.truncate(hostile.file("event", "data"), 0)
     cluster.kill(3)
-    await liar.ended()
-    assert [type(await honest.next_event()).__name__ for _ in range(4)][2:] == [
+    await hostile.wait_closed()
+    assert [type(await good_client.next_event()).__name__ for _ in range(4)][2:] == [
         "NodelistNotification",
         "QuorumNotification",
     ]
 
 
-async def test_disconnect_during_request(cluster: SimulatedCluster, honest: Votequorum) -> None:
+async def test_disconnect_during_request(cluster: SimulatedCluster, good_client: Votequorum) -> None:
     for _ in range(20):
-        liar = await Liar.of(cluster)
-        liar.ask(wire.TRACKSTART.encode(context=0, track_flags=2))
-        liar.close()
+        hostile = await HostileClient.connect(cluster)
+        hostile.send_request(wire.TRACKSTART.encode(context=0, track_flags=2))
+        hostile.close()
     cluster.kill(3)
-    await assert_served(honest)
+    await assert_served(good_client)
     await trio.testing.wait_all_tasks_blocked(0.01)
     assert cluster.server.admission.connections == 1
 
@@ -298,19 +310,19 @@ HANDSHAKES = {
 
 @pytest.mark.parametrize("opening", HANDSHAKES)
 async def test_invalid_handshake_is_isolated(
-    cluster: SimulatedCluster, honest: Votequorum, opening: str
+    cluster: SimulatedCluster, good_client: Votequorum, opening: str
 ) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
         sock.connect(abstract(cluster.address(1)[1:].format(service="votequorum")))
         sock.send(HANDSHAKES[opening])
-        await assert_served(honest)
-    await assert_served(honest)
+        await assert_served(good_client)
+    await assert_served(good_client)
     await trio.testing.wait_all_tasks_blocked(0.01)
     assert cluster.server.admission.connections == 1
 
 
 async def test_idle_handshakes_do_not_block_others(
-    cluster: SimulatedCluster, honest: Votequorum, monkeypatch: pytest.MonkeyPatch
+    cluster: SimulatedCluster, good_client: Votequorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listener, "MAX_HANDSHAKES", 8)
     address = abstract(cluster.address(1)[1:].format(service="votequorum"))
@@ -318,7 +330,7 @@ async def test_idle_handshakes_do_not_block_others(
     for _ in range(16):
         silent.append(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         silent[-1].connect(address)
-        await assert_served(honest)
+        await assert_served(good_client)
     async with await Votequorum.initialize(address=cluster.address(1)) as another:
         await assert_served(another)
     # The oldest handshakes were dropped to make space for newer ones.
@@ -336,12 +348,12 @@ async def sockets() -> AsyncIterator[SimulatedCluster]:
         yield cluster
 
 
-def datagram(liar: Liar, way: str = "response") -> socket.socket:
+def datagram(hostile: HostileClient, way: str = "response") -> socket.socket:
     """Create the client's end of a channel, the same way libqb does."""
     remote = {"response": "request", "event": "event-tx"}[way]
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
-    sock.bind(abstract(f"{liar.response.response}-{way}"))
-    sock.connect(abstract(f"{liar.response.response}-{remote}"))
+    sock.bind(abstract(f"{hostile.response.response}-{way}"))
+    sock.connect(abstract(f"{hostile.response.response}-{remote}"))
     return sock
 
 
@@ -359,35 +371,35 @@ CONTROLS: dict[str, Callable[[str], Any]] = {
 }
 
 
-@pytest.mark.parametrize("lie", CONTROLS)
-async def test_corrupt_control_file_is_ignored(sockets: SimulatedCluster, lie: str) -> None:
-    honest, liar = await sockets.connect(1), await Liar.of(sockets)
-    with datagram(liar) as sock:
-        CONTROLS[lie](liar.response.request)
+@pytest.mark.parametrize("corruption", CONTROLS)
+async def test_corrupt_control_file_is_ignored(sockets: SimulatedCluster, corruption: str) -> None:
+    good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
+    with datagram(hostile) as sock:
+        CONTROLS[corruption](hostile.response.request)
         sock.send(GETINFO)
-        await assert_served(honest)
+        await assert_served(good_client)
         assert wire.GETINFO_RESPONSE.decode(sock.recv(9000)).nodeid == 1
-    liar.close()
+    hostile.close()
 
 
 async def test_truncated_control_file_drops_client(sockets: SimulatedCluster) -> None:
-    honest, liar = await sockets.connect(1), await Liar.of(sockets)
-    with datagram(liar) as sock:
-        os.truncate(liar.response.request, 0)
+    good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
+    with datagram(hostile) as sock:
+        os.truncate(hostile.response.request, 0)
         sock.send(GETINFO)
-        await liar.ended()
-    await assert_served(honest)
-    liar.close()
+        await hostile.wait_closed()
+    await assert_served(good_client)
+    hostile.close()
 
 
 @pytest.mark.parametrize("size", [0, 8193, 100_000])
 async def test_invalid_datagram_size_drops_client(sockets: SimulatedCluster, size: int) -> None:
-    honest, liar = await sockets.connect(1), await Liar.of(sockets)
-    with datagram(liar) as sock:
+    good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
+    with datagram(hostile) as sock:
         sock.send(bytes(size))
-        await liar.ended()
-    await assert_served(honest)
-    liar.close()
+        await hostile.wait_closed()
+    await assert_served(good_client)
+    hostile.close()
 
 
 @pytest.mark.real_root
@@ -398,38 +410,38 @@ async def test_other_users_datagrams_are_dropped(
     # Make a batch smaller than the kernel's queue, so that datagrams from other users can fill several
     # batches.
     monkeypatch.setattr("votequorum_ipc.daemon.datagram.MAX_BATCH", 2)
-    honest, liar = await sockets.connect(1), await Liar.of(sockets)
+    good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
     stranger = UCRED.build({"pid": os.getpid(), "uid": 65534, "gid": 65534})
     credentials = [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, stranger)]
-    with datagram(liar) as sock:
+    with datagram(hostile) as sock:
         for _ in range(5):
             for _ in range(5):
                 sock.sendmsg([DISCONNECT_REQUEST], credentials)
             sock.send(GETINFO)
-            await assert_served(honest)
+            await assert_served(good_client)
             assert wire.GETINFO_RESPONSE.decode(sock.recv(9000)).nodeid == 1
-    liar.close()
+    hostile.close()
 
 
 async def test_setup_socket_bytes_are_ignored(sockets: SimulatedCluster) -> None:
-    honest, liar = await sockets.connect(1), await Liar.of(sockets)
-    liar.ring(200)
-    await assert_served(honest)
-    with datagram(liar) as sock:
+    good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
+    hostile.ring_doorbell(200)
+    await assert_served(good_client)
+    with datagram(hostile) as sock:
         sock.send(GETINFO)
-        await assert_served(honest)
+        await assert_served(good_client)
         assert sock.recv(9000)
-    liar.close()
+    hostile.close()
 
 
 async def test_missing_event_socket_drops_client(sockets: SimulatedCluster) -> None:
     """The client subscribes to events, but never creates its event socket."""
-    honest, liar = await sockets.connect(1), await Liar.of(sockets)
-    with datagram(liar) as sock:
+    good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
+    with datagram(hostile) as sock:
         sock.send(wire.TRACKSTART.encode(context=0, track_flags=2))
-        await liar.ended()
-    await assert_served(honest)
-    liar.close()
+        await hostile.wait_closed()
+    await assert_served(good_client)
+    hostile.close()
 
 
 async def test_redirected_event_socket_drops_client(
@@ -439,20 +451,20 @@ async def test_redirected_event_socket_drops_client(
 
     This leaves a pending error on the server's event socket, which the server never reads from.
     """
-    honest, liar = await sockets.connect(1), await Liar.of(sockets)
-    elsewhere = abstract(f"{liar.response.response}-elsewhere")
-    with datagram(liar) as sock, datagram(liar, "event") as events, bound(elsewhere):
+    good_client, hostile = await sockets.connect(1), await HostileClient.connect(sockets)
+    elsewhere = abstract(f"{hostile.response.response}-elsewhere")
+    with datagram(hostile) as sock, datagram(hostile, "event") as events, bound(elsewhere):
         sock.send(wire.TRACKSTART.encode(context=0, track_flags=2))
         await trio.lowlevel.wait_readable(events)
         events.connect(elsewhere)
         with trio.fail_after(DEADLINE):
             # The server waits; it does not spin on the error.
             await trio.testing.wait_all_tasks_blocked()
-        await assert_served(honest)
+        await assert_served(good_client)
         sockets.partition({1}, {2, 3})
-        await liar.ended()
-    await assert_served(honest)
-    liar.close()
+        await hostile.wait_closed()
+    await assert_served(good_client)
+    hostile.close()
 
 
 # --- arbitrary input ---
@@ -496,7 +508,7 @@ def has_node(cluster: SimulatedCluster) -> bool:
 
 async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -> None:
     async with simulated_cluster(3, transport=transport) as cluster:
-        honest = await cluster.connect(1)
+        good_client = await cluster.connect(1)
         async with await connect(service, address=cluster.address(1)) as connection:
             try:
                 for request in sent:
@@ -510,10 +522,10 @@ async def _send_all(service: str, transport: TransportName, sent: list[bytes]) -
         if not has_node(cluster):
             assert service == "cfg", "only cfg can be asked to end a node"
             cluster.up(1)
-            honest = await cluster.connect(1)
+            good_client = await cluster.connect(1)
         cluster.partition({1}, {2, 3})
         cluster.heal()
-        await assert_served(honest)
+        await assert_served(good_client)
 
 
 @settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
@@ -536,20 +548,20 @@ async def _corrupt_rings(
     header: list[tuple[int, int]], fields: dict[str, int], data: bytes, way: str
 ) -> None:
     async with simulated_cluster(3) as cluster:
-        honest, liar = await cluster.connect(1), await Liar.of(cluster)
-        liar.ask(wire.TRACKSTART.encode(context=0, track_flags=2))
-        await assert_served(honest)
+        good_client, hostile = await cluster.connect(1), await HostileClient.connect(cluster)
+        hostile.send_request(wire.TRACKSTART.encode(context=0, track_flags=2))
+        await assert_served(good_client)
         for at, value in header:
-            liar.write(liar.file(way), at * 4, words(value))
+            hostile.write(hostile.file(way), at * 4, words(value))
         for field, value in fields.items():
-            liar.poke(way, field, words(value))
-        liar.write(liar.file(way, "data"), 0, data)
-        liar.ring()
-        await assert_served(honest)
+            hostile.poke(way, field, words(value))
+        hostile.write(hostile.file(way, "data"), 0, data)
+        hostile.ring_doorbell()
+        await assert_served(good_client)
         cluster.kill(3)
-        await assert_served(honest)
-        liar.close()
-        await assert_served(honest)
+        await assert_served(good_client)
+        hostile.close()
+        await assert_served(good_client)
         await trio.testing.wait_all_tasks_blocked()
         assert cluster.server.admission.connections == 1
 
@@ -583,16 +595,16 @@ def unread(sock: socket.socket) -> int:
     return int(struct.unpack("i", fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))[0])
 
 
-async def test_late_doorbell_is_consumed(liar: Liar) -> None:
+async def test_late_doorbell_is_consumed(hostile: HostileClient) -> None:
     """The server handles both requests on the first notification byte, so the second byte arrives late."""
-    ring = Ring.open(liar.response.request, liar.response.max_msg_size)
+    ring = Ring.open(hostile.response.request, hostile.response.max_msg_size)
     assert ring.write(GETINFO)
     assert ring.write(GETINFO)
     ring.close()
     for _ in range(2):
-        liar.ring()
-        await eventually_async(lambda: not unread(liar.socket))
-    answers = Ring.open(liar.response.response, liar.response.max_msg_size)
+        hostile.ring_doorbell()
+        await eventually_async(lambda: not unread(hostile.socket))
+    answers = Ring.open(hostile.response.response, hostile.response.max_msg_size)
     assert answers.read()
     assert answers.read()
     assert answers.read() is None

@@ -25,7 +25,7 @@ EXAMPLES: list[tuple[str, str]] = re.findall(
 
 
 @pytest.mark.parametrize(("command", "output"), EXAMPLES, ids=[example[0] for example in EXAMPLES])
-def test_the_output_is_the_documented_one(
+def test_example_output_matches_page(
     command: str, output: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, text in FILES.items():
@@ -39,7 +39,7 @@ def test_the_output_is_the_documented_one(
     assert result.exit_code == (2 if "exit status 2" in output else 0)
 
 
-def test_the_command_of_the_ci_recipe_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ci_example_writes_html_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (command,) = re.findall(r"^- run: python3 votequorum-ipc.pyz (.*)$", TEXT, re.MULTILINE)
     (tmp_path / "corosync.conf").write_text(TWO)
     monkeypatch.chdir(tmp_path)

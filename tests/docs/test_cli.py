@@ -122,14 +122,14 @@ CHANGES: list[Change] = [
 
 
 @pytest.fixture(autouse=True)
-def the_samples_moment(monkeypatch: pytest.MonkeyPatch) -> None:
+def frozen_time(monkeypatch: pytest.MonkeyPatch) -> None:
     moment = (2026, 11, 20, 12, 30, 0, 4, 324, 0)
     monkeypatch.setattr(time, "ctime", lambda: time.asctime(moment))
     strftime = time.strftime
     monkeypatch.setattr(time, "strftime", lambda form, at=None: strftime(form, moment))
 
 
-def test_the_table_of_status_is_the_documented_one(capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_output_matches_page(capsys: pytest.CaptureFixture[str]) -> None:
     print(status_text(OVERVIEW))
     assert capsys.readouterr().out == BLOCKS["votequorum-ipc status"]
 
@@ -137,7 +137,7 @@ def test_the_table_of_status_is_the_documented_one(capsys: pytest.CaptureFixture
 LISTED = replace(STATUS, configured=(ConfiguredNode(1, "alpha", ""), ConfiguredNode(2, "beta", "")))
 
 
-def test_the_keys_of_cmap_are_the_documented_ones(shm_daemon: Daemon) -> None:
+def test_cmap_get_output_matches_page(shm_daemon: Daemon) -> None:
     words = "cmap get quorum.provider totem.version"
     assert votequorum_ipc(shm_daemon, *words.split()).stdout == BLOCKS[f"votequorum-ipc {words}"]
 
@@ -147,14 +147,12 @@ PROGRAMS = re.findall(r"```python\n(.*?)```\n\nprints\n\n```\n(.*?)```", CMAP_AN
 
 
 @pytest.mark.parametrize(("program", "printed"), PROGRAMS, ids=range(len(PROGRAMS)))
-def test_the_programs_for_cmap_and_cfg_print_what_is_documented(
-    shm_daemon: Daemon, program: str, printed: str
-) -> None:
+def test_cmap_cfg_examples_match_page(shm_daemon: Daemon, program: str, printed: str) -> None:
     result = shm_daemon.run([sys.executable, "-c", program], env=ENVIRONMENT)
     assert (result.stderr, result.stdout) == ("", printed)
 
 
-def test_the_lines_of_monitor_are_the_documented_ones(capsys: pytest.CaptureFixture[str]) -> None:
+def test_monitor_output_matches_page(capsys: pytest.CaptureFixture[str]) -> None:
     print(status_text(OVERVIEW))
     print()
     for change in CHANGES:
@@ -164,7 +162,8 @@ def test_the_lines_of_monitor_are_the_documented_ones(capsys: pytest.CaptureFixt
     assert printed == documented
 
 
-def test_a_fresh_cluster_accepts_the_changes_in_the_documented_order() -> None:
+def test_set_commands_match_page() -> None:
+    """A new cluster must accept the commands in the order in which the page shows them."""
     shown = re.findall(r"^\$ votequorum-ipc (set\w+ .*)\n(.*\n)", TEXT, re.MULTILINE)
     assert len(shown) == 2
     prefix = f"order-{os.getpid()}"
@@ -183,16 +182,16 @@ def test_a_fresh_cluster_accepts_the_changes_in_the_documented_order() -> None:
             cluster.kill()
 
 
-def test_every_subcommand_is_in_the_table_of_commands() -> None:
+def test_all_subcommands_documented() -> None:
     table = TEXT[TEXT.index("| command |") :].partition("\n\n")[0]
     assert [name for name in COMMANDS if not re.search(rf"`{name}\b", table)] == []
 
 
-def test_the_addresses_of_other_nodes_are_documented() -> None:
+def test_serve_node_address_documented() -> None:
     assert f"`--address '@{serve._DEFAULT_PREFIX}-2-{{service}}'`" in TEXT
 
 
-def test_the_session_of_serve_is_the_documented_one(worker_id: str) -> None:
+def test_serve_output_matches_page(worker_id: str) -> None:
     [(command, text)] = [block for block in BLOCKS.items() if "serve" in block[0]]
     typed = re.match(r"printf '(.*)' \| votequorum-ipc serve --prefix try$", command)
     assert typed
@@ -201,16 +200,16 @@ def test_the_session_of_serve_is_the_documented_one(worker_id: str) -> None:
     assert result.stdout.replace(f"try-{worker_id}", "try") == text
 
 
-def test_the_tables_of_keys_and_events_are_complete(shm_daemon: Daemon) -> None:
+def test_json_keys_and_events_documented(shm_daemon: Daemon) -> None:
     device = {key: overview_json(OVERVIEW)[key] for key in ("qdevice", "links", "scheduling_misses")}
-    assert first_column("| key |") == {*paths({**status(shm_daemon, "--groups"), **device})}
+    assert first_column("| key |") == {*json_paths({**status(shm_daemon, "--groups"), **device})}
     kinds = [*CHANGES, Lost(Library("gone")), NameChanged(1, "other")]
     assert {type(change) for change in kinds} == {*get_args(Change)} - {Connected}
     events = {change_notice(change, NAMES).event for change in kinds}
     assert first_column("| `event` |") == {"status", "unknown", "link", "dropped", "exec"} | events
 
 
-def test_the_variables_of_commands_are_the_documented_ones() -> None:
+def test_hook_variables_documented() -> None:
     changes = [change_notice(change, NAMES).line() for change in CHANGES]
     [link] = (each.line() for each in NoticeTracker().of_links(LINKS))
     told = {"time": "", "state": "", "reason": "", "node_id": 1, "members": [1], "dropped": 0, "text": ""}
@@ -227,13 +226,13 @@ def first_column(heading: str, page: str = JSON) -> set[str]:
     return set(re.findall(r"^\| `([^`]+)` \|", table, re.MULTILINE)) - {"event"}
 
 
-def paths(value: Any, prefix: str = "") -> Iterator[str]:
+def json_paths(value: Any, prefix: str = "") -> Iterator[str]:
     """Yield the keys of a JSON value in the reference's notation, such as `members[].name`."""
     if isinstance(value, list):
         for item in value:
-            yield from paths(item, f"{prefix}[]")
+            yield from json_paths(item, f"{prefix}[]")
     elif isinstance(value, dict):
         for key, item in value.items():
             path = f"{prefix}.{key}" if prefix else key
             yield path
-            yield from paths(item, path)
+            yield from json_paths(item, path)

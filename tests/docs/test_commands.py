@@ -46,15 +46,15 @@ def commands(page: Path) -> Iterator[list[str]]:
     """Yield the arguments of each simple command on a page. In scripts, skip programs that we can't check."""
     for language, text in FENCE.findall(page.read_text()):
         if language == "sh":
-            words = (words for line in text.splitlines() for words in _simple(line))
+            words = (words for line in text.splitlines() for words in _simple_commands(line))
             yield from (each for each in words if Path(each[0]).name in CHECKS)
         elif language == "console":
             prompt = text[:2]
             lines = [line for line in text.splitlines() if prompt in ("$ ", "# ") and line.startswith(prompt)]
-            yield from (words for line in lines for words in _simple(line[2:]))
+            yield from (words for line in lines for words in _simple_commands(line[2:]))
 
 
-def _simple(line: str) -> Iterator[list[str]]:
+def _simple_commands(line: str) -> Iterator[list[str]]:
     words: list[str] = []
     for word in [*shlex.shlex(line, posix=True, punctuation_chars=True), ";"]:
         if word in ("|", "||", "&&", "&", ";"):
@@ -65,7 +65,7 @@ def _simple(line: str) -> Iterator[list[str]]:
             words.append(word)
 
 
-def votequorum_ipc_is_right(words: list[str]) -> str:
+def check_votequorum_ipc(words: list[str]) -> str:
     """Return a description of the problem with these arguments. The result is empty if they are valid."""
     current: click.Command = app
     while isinstance(current, click.Group) and words and not words[0].startswith("-"):
@@ -81,34 +81,34 @@ def votequorum_ipc_is_right(words: list[str]) -> str:
     return " ".join(sorted(given - known - {"--help"}))
 
 
-def make_is_right(words: list[str]) -> str:
+def check_make(words: list[str]) -> str:
     targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     return " ".join(word for word in words if "=" not in word and word not in targets)
 
 
-def pip_is_right(words: list[str]) -> str:
+def check_pip(words: list[str]) -> str:
     known = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     named = [name for word in words for extras in re.findall(r"\[(.*)\]", word) for name in extras.split(",")]
     return " ".join(name for name in named if name not in known)
 
 
-def python_is_right(words: list[str]) -> str:
+def check_python(words: list[str]) -> str:
     if words[0] == "-m":
         return "" if importlib.util.find_spec(words[1]) else f"no module {words[1]}"
     return "" if (ROOT / words[0]).exists() else f"no file {words[0]}"
 
 
 CHECKS: Final[dict[str, Callable[[list[str]], str]]] = {
-    "votequorum-ipc": votequorum_ipc_is_right,
-    "make": make_is_right,
-    "pip": pip_is_right,
-    "python": python_is_right,
-    "python3": python_is_right,
+    "votequorum-ipc": check_votequorum_ipc,
+    "make": check_make,
+    "pip": check_pip,
+    "python": check_python,
+    "python3": check_python,
 }
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_each_command_on_a_page_exists(page: Path) -> None:
+def test_documented_commands_are_valid(page: Path) -> None:
     wrong = []
     for program, *arguments in commands(page):
         check = CHECKS.get(program.rpartition("/")[2])
@@ -121,7 +121,7 @@ def test_each_command_on_a_page_exists(page: Path) -> None:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_each_file_in_a_command_exists(page: Path) -> None:
+def test_file_arguments_exist(page: Path) -> None:
     ours = {path.name for path in ROOT.iterdir() if path.is_dir()} - {"dist", "build"}
     named = {
         word for words in commands(page) for word in words if word.partition("/")[0] in ours and "/" in word
@@ -129,17 +129,18 @@ def test_each_file_in_a_command_exists(page: Path) -> None:
     assert {word for word in named if not word.startswith(".") and not (ROOT / word).exists()} == set()
 
 
-def test_commands_are_found_in_consoles_and_in_scripts() -> None:
+def test_commands_extracted_from_pages() -> None:
+    """Both `console` and `sh` code blocks are parsed."""
     found = {page.stem: list(commands(page)) for page in PAGES}
     assert ["pipx", "install", "--global", ".[exporter]"] in found["installing"]
     assert ["votequorum-ipc", "status"] in found["cli"]
     assert ["votequorum-ipc", "monitor", "--live"] in found["live"]
 
 
-def test_a_wrong_command_is_noticed() -> None:
-    assert votequorum_ipc_is_right(["status", "--jsn"]) == "--jsn"
-    assert votequorum_ipc_is_right(["stauts"]) == "no subcommand stauts"
-    assert votequorum_ipc_is_right(["cmap", "get", "--binary", "a.key"]) == ""
-    assert make_is_right(["dosc"]) == "dosc"
-    assert pip_is_right([".[liev]"]) == "liev"
-    assert python_is_right(["-m", "fuzzz"]) == "no module fuzzz"
+def test_invalid_command_is_detected() -> None:
+    assert check_votequorum_ipc(["status", "--jsn"]) == "--jsn"
+    assert check_votequorum_ipc(["stauts"]) == "no subcommand stauts"
+    assert check_votequorum_ipc(["cmap", "get", "--binary", "a.key"]) == ""
+    assert check_make(["dosc"]) == "dosc"
+    assert check_pip([".[liev]"]) == "liev"
+    assert check_python(["-m", "fuzzz"]) == "no module fuzzz"

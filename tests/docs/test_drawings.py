@@ -45,23 +45,23 @@ def _name(path: object) -> str:
 
 
 @pytest.mark.parametrize(("path", "draw"), (DRAWN | SEQUENCES).items(), ids=_name)
-def test_a_drawing_is_current(path: Path, draw: Draw) -> None:
+def test_svg_is_up_to_date(path: Path, draw: Draw) -> None:
     tool = "drawings" if path in DRAWN else "sequences"
     assert path.read_text() == draw(), f"run: python tools/{tool}.py"
 
 
 @pytest.mark.parametrize("path", DRAWN | SEQUENCES, ids=_name)
-def test_a_drawing_is_an_image_with_a_title(path: Path) -> None:
+def test_svg_has_title(path: Path) -> None:
     assert ElementTree.parse(path).getroot().findtext(f"{SVG}title")
 
 
 @pytest.mark.parametrize("path", SEQUENCES, ids=_name)
-def test_a_sequence_is_also_described_in_words(path: Path) -> None:
+def test_sequence_svg_has_description(path: Path) -> None:
     assert "client to corosync, " in ElementTree.parse(path).getroot().findtext(f"{SVG}desc", "")
 
 
 @pytest.mark.parametrize("drawn", [DRAWN, SEQUENCES], ids=["tutorial", "protocol"])
-def test_the_pages_show_each_drawing(drawn: dict[Path, Draw]) -> None:
+def test_all_svgs_are_referenced(drawn: dict[Path, Draw]) -> None:
     [directory] = {path.parent for path in drawn}
     pages = [*directory.glob("*.md"), *directory.parent.glob("*.md")]
     shown = {

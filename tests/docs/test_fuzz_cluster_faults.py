@@ -34,7 +34,8 @@ def leaders_under(program, steps):
     return trio.run(load(program)["run_schedule"], schedule, clock=MockClock(autojump_threshold=0))
 
 
-def test_hypothesis_finds_and_shrinks_two_leaders():
+def test_hypothesis_finds_two_leaders():
+    """The counterexample must shrink to a single pause."""
     with pytest.raises(AssertionError) as failure:
         load(seeded(NAIVE))["test_at_most_one_leader"]()
     report = "\n".join(failure.value.__notes__)
@@ -43,17 +44,18 @@ def test_hypothesis_finds_and_shrinks_two_leaders():
 
 
 @pytest.mark.thorough
-def test_pytest_prints_what_the_page_shows(tmp_path):
+def test_pytest_output_matches_page(tmp_path):
     output = " ".join(pytest_on(seeded(NAIVE), tmp_path).split())
     for line in SHOWN_FAILURE.splitlines():
         assert " ".join(line.removeprefix("E").split()) in output
 
 
-def test_the_fix_survives_the_counterexample():
+def test_fix_passes_counterexample():
     assert leaders_under(NAIVE + FIX, [("pause", 1)]) == {1}
 
 
-def test_detecting_a_hang_is_not_enough_without_the_hold_off():
+def test_fix_requires_hold_off():
+    """Detecting a hang is not enough: two leaders remain if the majority restarts."""
     majority_restarts = [("partition", (1,)), ("kill", 2), ("kill", 3), ("up", 2), ("up", 3)]
     without_hold_off = FIX.replace("> hold_off", "> 0")
     assert leaders_under(NAIVE + without_hold_off, majority_restarts) == {1, 2}
@@ -61,7 +63,7 @@ def test_detecting_a_hang_is_not_enough_without_the_hold_off():
 
 
 @pytest.mark.thorough
-def test_the_fix_passes_the_generated_schedules():
+def test_fix_passes_random_schedules():
     load(seeded(NAIVE) + FIX)["test_at_most_one_leader"]()
 
 

@@ -9,7 +9,7 @@ from tests import ROOT
 
 
 @pytest.mark.parametrize("name", ["docs/architecture.md", "CONTRIBUTING.md"])
-def test_every_file_that_a_guide_names_exists(name):
+def test_mentioned_files_exist(name):
     named = set(re.findall(r"`((?:[\w.]+/)+[\w.]*|\w+\.(?:py|md|toml))`", (ROOT / name).read_text()))
     assert named
     missing = {path for path in named if not (ROOT / path).exists()}

@@ -98,12 +98,12 @@ def running(host: Host, program: str) -> Iterator[IO[str]]:
 
 
 @pytest.mark.skipif(not Path("/etc/corosync/corosync.conf").exists(), reason="it then says something else")
-def test_the_service_reports_why_quorum_is_unknown(host: Host) -> None:
+def test_watch_example_without_corosync(host: Host) -> None:
     with running(host, block("watch-in-asyncio")) as output:
         assert output.readline() == block("watch-in-asyncio", "console")
 
 
-def test_the_service_works_while_there_is_quorum(served: Served) -> None:
+def test_watch_example_stops_without_quorum(served: Served) -> None:
     with running(served.host, block("watch-in-asyncio")) as output:
         assert [output.readline().strip() for _ in range(2)] == ["working", "working"]
         print("split 1:2", file=served.words, flush=True)
@@ -113,7 +113,7 @@ def test_the_service_works_while_there_is_quorum(served: Served) -> None:
             print("heal", file=served.words, flush=True)
 
 
-def test_a_program_that_follows_quorum_hears_of_its_loss(served: Served) -> None:
+def test_watch_example_reports_quorum_loss(served: Served) -> None:
     *_, program = re.findall(r"```python\n(.*?)```", (HOWTO / "watch-in-asyncio.md").read_text(), re.DOTALL)
     with running(served.host, program) as output:
         assert output.readline() == "QUORATE [1, 2, 3]\n"
@@ -124,13 +124,13 @@ def test_a_program_that_follows_quorum_hears_of_its_loss(served: Served) -> None
             print("heal", file=served.words, flush=True)
 
 
-def test_the_script_exits_with_1_if_quorum_is_unknown(host: Host) -> None:
+def test_script_without_corosync_exits_1(host: Host) -> None:
     done = run(host, sys.executable, "-c", block("check-in-a-script"))
     assert done.stderr.startswith("quorum is unknown: corosync is not running here")
     assert done.returncode == 1
 
 
-def test_the_script_says_quorate(served: Served) -> None:
+def test_script_prints_quorate(served: Served) -> None:
     done = run(served.host, sys.executable, "-c", block("check-in-a-script"))
     assert (done.stdout, done.stderr, done.returncode) == ("quorate\n", "", 0)
 
@@ -154,15 +154,15 @@ def test_polling_main_loop(served: Served) -> None:
             print("heal", file=served.words, flush=True)
 
 
-def test_the_shell_script_does_not_start_without_quorum(host: Host) -> None:
+def test_shell_script_without_corosync(host: Host) -> None:
     assert "not starting" in run(host, "sh", "-c", block("check-in-a-script", "sh")).stderr
 
 
-def test_the_shell_script_starts_with_quorum(served: Served) -> None:
+def test_shell_script_with_quorum(served: Served) -> None:
     assert "starting the backup" in run(served.host, "sh", "-c", block("check-in-a-script", "sh")).stdout
 
 
-def test_the_command_mails_the_state_at_once_and_its_end(served: Served, tmp_path: Path) -> None:
+def test_alert_mails_on_start_and_exit(served: Served, tmp_path: Path) -> None:
     """We replace `mail` with a fake that records the subject lines."""
     sent = tmp_path / "sent"
     os.mkfifo(sent)
@@ -180,13 +180,13 @@ def test_the_command_mails_the_state_at_once_and_its_end(served: Served, tmp_pat
     ]
 
 
-def test_the_device_reports_that_it_cannot_vote(host: Host, tmp_path: Path) -> None:
+def test_device_example_without_corosync(host: Host, tmp_path: Path) -> None:
     done = run(host, sys.executable, "-c", block("write-a-device"), str(tmp_path / "lock"))
     assert done.stderr.startswith("the device cannot vote: corosync is not running here")
     assert done.returncode == 1
 
 
-def test_the_device_votes_and_its_status_shows_the_reason(served: Served, tmp_path: Path) -> None:
+def test_device_status_shows_vote_reason(served: Served, tmp_path: Path) -> None:
     program = block("write-a-device").replace("sys.argv[1]", repr(str(tmp_path)))
     with running(served.host, program):
         eventually(
@@ -203,13 +203,13 @@ def test_the_device_votes_and_its_status_shows_the_reason(served: Served, tmp_pa
         ("write-a-device", slice(1, 2)),
     ],
 )
-def test_the_test_passes(tmp_path: Path, page: str, program: slice) -> None:
+def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:
     programs = re.findall(r"```python\n(.*?)```", (HOWTO / f"{page}.md").read_text(), re.DOTALL)
     stdout = pytest_on("\n".join(programs[program]), tmp_path)
     assert "1 passed" in stdout, stdout
 
 
-def test_a_leader_is_followed_by_the_next(served: Served) -> None:
+def test_leader_election_example(served: Served) -> None:
     program = "import os; print(os.getpid())\n" + block("groups")
     with running(served.host, program) as second:
         second_pid = int(second.readline())
@@ -224,7 +224,8 @@ def test_a_leader_is_followed_by_the_next(served: Served) -> None:
         assert second.readline() == "I lead\n"
 
 
-def test_members_share_a_value_and_newcomers_get_it(served: Served) -> None:
+def test_shared_value_example(served: Served) -> None:
+    """Members that join later must receive the current value."""
     share = re.findall(r"```python\n(.*?)```", (HOWTO / "groups.md").read_text(), re.DOTALL)[1]
     with contextlib.ExitStack() as stack:
         members = []

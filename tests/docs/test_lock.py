@@ -13,7 +13,7 @@ from harness.host import ROOT, Host
 from harness.waiting import eventually
 
 
-def test_one_of_three_simulated_nodes_runs_the_command(real_corosync: None, tmp_path: Path) -> None:
+def test_lock_example_runs_on_one_node(real_corosync: None, tmp_path: Path) -> None:
     [loop] = re.findall(r"```sh\n(for .*?)```", (ROOT / "docs" / "lock.md").read_text(), re.DOTALL)
     ours = [sys.executable, "-m", "votequorum_ipc"]
     function = f'votequorum-ipc() {{ exec {shlex.join(ours)} "$@"; }}'

@@ -63,7 +63,7 @@ async def until_voting(cluster: SimulatedCluster) -> None:
                 await trio.sleep(0.005)
 
 
-async def test_the_ten_lines_are_a_device() -> None:
+async def test_minimal_example_votes() -> None:
     source = BLOCKS[0]
     members: list[tuple[int, ...]] = []
 
@@ -93,7 +93,7 @@ YOURS = "async def my_storage_is_mine(members):\n    return True\n\n\n"
 
 
 @contextlib.contextmanager
-def voting(daemon: Daemon, block: int) -> Iterator[subprocess.Popen[str]]:
+def running_device(daemon: Daemon, block: int) -> Iterator[subprocess.Popen[str]]:
     """Run an example from the page as a quorum device on the daemon's host."""
     command = daemon.host.command([sys.executable, "-c", YOURS + BLOCKS[block]])
     with subprocess.Popen(command, env=ENVIRONMENT, stderr=subprocess.PIPE, text=True) as program:
@@ -109,28 +109,29 @@ def voting(daemon: Daemon, block: int) -> Iterator[subprocess.Popen[str]]:
     [(0, signal.SIGINT, None), (1, signal.SIGTERM, 0), (2, signal.SIGTERM, 0)],
     ids=["ten lines, Ctrl-C", "trio, SIGTERM", "asyncio, SIGTERM"],
 )
-def test_a_program_that_ends_cleanly_withdraws_its_vote(
+def test_clean_exit_withdraws_vote(
     start_daemon: StartDaemon, block: int, number: signal.Signals, code: int | None
 ) -> None:
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
-    with voting(daemon, block) as program:
+    with running_device(daemon, block) as program:
         program.send_signal(number)
         _, errors = program.communicate(timeout=DEADLINE)
         assert code is None or (program.returncode, errors) == (code, "")
         assert REGISTERED.name not in flags(daemon)
 
 
-def test_the_ten_lines_leave_their_vote_when_sigterm_kills_them(start_daemon: StartDaemon) -> None:
+def test_unhandled_sigterm_leaves_vote(start_daemon: StartDaemon) -> None:
+    """The minimal example has no SIGTERM handler, so it cannot unregister."""
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
-    with voting(daemon, 0) as program:
+    with running_device(daemon, 0) as program:
         program.terminate()
         assert program.wait(DEADLINE) == -signal.SIGTERM
         assert {REGISTERED.name, CAST.name} <= {*flags(daemon)}
 
 
-def test_a_hand_written_loop_is_a_device_until_the_daemon_stops(start_daemon: StartDaemon) -> None:
+def test_manual_loop_fails_on_daemon_exit(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(device=Device(model="votequorum-ipc")))
-    with voting(daemon, 3) as program:
+    with running_device(daemon, 3) as program:
         daemon.kill()
         _, errors = program.communicate(timeout=DEADLINE)
         assert "votequorum_ipc.errors.Library" in errors
@@ -141,7 +142,7 @@ def flags(daemon: Daemon) -> list[str]:
     return shown
 
 
-async def test_the_examples_are_started_as_documented(tmp_path: Path) -> None:
+async def test_lease_example_matches_page(tmp_path: Path) -> None:
     found = re.search(r"^# python (examples/\S+) /shared/quorum\n(.*)\n```$", TEXT, re.MULTILINE)
     assert found
     async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
@@ -153,7 +154,7 @@ async def test_the_examples_are_started_as_documented(tmp_path: Path) -> None:
                     assert (await example.stderr.receive_some()).decode() == f"{found[2]}\n"
 
 
-async def test_five_minutes_without_corosync(tmp_path: Path) -> None:
+async def test_walkthrough_without_corosync(tmp_path: Path) -> None:
     """Follow the "Try it without corosync" section, but with private socket names and a temporary file."""
     flag = tmp_path / "go-on"
     flag.touch()
@@ -192,7 +193,7 @@ async def test_five_minutes_without_corosync(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("nodes", "device", "expected", "quorum"), ROWS)
-async def test_votes_are_counted_as_documented(nodes: int, device: int, expected: int, quorum: int) -> None:
+async def test_vote_table_matches_simulator(nodes: int, device: int, expected: int, quorum: int) -> None:
     async with simulated_cluster(nodes=nodes, device=DeviceConfig(votes=device)) as cluster:
         async with QuorumDevice("device", address=cluster.address(1)) as voter:
             await voter.cast(True)
@@ -206,11 +207,11 @@ async def test_votes_are_counted_as_documented(nodes: int, device: int, expected
         assert 1 + device >= quorum or nodes // 2 + device >= quorum
 
 
-def test_the_table_of_votes_is_there() -> None:
+def test_vote_table_has_four_rows() -> None:
     assert len(ROWS) == 4
 
 
-def test_corosync_accepts_the_example_configuration(start_daemon: StartDaemon) -> None:
+def test_corosync_accepts_example_conf(start_daemon: StartDaemon) -> None:
     node = start_daemon(Config())
     node.run(["ip", "address", "add", "192.0.2.1/32", "dev", "lo"], check=True)
     done = node.run(["corosync", "-t", "-c", str(ROOT / "examples" / "qdevice" / "two-nodes.conf")])

@@ -27,7 +27,7 @@ DOCUMENTS = sorted(
 )
 
 
-def test_the_quickstart_runs_on_a_real_node_without_the_simulator(shm_daemon: Daemon) -> None:
+def test_quickstart_on_real_corosync(shm_daemon: Daemon) -> None:
     program = CLIENT.replace("address=cluster.address(1)", "")
     command = shm_daemon.host.command([sys.executable, "-u", "-c", program])
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
@@ -38,7 +38,7 @@ def test_the_quickstart_runs_on_a_real_node_without_the_simulator(shm_daemon: Da
     assert lines == ["1 votes, quorum is 1\n", "quorate: True\n"]
 
 
-def test_the_device_casts_its_vote(start_daemon) -> None:
+def test_device_example_votes(start_daemon) -> None:
     daemon = start_daemon(Config(device=Device(votes=1)))
     with subprocess.Popen(daemon.host.command([sys.executable, "-c", DEVICE])) as process:
         try:
@@ -49,20 +49,20 @@ def test_the_device_casts_its_vote(start_daemon) -> None:
             process.kill()
 
 
-def test_without_corosync_the_error_says_what_to_do(host: Host) -> None:
+def test_missing_corosync_error_has_hint(host: Host) -> None:
     program = "from votequorum_ipc.blocking import Votequorum; Votequorum.initialize()"
     assert re.search("systemctl start corosync|votequorum-ipc serve", program_on(host, program).stderr)
 
 
-QUICKLY = """from hypothesis import Phase, settings
+QUICK_PROFILE = """from hypothesis import Phase, settings
 settings.register_profile("quick", phases=[Phase.generate, Phase.shrink], derandomize=True)
 settings.load_profile("quick")
 """
 """Settings that skip hypothesis's `explain` phase, which would take most of the time."""
 
 
-def test_the_property_test_finds_the_planted_bug(tmp_path: Path) -> None:
-    said = pytest_on(QUICKLY + PROPERTY, tmp_path)
+def test_property_example_finds_bug(tmp_path: Path) -> None:
+    said = pytest_on(QUICK_PROFILE + PROPERTY, tmp_path)
     assert "response=Frame('quorum','getquorateresponse',{'error':0,'quorate':1}" in re.sub(
         r"^E|\s", "", said, flags=re.M
     )
@@ -77,7 +77,7 @@ def links(document: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
-def test_each_link_resolves(document: Path) -> None:
+def test_links_resolve(document: Path) -> None:
     broken = []
     for link in links(document):
         path, _, anchor = link.partition("#")

@@ -39,27 +39,27 @@ def header(service: str) -> str:
 
 
 @pytest.mark.parametrize("service", KNOWN_SERVICES)
-def test_each_function_of_a_header_is_listed(service: str) -> None:
+def test_c_functions_documented(service: str) -> None:
     functions = {*FUNCTION.findall(header(service))}
     assert len(functions) > 9
     assert functions - NAMES == set()
 
 
 @pytest.mark.parametrize("service", KNOWN_SERVICES)
-def test_each_callback_of_a_header_is_listed(service: str) -> None:
+def test_c_callbacks_documented(service: str) -> None:
     callbacks = {*CALLBACK.findall(header(service))}
     assert callbacks
     assert callbacks - NAMES == set()
 
 
 @pytest.mark.parametrize("service", [*KNOWN_SERVICES, "corotypes"])
-def test_each_constant_of_a_header_is_listed(service: str) -> None:
+def test_c_constants_documented(service: str) -> None:
     constants = {*CONSTANT.findall(header(service))}
     assert constants
     assert constants - NAMES == set()
 
 
-def named(path: str) -> Any:
+def resolve_name(path: str) -> Any:
     """Return the object that a dotted name in the table refers to."""
     for start in (votequorum_ipc, types):
         found: Any = start
@@ -72,25 +72,25 @@ def named(path: str) -> Any:
     return None
 
 
-def test_each_python_name_in_the_tables_exists() -> None:
+def test_documented_python_names_exist() -> None:
     mentioned = {name for _, text in ROWS for name in re.findall(r"`((?:types\.)?[A-Z]\w*\.\w+)`", text)}
     assert len(mentioned) > 60
     fields = {"NodeInfo.quorate", "NodeStatus.link_status", "Quorum.quorum_type"}
-    missing = {name for name in mentioned if named(name) is None}
+    missing = {name for name in mentioned if resolve_name(name) is None}
     assert {name.removeprefix("types.") for name in missing} <= fields
 
 
 @pytest.mark.parametrize(
     "c_name", sorted(name for name in NAMES if name.startswith(("VOTEQUORUM_INFO", "CS_")))
 )
-def test_a_constants_python_name_matches_its_c_name(c_name: str) -> None:
+def test_constant_names_match_c(c_name: str) -> None:
     [text] = [text for cell, text in ROWS if f"`{c_name}`" in cell]
     found = re.match(r"`(\w+\.\w+)`", text)
     if found:
         assert c_name.endswith(f"_{found[1].split('.')[1]}")
 
 
-def test_each_error_is_in_the_table_or_listed_as_unused() -> None:
+def test_error_table_matches_classes() -> None:
     text = (REFERENCE / "errors.md").read_text()
     rows = re.findall(r"^\| `(\w+)` \| .* \| `CS_ERR_(\w+)` \| (\d+) \|$", text, re.MULTILINE)
     assert len(rows) > 15
@@ -105,18 +105,18 @@ LIMITS = re.findall(
 
 
 @pytest.mark.parametrize(("value", "path"), LIMITS, ids=[path for _, path in LIMITS])
-def test_a_limit_has_the_value_of_its_constant(value: str, path: str) -> None:
+def test_limit_table_matches_constants(value: str, path: str) -> None:
     module, _, name = path.rpartition(".")
     assert str(getattr(importlib.import_module(module), name)) == value
 
 
-def test_every_limit_of_the_embedded_daemon_is_listed() -> None:
+def test_daemon_limits_documented() -> None:
     limits = importlib.import_module("votequorum_ipc.daemon.limits")
     names = {name for name in vars(limits) if name.isupper()}
     names -= {"LEAST_GRANTED_MSG_SIZE", "MOST_GRANTED_MSG_SIZE"}  # aliases
     assert names - {path.rpartition(".")[2] for _, path in LIMITS} == {"BACKLOG"}
 
 
-def test_every_option_of_the_quorum_section_is_listed() -> None:
+def test_quorum_options_documented() -> None:
     listed = {*re.findall(r"^\| `([^`]+)` \|", (REFERENCE / "configuration.md").read_text(), re.MULTILINE)}
     assert {*KEY_TYPES} - listed == set()

@@ -45,7 +45,7 @@ MAN_PAGES = [page.name for page in command_pages()]
 
 
 @pytest.mark.parametrize("module", PUBLIC)
-def test_each_public_name_is_in_the_reference(module: str) -> None:
+def test_public_names_documented(module: str) -> None:
     path = f"votequorum_ipc{module}"
     names = {f"{path}.{name}" for name in importlib.import_module(path).__all__}
     assert names - DOCUMENTED == set()
@@ -64,13 +64,13 @@ def test_site_omits_findings() -> None:
     assert [page for page in pages if re.search(r"\]\([^)]*findings/", (ROOT / page).read_text())] == []
 
 
-def test_each_subcommand_has_a_page() -> None:
+def test_subcommands_have_pages() -> None:
     pages = {page.words for page in command_pages()}
     assert {(name,) for name in COMMANDS} <= pages
     assert ("qdevice", "run") in pages
 
 
-def test_a_page_has_every_option_of_its_subcommand() -> None:
+def test_status_page_lists_options() -> None:
     write_command_pages(for_man=False)
     page = (ROOT / "docs" / "commands" / "votequorum-ipc-status.md").read_text()
     assert all(f"{option}`\n: " in page for option in ("--json", "--timeout SECONDS", "--address ADDRESS"))
@@ -91,7 +91,7 @@ def _pages(directory: Path) -> Iterator[tuple[str, str]]:
         yield name, str(directory / f"{name}.1")
 
 
-def test_man_shows_each_page_without_complaint(man_pages: Path) -> None:
+def test_man_pages_have_no_warnings(man_pages: Path) -> None:
     if shutil.which("man") is None:
         pytest.skip("man is not installed")
     environment = {"PATH": "/usr/bin:/bin", "MANWIDTH": "80", "LC_ALL": "C.UTF-8"}
@@ -103,7 +103,7 @@ def test_man_shows_each_page_without_complaint(man_pages: Path) -> None:
         assert "\nSYNOPSIS\n" in shown.stdout, name
 
 
-def test_whatis_finds_each_page(man_pages: Path) -> None:
+def test_man_pages_have_whatis_entry(man_pages: Path) -> None:
     if shutil.which("lexgrog") is None:
         pytest.skip("lexgrog, of man-db, is not installed")
     for name, page in _pages(man_pages):

@@ -12,12 +12,13 @@ EXAMPLE = ROOT / "examples" / "votequorum_client.py"
 PAGE = (ROOT / "docs" / "howto" / "use-the-client.md").read_text()
 
 
-def test_the_page_shows_the_example():
+def test_page_includes_example_source():
     assert f"```python\n{EXAMPLE.read_text()}```" in PAGE
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_the_example_prints_the_documented_output_and_unregisters(start_daemon, transport):
+def test_example_output_and_cleanup(start_daemon, transport):
+    """The example must print the documented output and unregister its device."""
     node = start_daemon(Config(transport=transport, device=Device(votes=1)))
     [documented] = re.findall(r"```console\n\$ [^\n]*\n(.*?)```", PAGE, re.DOTALL)
     result = node.run([sys.executable, str(EXAMPLE)])

@@ -158,9 +158,7 @@ def outcomes(responses):
         pytest.param(FLASK_GUIDE, [*GEVENT, "--preload"], id="flask-gevent-preload"),
     ],
 )
-def test_the_guide_reports_quorum_across_a_restart(
-    start_daemon, tmp_path, program, server, clients, requests
-):
+def test_health_endpoint_across_restart(start_daemon, tmp_path, program, server, clients, requests):
     pytest.importorskip("fastapi" if program is FASTAPI_GUIDE else "flask")
     daemon = start_daemon(Config())
     load = Load()
@@ -189,9 +187,7 @@ def test_the_guide_reports_quorum_across_a_restart(
         pytest.param(SHARED_HANDLE, GEVENT, id="flask-gevent-shared-handle", marks=THOROUGH),
     ],
 )
-def test_blocking_clients_serve_concurrent_requests(
-    start_daemon, tmp_path, program, server, clients, requests
-):
+def test_blocking_clients_under_load(start_daemon, tmp_path, program, server, clients, requests):
     pytest.importorskip("fastapi" if program is HANDLE_PER_REQUEST else "flask")
     daemon = start_daemon(Config())
     load = Load()

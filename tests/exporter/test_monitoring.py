@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import re
-import shutil
 import socket
 import subprocess
 import urllib.error
@@ -19,22 +18,17 @@ from typing import Any
 import pytest
 import trio
 
-from harness.host import ROOT
 from harness.waiting import eventually
 from tools.monitoring import day
 from tools.monitoring.document import ALERTS, DOCUMENT, NAME, alerts, document
 from votequorum_ipc.exporter.metrics import METRICS
 from votequorum_ipc.testing import DeviceConfig, SimulatedCluster, simulated_cluster
 
+from .prometheus import DIRECTORY, needs_prometheus
 from .scraping import exporter
 
-DIRECTORY = ROOT / "contrib" / "monitoring"
 DASHBOARD = json.loads((DIRECTORY / "dashboard.json").read_text())
 EXPRESSIONS = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
-
-needs_prometheus = pytest.mark.skipif(
-    shutil.which("promtool") is None, reason="Debian's package prometheus is not installed"
-)
 
 
 def test_metrics_table_is_up_to_date() -> None:
@@ -165,7 +159,7 @@ def _run_outage_scenario(cluster: SimulatedCluster, directory: Path) -> dict[str
 async def test_screenshot_data_has_outages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(day, "STEP", 3600)
     monkeypatch.setattr(day, "STEPS", 24)
-    text = await day.told()
+    text = await day.sample_metrics()
     quorate = re.findall(r'^ha_cluster_corosync_quorate{.*instance="alpha"} (\S+) (\d+)$', text, re.M)
     hours = {(int(at) - day.BEGIN) / 3600: float(value) for value, at in quorate}
     assert {hour for hour, value in hours.items() if not value} == {18}

@@ -30,7 +30,7 @@ def named(*names: str) -> tuple[NodeConfig, ...]:
 
 
 @pytest.fixture
-def three() -> Iterator[SimulatedClusterProxy]:
+def three_nodes() -> Iterator[SimulatedClusterProxy]:
     """A cluster with the nodes alpha, beta and gamma."""
     with simulated_cluster_in_thread(config=ClusterConfig(named("alpha", "beta", "gamma"))) as cluster:
         yield cluster
@@ -38,7 +38,7 @@ def three() -> Iterator[SimulatedClusterProxy]:
 
 @pytest.fixture
 def with_device() -> Iterator[SimulatedClusterProxy]:
-    """Like `three`, but configured for a quorum device with one vote."""
+    """Like `three_nodes`, but configured for a quorum device with one vote."""
     config = ClusterConfig(named("alpha", "beta", "gamma"), device=DeviceConfig(votes=1))
     with simulated_cluster_in_thread(config=config) as cluster:
         yield cluster

@@ -24,45 +24,45 @@ from votequorum_ipc.node.overview import Observer
 from votequorum_ipc.node.watch import watch_quorum
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
-from .stage import NOON, Stage, in_asyncio, rows_of, staged
+from .driver import NOON, AppDriver, drive_app, in_asyncio, rows_of
 
 # --- keys ---
 
 
 @in_asyncio
 async def test_arrow_keys_select_node(
-    three: SimulatedClusterProxy,
+    three_nodes: SimulatedClusterProxy,
 ) -> None:
     """The screen predicts the effect of a failure of the selected node."""
-    three.kill(3)
-    async with staged(three.address(1)) as stage:
-        assert "If alpha fails, the cluster LOSES quorum (1 of 3 votes, 2 needed)" in stage.rows()
-        await stage.press("down", "down")
-        assert "If gamma fails, nothing changes, because that node is already missing" in stage.rows()
-        await stage.press("down", "up")
-        assert "If beta fails, the cluster LOSES quorum (1 of 3 votes, 2 needed)" in stage.rows()
-        assert [row for row in stage.rows() if row.startswith(">")] == [
+    three_nodes.kill(3)
+    async with drive_app(three_nodes.address(1)) as driver:
+        assert "If alpha fails, the cluster LOSES quorum (1 of 3 votes, 2 needed)" in driver.rows()
+        await driver.press("down", "down")
+        assert "If gamma fails, nothing changes, because that node is already missing" in driver.rows()
+        await driver.press("down", "up")
+        assert "If beta fails, the cluster LOSES quorum (1 of 3 votes, 2 needed)" in driver.rows()
+        assert [row for row in driver.rows() if row.startswith(">")] == [
             "> beta (2)                member    1      -               2 up, 0.2 ms"
         ]
 
 
 @in_asyncio
-async def test_page_keys_scroll_timeline(three: SimulatedClusterProxy) -> None:
-    async with staged(three.address(1)) as stage:
+async def test_page_keys_scroll_timeline(three_nodes: SimulatedClusterProxy) -> None:
+    async with drive_app(three_nodes.address(1)) as driver:
         for _ in range(5):
-            three.kill(3)
-            await stage.ask()
-            three.up(3)
-            await stage.ask()
-        newest = stage.rows()
-        await stage.press("pagedown")
-        older = stage.rows()
+            three_nodes.kill(3)
+            await driver.poll()
+            three_nodes.up(3)
+            await driver.poll()
+        newest = driver.rows()
+        await driver.press("pagedown")
+        older = driver.rows()
         assert "5 newer above" in "".join(older)
         assert _timeline(older)[:4] == _timeline(newest)[5:9]
-        await stage.press(*["pagedown"] * 8)
-        assert _timeline(stage.rows())[0] == "12:00:00 + quorate: 3 of 3 votes, 2 needed"
-        await stage.press("home")
-        assert stage.rows() == newest
+        await driver.press(*["pagedown"] * 8)
+        assert _timeline(driver.rows())[0] == "12:00:00 + quorate: 3 of 3 votes, 2 needed"
+        await driver.press("home")
+        assert driver.rows() == newest
 
 
 def _timeline(rows: list[str]) -> list[str]:
@@ -71,12 +71,12 @@ def _timeline(rows: list[str]) -> list[str]:
 
 
 @in_asyncio
-async def test_t_key_cycles_time_span(three: SimulatedClusterProxy) -> None:
-    async with staged(three.address(1)) as stage:
+async def test_t_key_cycles_time_span(three_nodes: SimulatedClusterProxy) -> None:
+    async with drive_app(three_nodes.address(1)) as driver:
         titles = []
         for _ in SPANS:
-            titles += [row[:9].rstrip() for row in stage.rows() if row.startswith("Last")]
-            await stage.press("t")
+            titles += [row[:9].rstrip() for row in driver.rows() if row.startswith("Last")]
+            await driver.press("t")
     assert titles == ["Last 1 h", "Last 4 h", "Last 24 h", "Last 15 m"]
 
 
@@ -92,11 +92,11 @@ async def test_quit_keys_exit(key: str) -> None:
 
 
 @in_asyncio
-async def test_s_key_saves_timeline(three: SimulatedClusterProxy, tmp_path: Path) -> None:
-    async with staged(three.address(1), directory=tmp_path) as stage:
-        await stage.press("s", "s")
+async def test_s_key_saves_timeline(three_nodes: SimulatedClusterProxy, tmp_path: Path) -> None:
+    async with drive_app(three_nodes.address(1), directory=tmp_path) as driver:
+        await driver.press("s", "s")
         saved = sorted(path.name for path in tmp_path.iterdir())
-        said = "".join(stage.rows()).replace(" ", "")
+        said = "".join(driver.rows()).replace(" ", "")
     first, second = "votequorum-timeline-20261120-120000", "votequorum-timeline-20261120-120000-2"
     assert saved == [f"{second}.json", f"{second}.svg", f"{first}.json", f"{first}.svg"]
     assert f"{tmp_path}/{second}.svgand{second}.json" in said
@@ -108,10 +108,10 @@ async def test_s_key_saves_timeline(three: SimulatedClusterProxy, tmp_path: Path
 @in_asyncio
 async def test_saved_svg_is_self_contained(tmp_path: Path) -> None:
     """The file must be valid XML with escaped text, and must load nothing from the network."""
-    async with staged(directory=tmp_path) as stage:
+    async with drive_app(directory=tmp_path) as driver:
         lost = Lost(Library("\x1b[2J<b>&\x00\udcff<script>"))
-        stage.app.update_view(QuorumView(QuorumState.UNKNOWN, 0.0, None, (lost,), 0, lost.error))
-        await stage.press("s")
+        driver.app.update_view(QuorumView(QuorumState.UNKNOWN, 0.0, None, (lost,), 0, lost.error))
+        await driver.press("s")
     [svg] = tmp_path.glob("*.svg")
     text = svg.read_text()
     assert ET.fromstring(text).tag == "{http://www.w3.org/2000/svg}svg"
@@ -122,38 +122,38 @@ async def test_saved_svg_is_self_contained(tmp_path: Path) -> None:
 
 @in_asyncio
 async def test_save_error_is_displayed(tmp_path: Path) -> None:
-    async with staged(directory=tmp_path / "missing") as stage:
-        await stage.press("s")
-        assert "Cannot save the timeline: [Errno 2] No such file or directory" in " ".join(stage.rows())
+    async with drive_app(directory=tmp_path / "missing") as driver:
+        await driver.press("s")
+        assert "Cannot save the timeline: [Errno 2] No such file or directory" in " ".join(driver.rows())
 
 
 # --- stale responses ---
 
 
 @in_asyncio
-async def test_stale_response_shows_unknown(three: SimulatedClusterProxy) -> None:
-    async with staged(three.address(1), patience=5) as stage:
-        await stage.pass_time(3)
-        assert stage.rows()[0].startswith(" QUORATE  since 12:00:00  (no response for 3 s)")
-        await stage.pass_time(5 + 2 * POLL_INTERVAL - 3 + 0.1)
-        assert_shows_unknown(stage)
-        assert "Why     retrying: no response for 7 s; last state: quorate" in stage.rows()
-        assert "If alpha fails, the outcome is unknown" in stage.rows()
+async def test_stale_response_shows_unknown(three_nodes: SimulatedClusterProxy) -> None:
+    async with drive_app(three_nodes.address(1), timeout=5) as driver:
+        await driver.advance(3)
+        assert driver.rows()[0].startswith(" QUORATE  since 12:00:00  (no response for 3 s)")
+        await driver.advance(5 + 2 * POLL_INTERVAL - 3 + 0.1)
+        assert_shows_unknown(driver)
+        assert "Why     retrying: no response for 7 s; last state: quorate" in driver.rows()
+        assert "If alpha fails, the outcome is unknown" in driver.rows()
 
 
 @in_asyncio
 async def test_unknown_starts_at_last_response(
-    three: SimulatedClusterProxy,
+    three_nodes: SimulatedClusterProxy,
 ) -> None:
     """The period ends with the next response."""
-    async with staged(three.address(1), patience=5) as stage:
-        await stage.pass_time(1)
-        await stage.ask()
-        await stage.pass_time(100)
-        assert stage.rows()[0].startswith(" UNKNOWN  since 12:00:01")
-        await stage.ask()
-        assert stage.rows()[0].startswith(" QUORATE  since 12:01:41")
-    assert [(period.since - NOON, period.state) for period in stage.app.timeline.periods] == [
+    async with drive_app(three_nodes.address(1), timeout=5) as driver:
+        await driver.advance(1)
+        await driver.poll()
+        await driver.advance(100)
+        assert driver.rows()[0].startswith(" UNKNOWN  since 12:00:01")
+        await driver.poll()
+        assert driver.rows()[0].startswith(" QUORATE  since 12:01:41")
+    assert [(period.since - NOON, period.state) for period in driver.app.timeline.periods] == [
         (0, QuorumState.QUORATE),
         (1, QuorumState.UNKNOWN),
         (101, QuorumState.QUORATE),
@@ -161,21 +161,21 @@ async def test_unknown_starts_at_last_response(
 
 
 @in_asyncio
-async def test_suspended_time_is_unknown(three: SimulatedClusterProxy) -> None:
-    async with staged(three.address(1), patience=5) as stage:
+async def test_suspended_time_is_unknown(three_nodes: SimulatedClusterProxy) -> None:
+    async with drive_app(three_nodes.address(1), timeout=5) as driver:
         # Skip the redraw, so that the next thing the app sees is a new response.
-        stage.clock.pass_time(3600)
-        await stage.ask()
-    assert [(period.since - NOON, period.state) for period in stage.app.timeline.periods] == [
+        driver.clock.advance(3600)
+        await driver.poll()
+    assert [(period.since - NOON, period.state) for period in driver.app.timeline.periods] == [
         (0, QuorumState.QUORATE),
         (0, QuorumState.UNKNOWN),
         (3600, QuorumState.QUORATE),
     ]
 
 
-def assert_shows_unknown(stage: Stage) -> None:
+def assert_shows_unknown(driver: AppDriver) -> None:
     """Assert that nothing on the screen suggests quorum, apart from the history at the bottom."""
-    above = "\n".join(stage.rows()).split("Last ")[0].replace("last state: quorate", "")
+    above = "\n".join(driver.rows()).split("Last ")[0].replace("last state: quorate", "")
     assert above.startswith(" UNKNOWN ")
     for word in ("QUORATE", "quorate", "█", "member ", "survives", "keeps"):
         assert word not in above, above
@@ -185,29 +185,29 @@ def assert_shows_unknown(stage: Stage) -> None:
 
 
 class SignallingApp(LiveApp):
-    """A `LiveApp` that sets the `looked` event after every redraw."""
+    """A `LiveApp` that sets the `redrawn` event after every redraw."""
 
     poll_interval = link_poll_interval = 0.1
 
     def __init__(self, address: str | None, *, patience: float = 20) -> None:
         observer = Observer(watcher=watch_quorum(address, patience=patience))
         super().__init__(observer, timeout=patience)
-        self.looked = asyncio.Event()
+        self.redrawn = asyncio.Event()
 
     def redraw(self) -> None:
         super().redraw()
-        self.looked.set()
+        self.redrawn.set()
 
     async def until(self, state: QuorumState, text: str = "") -> list[str]:
         """Wait until the screen shows `state` and `text`, and return its lines."""
         deadline = time.monotonic() + DEADLINE
         while True:
-            self.looked.clear()
+            self.redrawn.clear()
             rows = [line.plain for pane in self.query(Pane) for line in pane.draw(*self.size)]
             if rows[0].startswith(f" {state.value.upper()} ") and text in "\n".join(rows):
                 return rows
             # The app redraws every second, so this wakes up even if nothing else happens.
-            await self.looked.wait()
+            await self.redrawn.wait()
             if time.monotonic() > deadline:
                 raise DeadlineError("\n".join(rows))
 
@@ -222,18 +222,18 @@ async def running_app(address: str | None, *, patience: float = 20) -> AsyncIter
 
 @in_asyncio
 async def test_tracks_partition_and_restart(
-    three: SimulatedClusterProxy,
+    three_nodes: SimulatedClusterProxy,
 ) -> None:
-    async with running_app(three.address(1)) as app:
+    async with running_app(three_nodes.address(1)) as app:
         await app.until(QuorumState.QUORATE, "3 of 3, 2 needed")
-        three.partition({1}, {2, 3})
+        three_nodes.partition({1}, {2, 3})
         await app.until(QuorumState.NOT_QUORATE, "beta, gamma are missing")
-        three.heal()
+        three_nodes.heal()
         await app.until(QuorumState.QUORATE)
-        three.kill(1)
+        three_nodes.kill(1)
         await app.until(QuorumState.UNKNOWN, "retrying")
         await app.until(QuorumState.UNKNOWN, "nothing is listening")
-        three.up(1)
+        three_nodes.up(1)
         await app.until(QuorumState.QUORATE, "3 of 3, 2 needed")
         told = [line.text for line in app.timeline.lines]
     assert [text.split(":")[0] for text in told if text.startswith("quor")] == [
@@ -246,10 +246,10 @@ async def test_tracks_partition_and_restart(
 
 
 @in_asyncio
-async def test_link_failure_is_displayed(three: SimulatedClusterProxy) -> None:
-    async with running_app(three.address(1)) as app:
+async def test_link_failure_is_displayed(three_nodes: SimulatedClusterProxy) -> None:
+    async with running_app(three_nodes.address(1)) as app:
         await app.until(QuorumState.QUORATE, "2 up, 0.2 ms")
-        three.link(1, 2, 1, connected=False)
+        three_nodes.link(1, 2, 1, connected=False)
         rows = await app.until(QuorumState.QUORATE, "link 1 to beta is down")
         assert "  beta (2)                member    1      -               1 up, 1 DOWN, 0.2 ms" in rows
 
@@ -279,11 +279,11 @@ def test_frozen_corosync_shows_unknown(shm_daemon: Daemon) -> None:
 
 @pytest.mark.parametrize("width", [1, 10])
 @in_asyncio
-async def test_very_narrow_terminal(three: SimulatedClusterProxy, tmp_path: Path, width: int) -> None:
-    three.kill(2, 3)
-    async with staged(three.address(1), size=(width, 40), directory=tmp_path) as stage:
-        await stage.press("s")
-        assert stage.rows()[0] == " NOT QUORATE"[:width].rstrip()
+async def test_very_narrow_terminal(three_nodes: SimulatedClusterProxy, tmp_path: Path, width: int) -> None:
+    three_nodes.kill(2, 3)
+    async with drive_app(three_nodes.address(1), size=(width, 40), directory=tmp_path) as driver:
+        await driver.press("s")
+        assert driver.rows()[0] == " NOT QUORATE"[:width].rstrip()
 
 
 @in_asyncio

@@ -16,16 +16,16 @@ import pytest
 
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
-from .stage import Stage, TestDevice, in_asyncio, rows_of, staged
+from .driver import AppDriver, FakeDevice, drive_app, in_asyncio, rows_of
 
 SCREENS = Path(__file__).parent / "screens"
 
 
-def assert_matches_snapshot(name: str, stage: Stage) -> None:
+def assert_matches_snapshot(name: str, driver: AppDriver) -> None:
     """Assert that the screen matches the snapshot called `name`."""
-    text = stage.text()
-    assert all(len(row) <= stage.app.size.width for row in text.splitlines())
-    assert len(text.splitlines()) == stage.app.size.height
+    text = driver.text()
+    assert all(len(row) <= driver.app.size.width for row in text.splitlines())
+    assert len(text.splitlines()) == driver.app.size.height
     file = SCREENS / f"{name}.txt"
     if os.environ.get("UPDATE_SCREENS"):
         file.write_text(text)
@@ -34,83 +34,85 @@ def assert_matches_snapshot(name: str, stage: Stage) -> None:
 
 @in_asyncio
 async def test_unknown_before_first_response() -> None:
-    async with staged() as stage:
-        assert_matches_snapshot("nothing-known", stage)
+    async with drive_app() as driver:
+        assert_matches_snapshot("nothing-known", driver)
 
 
 @in_asyncio
-async def test_three_nodes_with_links(three: SimulatedClusterProxy) -> None:
-    async with staged(three.address(1)) as stage:
-        assert_matches_snapshot("three-nodes", stage)
+async def test_three_nodes_with_links(three_nodes: SimulatedClusterProxy) -> None:
+    async with drive_app(three_nodes.address(1)) as driver:
+        assert_matches_snapshot("three-nodes", driver)
 
 
 @in_asyncio
 async def test_partition_and_heal(
-    three: SimulatedClusterProxy,
+    three_nodes: SimulatedClusterProxy,
 ) -> None:
-    async with staged(three.address(1)) as stage:
-        stage.clock.pass_time(600)
-        await stage.ask()
-        stage.clock.pass_time(1)
-        three.partition({1}, {2, 3})
-        await stage.ask()
-        assert_matches_snapshot("alone", stage)
-        stage.clock.pass_time(300)
-        three.heal()
-        await stage.ask()
-        assert_matches_snapshot("together-again", stage)
+    async with drive_app(three_nodes.address(1)) as driver:
+        driver.clock.advance(600)
+        await driver.poll()
+        driver.clock.advance(1)
+        three_nodes.partition({1}, {2, 3})
+        await driver.poll()
+        assert_matches_snapshot("alone", driver)
+        driver.clock.advance(300)
+        three_nodes.heal()
+        await driver.poll()
+        assert_matches_snapshot("together-again", driver)
 
 
 @in_asyncio
 async def test_device_votes_no(with_device: SimulatedClusterProxy) -> None:
-    with contextlib.closing(TestDevice(with_device.address(1))) as device:
-        device.votes(True)
-        async with staged(with_device.address(1)) as stage:
-            stage.clock.pass_time(60)
+    with contextlib.closing(FakeDevice(with_device.address(1))) as device:
+        device.vote(True)
+        async with drive_app(with_device.address(1)) as driver:
+            driver.clock.advance(60)
             with_device.kill(3)
-            device.votes_on_change(True)
-            await stage.ask()
-            stage.clock.pass_time(60)
+            device.vote_on_change(True)
+            await driver.poll()
+            driver.clock.advance(60)
             with_device.kill(2)
-            device.votes_on_change(False)
-            await stage.ask()
-            await stage.press("down", "down", "down")
-            assert_matches_snapshot("device-votes-no", stage)
+            device.vote_on_change(False)
+            await driver.poll()
+            await driver.press("down", "down", "down")
+            assert_matches_snapshot("device-votes-no", driver)
 
 
 @in_asyncio
-async def test_daemon_death_and_restart(three: SimulatedClusterProxy) -> None:
-    async with staged(three.address(1)) as stage:
-        stage.clock.pass_time(5)
-        three.kill(1)
-        await stage.ask()
-        assert_matches_snapshot("daemon-gone", stage)
-        stage.clock.pass_time(5)
-        three.up(1)
-        await stage.ask()
-        assert_matches_snapshot("daemon-back", stage)
+async def test_daemon_death_and_restart(three_nodes: SimulatedClusterProxy) -> None:
+    async with drive_app(three_nodes.address(1)) as driver:
+        driver.clock.advance(5)
+        three_nodes.kill(1)
+        await driver.poll()
+        assert_matches_snapshot("daemon-gone", driver)
+        driver.clock.advance(5)
+        three_nodes.up(1)
+        await driver.poll()
+        assert_matches_snapshot("daemon-back", driver)
 
 
 @in_asyncio
 async def test_node_list_scrolls_to_selection() -> None:
     with simulated_cluster_in_thread(16) as cluster:
         cluster.kill(7)
-        async with staged(cluster.address(1)) as stage:
-            await stage.press(*["down"] * 11)
-            assert_matches_snapshot("sixteen-nodes", stage)
+        async with drive_app(cluster.address(1)) as driver:
+            await driver.press(*["down"] * 11)
+            assert_matches_snapshot("sixteen-nodes", driver)
 
 
 @in_asyncio
-async def test_large_terminal_has_legend(three: SimulatedClusterProxy) -> None:
-    async with staged(three.address(1), size=(120, 32)) as stage:
-        assert_matches_snapshot("large", stage)
+async def test_large_terminal_has_legend(three_nodes: SimulatedClusterProxy) -> None:
+    async with drive_app(three_nodes.address(1), size=(120, 32)) as driver:
+        assert_matches_snapshot("large", driver)
 
 
-def test_no_color_keeps_same_text(three: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch) -> None:
-    coloured = asyncio.run(_screenshots(three))
+def test_no_color_keeps_same_text(
+    three_nodes: SimulatedClusterProxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    coloured = asyncio.run(_screenshots(three_nodes))
     monkeypatch.setenv("NO_COLOR", "1")
-    three.up(2, 3)
-    plain = asyncio.run(_screenshots(three))
+    three_nodes.up(2, 3)
+    plain = asyncio.run(_screenshots(three_nodes))
     for (word, with_colour), without in zip(coloured.items(), plain.values(), strict=True):
         assert rows_of(without)[0].startswith(f" {word} ")
         assert _without_rings(with_colour) == _without_rings(without)
@@ -122,13 +124,13 @@ def test_no_color_keeps_same_text(three: SimulatedClusterProxy, monkeypatch: pyt
 
 async def _screenshots(cluster: SimulatedClusterProxy) -> dict[str, str]:
     """Return a screenshot for each quorum state, keyed by the name of the state."""
-    async with staged(cluster.address(1)) as stage:
-        pictures = {"QUORATE": stage.app.export_screenshot()}
+    async with drive_app(cluster.address(1)) as driver:
+        pictures = {"QUORATE": driver.app.export_screenshot()}
         cluster.kill(2, 3)
-        await stage.ask()
-        pictures["NOT QUORATE"] = stage.app.export_screenshot()
-        await stage.pass_time(2000)
-        pictures["UNKNOWN"] = stage.app.export_screenshot()
+        await driver.poll()
+        pictures["NOT QUORATE"] = driver.app.export_screenshot()
+        await driver.advance(2000)
+        pictures["UNKNOWN"] = driver.app.export_screenshot()
         return pictures
 
 

@@ -32,7 +32,7 @@ from votequorum_ipc.types import (
     QuorumChanged,
 )
 
-from .stage import NOON, rows_of
+from .driver import NOON, rows_of
 
 NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
 LEFT = MembershipChanged(RingId(1, 9), (1,), (), (2, 3))

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.cluster.bench import DEVICE, info, quorate, started
+from tests.cluster.support import DEVICE, info, quorate, started
 from votequorum_ipc.cluster import (
     Cluster,
     ClusterConfig,

@@ -27,7 +27,7 @@ MASTER_WINS = InfoFlags.QDEVICE_MASTER_WINS
 _STAMP = re.compile(r"^(\w{3} \d{2} \d{2}:\d{2}:\d{2}\.\d{3})")
 
 
-def need(program: str, package: str) -> None:
+def require_program(program: str, package: str) -> None:
     """Skip unless a program is installed, or fail if REQUIRE_COROSYNC=1."""
     if shutil.which(program) is None:
         skip_unavailable(f"{program} is not installed (Debian's package {package})")

@@ -34,7 +34,7 @@ from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.qdevice import Ballot, Lease, LeaseDirectory, View, Vote, run_qdevice
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulated_cluster_in_thread
 
-from .support import ALIVE, CAST, REGISTERED, need
+from .support import ALIVE, CAST, REGISTERED, require_program
 
 LeaseFactory = Callable[..., Lease]
 
@@ -109,7 +109,7 @@ def witness() -> Iterator[Service]:
 @pytest.fixture
 def redis(tmp_path: Path) -> Iterator[int]:
     """Start a Redis server, and yield its port."""
-    need("redis-server", "redis-server")
+    require_program("redis-server", "redis-server")
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port: int = probe.getsockname()[1]
     options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(tmp_path)]
@@ -132,7 +132,7 @@ def redis(tmp_path: Path) -> Iterator[int]:
 
 
 async def test_ping_vote_requires_reply() -> None:
-    need("ping", "iputils-ping")
+    require_program("ping", "iputils-ping")
     assert await ping_gateway("127.0.0.1", view(1))
     assert not await ping_gateway("no-such-host.invalid", view(1))
 
@@ -276,7 +276,7 @@ async def decisions(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIter
     """Yield a function that creates a node's vote callback, for the example named by the parameter."""
     match request.param:
         case "ping_gateway":
-            need("ping", "iputils-ping")
+            require_program("ping", "iputils-ping")
             yield lambda _: partial(ping_gateway, "127.0.0.1")
         case "http_endpoint":
             service = request.getfixturevalue("witness")

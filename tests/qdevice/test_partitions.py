@@ -1,6 +1,6 @@
 """Checks that devices with an exclusive callback never let two partitions be quorate simultaneously.
 
-We run an embedded cluster and real devices on one mock clock, and partition the network at random. Between
+We run a simulated cluster and real devices on one mock clock, and partition the network at random. Between
 these changes, we advance the clock by random amounts, disconnect devices from their lease store, and make
 their callbacks hang. After each step, all quorate nodes that have finished synchronizing must be in the same
 partition.

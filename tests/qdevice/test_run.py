@@ -1,4 +1,4 @@
-"""Tests `run_qdevice` against an embedded cluster, with each possible result of the vote callback.
+"""Tests `run_qdevice` against a simulated cluster, with each possible result of the vote callback.
 
 The tests run on a mock clock, because a device discards its vote if the process is delayed for a second.
 """

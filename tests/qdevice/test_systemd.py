@@ -25,7 +25,7 @@ UNIT = Path(__file__).parents[2] / "contrib" / "votequorum-qdevice@.service"
 
 
 @contextlib.contextmanager
-def manager(address: str) -> Iterator[socket.socket]:
+def notify_socket(address: str) -> Iterator[socket.socket]:
     """Open the service manager's socket. `address` is the value of $NOTIFY_SOCKET."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications:
         notifications.bind(address.replace("@", "\0", 1))
@@ -41,7 +41,7 @@ def receive_variables(notifications: socket.socket) -> dict[str, str]:
 @pytest.mark.parametrize("kind", ["path", "abstract"])
 def test_notify_sends_variables(tmp_path: Path, kind: str) -> None:
     address = str(tmp_path / "notify") if kind == "path" else f"@votequorum-ipc-test-{os.getpid()}"
-    with manager(address) as notifications:
+    with notify_socket(address) as notifications:
         Notifier({"NOTIFY_SOCKET": address}).notify(READY="1", STATUS="votes\nand\rmore=x")
         assert receive_variables(notifications) == {"READY": "1", "STATUS": "votes and more=x"}
 
@@ -53,7 +53,7 @@ def test_invalid_socket_is_ignored(address: str) -> None:
 
 def test_full_socket_does_not_block(tmp_path: Path) -> None:
     address = str(tmp_path / "notify")
-    with manager(address):
+    with notify_socket(address):
         notifier = Notifier({"NOTIFY_SOCKET": address})
         for _ in range(2000):
             notifier.notify(STATUS="x" * 100)
@@ -79,7 +79,7 @@ async def test_watchdog_pinged_twice_per_interval(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     address = str(tmp_path / "notify")
-    with manager(address) as notifications:
+    with notify_socket(address) as notifications:
         notifications.setblocking(False)
         notifier = Notifier({"NOTIFY_SOCKET": address, "WATCHDOG_USEC": "10000000"})
         with trio.move_on_after(12):
@@ -96,7 +96,7 @@ async def test_service_lifecycle_notifications(tmp_path: Path) -> None:
     environment = os.environ | {"NOTIFY_SOCKET": address, "WATCHDOG_USEC": "200000"}
     environment.pop("WATCHDOG_PID", None)
     seen: list[dict[str, str]] = []
-    with manager(address) as notifications:
+    with notify_socket(address) as notifications:
 
         async def until(name: str, value: str) -> None:
             while not any(value in one.get(name, "") for one in seen):

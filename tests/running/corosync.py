@@ -204,7 +204,7 @@ class Corosync:
                 self.note(f"{node} does not hear {sender}")
                 self.hears[sender][node] = False
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """Repair the network, so that every node can reach all other nodes and the device."""
         self.connect(range(len(self.daemons)))
         self.mute = [False] * len(self.daemons)

@@ -16,7 +16,7 @@ from unittest import mock
 from votequorum_ipc.running.rules import Contender, Message, MessageKind, Terms, _Echo
 
 from . import histories
-from .histories import Scene, Work, World
+from .histories import ScenarioContext, Work, World
 
 Defect = Callable[[], contextlib.AbstractContextManager[Any]]
 
@@ -136,10 +136,10 @@ def nobody_ends_the_work_of_a_lost_run() -> contextlib.AbstractContextManager[An
     return mock.patch.object(World, "_guard", alone)
 
 
-DEFECTS: Final[dict[str, tuple[Defect, Callable[[Scene], None]]]] = {
+DEFECTS: Final[dict[str, tuple[Defect, Callable[[ScenarioContext], None]]]] = {
     "one message is a proof": (one_message_is_a_proof, histories.thawed_for_a_moment),
     "messages count in any ring": (messages_count_in_any_ring, histories.frozen_soon_after_a_reload),
-    "quorum does not matter": (quorum_does_not_matter, histories.mended_late),
+    "quorum does not matter": (quorum_does_not_matter, histories.healed_late),
     "the quiet time outlasts a ring": (_outlasts_a_ring("quiet_since"), histories.waiter_changes_sides),
     "what was free stays free": (_outlasts_a_ring("released"), histories.unheard_claim),
     "a claim outlasts a ring": (_outlasts_a_ring("claimed_at", "claim_won"), histories.unheard_claim),
@@ -160,11 +160,11 @@ DEFECTS: Final[dict[str, tuple[Defect, Callable[[Scene], None]]]] = {
     ),
     "no time for the work to end": (
         _quiet(lambda terms: terms.lease + terms.device + 1),
-        histories.mended_soon,
+        histories.healed_soon,
     ),
     "no time for the lease to end": (
         _quiet(lambda terms: terms.stop_within + terms.device + 1),
-        histories.mended_soon,
+        histories.healed_soon,
     ),
     "no time for the device's vote": (
         _quiet(lambda terms: terms.lease + terms.stop_within + 1),
@@ -177,4 +177,4 @@ DEFECTS: Final[dict[str, tuple[Defect, Callable[[Scene], None]]]] = {
     ),
     "nobody ends the work of a lost run": (nobody_ends_the_work_of_a_lost_run, histories.frozen_run),
 }
-"""Maps each defect's name to its context manager and the situation that exposes it most quickly."""
+"""Maps each defect's name to its context manager and the scenario that exposes it most quickly."""

@@ -1,6 +1,6 @@
 """Simulates a lock under faults, and checks that two members never run their command at the same time.
 
-Each seed produces one history. Half of the histories start with one of the `SITUATIONS` (scenarios that would
+Each seed produces one history. Half of the histories start with one of the `SCENARIOS` (which would
 break a simpler protocol) and continue with random faults. The rest consist only of random faults. At the end,
 we repair everything and check that some member runs the command.
 
@@ -193,14 +193,14 @@ class World(Corosync):
         know it, and docs/lock.md lists that case as unsupported."""
         self.members: list[Member] = []
         self.works: list[Work] = []
-        self.mended = False
-        self.ends_at_once = False
+        self.healed = False
+        self.stops_immediately = False
         """Whether commands always exit promptly after SIGTERM."""
         self._names = 0
 
-    def unless_mended(self, function: Callable[..., None], *args: Any) -> None:
+    def unless_healed(self, function: Callable[..., None], *args: Any) -> None:
         """Inject a scheduled fault, unless the final repair has already happened."""
-        if not self.mended:
+        if not self.healed:
             function(*args)
 
     def reload(self, lease: float, but: Member | None = None) -> None:
@@ -262,7 +262,7 @@ class World(Corosync):
             self.note(f"WORK by {work.member.id} is told to end: {why}")
             late = STOP_WITHIN + self.random.random() * 0.3
             seconds = self.random.choice((0.02, STOP_WITHIN / 2, late, late, late))
-            self.after(0.02 if self.ends_at_once else seconds, self._ended, work)
+            self.after(0.02 if self.stops_immediately else seconds, self._ended, work)
 
     def _ended(self, work: Work) -> None:
         self.works.remove(work)
@@ -284,8 +284,8 @@ class World(Corosync):
 # --- situations that would break a simpler protocol ---
 
 
-class Scene:
-    """The context for a situation: the lock holder, the other nodes in random order, and timing helpers."""
+class ScenarioContext:
+    """The context for a scenario: the lock holder, the other nodes in random order, and timing helpers."""
 
     def __init__(self, world: World, holder: Member) -> None:
         self.world, self.holder, self.node = world, holder, holder.node
@@ -297,9 +297,9 @@ class Scene:
         return seconds * self.random.uniform(0.8, 1.2)
 
     def later(self, seconds: float, function: Callable[..., None], *args: Any) -> None:
-        self.world.after(self.about(seconds), self.world.unless_mended, function, *args)
+        self.world.after(self.about(seconds), self.world.unless_healed, function, *args)
 
-    def cut_off(self, node: int) -> None:
+    def isolate(self, node: int) -> None:
         self.world.connect({node}, set(range(len(self.world.daemons))) - {node})
 
     def watch(self, seconds: float, condition: Callable[[], bool], then: Callable[[], None]) -> None:
@@ -310,199 +310,199 @@ class Scene:
             self.world.after(0.02, self.watch, seconds - 0.02, condition, then)
 
 
-def frozen_corosync(scene: Scene) -> None:
+def frozen_corosync(context: ScenarioContext) -> None:
     """corosync freezes on the holder's node, and never finds out that it lost quorum."""
-    scene.world.freeze(scene.node)
-    scene.later(scene.random.choice((9, 12, 30, 45)), scene.world.thaw, scene.node)
+    context.world.freeze(context.node)
+    context.later(context.random.choice((9, 12, 30, 45)), context.world.thaw, context.node)
 
 
-def thawed_for_a_moment(scene: Scene) -> None:
+def thawed_for_a_moment(context: ScenarioContext) -> None:
     """A node freezes and is dropped from the ring. It thaws, sends with a stale token, and then dies."""
-    scene.world.freeze(scene.node)
-    scene.world.kill(scene.others[0])
-    scene.world.after(0.1, scene.world.start, scene.others[0])
-    scene.world.after(8.5, scene.world.thaw, scene.node)
-    scene.world.after(8.7, scene.world.kill, scene.node)
+    context.world.freeze(context.node)
+    context.world.kill(context.others[0])
+    context.world.after(0.1, context.world.start, context.others[0])
+    context.world.after(8.5, context.world.thaw, context.node)
+    context.world.after(8.7, context.world.kill, context.node)
 
 
-def messages_from_the_past(scene: Scene) -> None:
+def messages_from_the_past(context: ScenarioContext) -> None:
     """The holder's messages get stuck in a broken ring, and are delivered after another node takes over."""
 
     def come_back() -> None:
-        scene.world.mend()
-        scene.world.thaw(scene.node)
+        context.world.heal()
+        context.world.thaw(context.node)
 
-    scene.cut_off(scene.node)
-    scene.later(3, scene.world.freeze, scene.node)
-    scene.later(40, come_back)
+    context.isolate(context.node)
+    context.later(3, context.world.freeze, context.node)
+    context.later(40, come_back)
 
 
-def restarted_corosync(scene: Scene) -> None:
+def restarted_corosync(context: ScenarioContext) -> None:
     """corosync is killed on the holder's node, and restarts immediately."""
-    scene.world.kill(scene.node)
-    scene.world.after(0.1, scene.world.start, scene.node)
+    context.world.kill(context.node)
+    context.world.after(0.1, context.world.start, context.node)
 
 
-def killed_run(scene: Scene) -> None:
+def killed_run(context: ScenarioContext) -> None:
     """`run` is killed, and its command takes a while to exit."""
-    scene.holder.kill()
+    context.holder.kill()
 
 
-def first_run_elsewhere(scene: Scene) -> None:
+def first_run_elsewhere(context: ScenarioContext) -> None:
     """The holder is isolated, and the lock's only other member then starts in the quorate partition."""
-    for member in scene.world.members[:]:
-        if member is not scene.holder:
+    for member in context.world.members[:]:
+        if member is not context.holder:
             member.kill()
-    scene.cut_off(scene.node)
-    scene.later(8, scene.world.member, scene.others[0])
+    context.isolate(context.node)
+    context.later(8, context.world.member, context.others[0])
 
 
-def mended_soon(scene: Scene) -> None:
+def healed_soon(context: ScenarioContext) -> None:
     """The holder is isolated, and reconnects while its command is still stopping."""
-    scene.cut_off(scene.node)
-    scene.later(11, scene.world.mend)
+    context.isolate(context.node)
+    context.later(11, context.world.heal)
 
 
-def mended_late(scene: Scene) -> None:
+def healed_late(context: ScenarioContext) -> None:
     """The holder is isolated, another node takes over, and then the old holder reconnects."""
-    scene.cut_off(scene.node)
-    scene.later(40, scene.world.mend)
+    context.isolate(context.node)
+    context.later(40, context.world.heal)
 
 
-def two_deaf_nodes(scene: Scene) -> None:
+def two_deaf_nodes(context: ScenarioContext) -> None:
     """Two nodes cannot reach each other, but both can reach all the other nodes."""
-    scene.world.deafen(scene.node, scene.others[:1])
-    scene.world.deafen(scene.others[0], [scene.node])
-    scene.later(60, scene.world.mend)
+    context.world.deafen(context.node, context.others[:1])
+    context.world.deafen(context.others[0], [context.node])
+    context.later(60, context.world.heal)
 
 
-def waiter_changes_sides(scene: Scene) -> None:
+def waiter_changes_sides(context: ScenarioContext) -> None:
     """A waiting node rejoins after a long isolation, at the same moment that the holder is isolated."""
-    scene.cut_off(scene.others[0])
-    scene.later(35, scene.cut_off, scene.node)
+    context.isolate(context.others[0])
+    context.later(35, context.isolate, context.node)
 
 
-def frozen_run(scene: Scene) -> None:
+def frozen_run(context: ScenarioContext) -> None:
     """`run` is frozen, and thaws after another member has taken the lock."""
-    scene.holder.freeze(scene.about(60))
+    context.holder.freeze(context.about(60))
 
 
-def frozen_run_cut_off(scene: Scene) -> None:
+def frozen_run_isolated(context: ScenarioContext) -> None:
     """While `run` is frozen, its node is isolated and then reconnected."""
-    scene.holder.freeze(scene.about(25))
-    scene.later(3, scene.cut_off, scene.node)
-    scene.later(15, scene.world.mend)
+    context.holder.freeze(context.about(25))
+    context.later(3, context.isolate, context.node)
+    context.later(15, context.world.heal)
 
 
-def unheard_claim(scene: Scene) -> None:
+def unheard_claim(context: ScenarioContext) -> None:
     """The next holder's multicasts are lost, so no other node sees its claim. It is then isolated."""
-    world, before = scene.world, scene.holder
-    mute = scene.others[0]
-    scene.holder.finish()
+    world, before = context.world, context.holder
+    mute = context.others[0]
+    context.holder.finish()
     world.note(f"multicasts of {mute} are lost")
     world.mute[mute] = True
-    scene.watch(
+    context.watch(
         30,
         lambda: world.holder() not in (None, before),
-        lambda: scene.cut_off(world.works[0].member.node),
+        lambda: context.isolate(world.works[0].member.node),
     )
 
 
-def unheard_claim_after_waiting(scene: Scene) -> None:
+def unheard_claim_after_waiting(context: ScenarioContext) -> None:
     """Like `unheard_claim`, but the claim follows a quiet period instead of a clean release."""
-    world, before = scene.world, scene.holder
-    mute = scene.others[0]
-    scene.holder.kill()
-    world.after(world.terms.quiet_period - 0.5, world.unless_mended, world.mute.__setitem__, mute, True)
-    scene.watch(
+    world, before = context.world, context.holder
+    mute = context.others[0]
+    context.holder.kill()
+    world.after(world.terms.quiet_period - 0.5, world.unless_healed, world.mute.__setitem__, mute, True)
+    context.watch(
         world.terms.quiet_period + 15,
         lambda: world.holder() not in (None, before),
-        lambda: scene.cut_off(world.works[0].member.node),
+        lambda: context.isolate(world.works[0].member.node),
     )
 
 
-def killed_at_its_start(scene: Scene) -> None:
+def killed_at_its_start(context: ScenarioContext) -> None:
     """The next holder is killed just as it starts the command."""
-    before = scene.holder
-    scene.holder.finish()
-    scene.watch(
-        30, lambda: scene.world.holder() not in (None, before), lambda: scene.world.works[0].member.kill()
+    before = context.holder
+    context.holder.finish()
+    context.watch(
+        30, lambda: context.world.holder() not in (None, before), lambda: context.world.works[0].member.kill()
     )
 
 
-def frozen_after_a_reload(scene: Scene) -> None:
+def frozen_after_a_reload(context: ScenarioContext) -> None:
     """The timeouts are reduced, and the holder's daemon freezes before the holder has read them."""
-    lease = scene.world.terms.lease
-    scene.world.reload(2 * lease)
+    lease = context.world.terms.lease
+    context.world.reload(2 * lease)
 
     def shorten() -> None:
-        scene.world.reload(lease, but=scene.holder)
-        scene.world.freeze(scene.node)
+        context.world.reload(lease, but=context.holder)
+        context.world.freeze(context.node)
 
-    scene.later(3, shorten)
+    context.later(3, shorten)
 
 
-def frozen_soon_after_a_reload(scene: Scene) -> None:
+def frozen_soon_after_a_reload(context: ScenarioContext) -> None:
     """The timeouts are reduced, and the holder's daemon freezes soon after the holder has announced them."""
-    lease = scene.world.terms.lease
-    scene.world.reload(2 * lease)
+    lease = context.world.terms.lease
+    context.world.reload(2 * lease)
 
     def shorten() -> None:
-        scene.world.reload(lease)
-        scene.later(1, scene.world.freeze, scene.node)
+        context.world.reload(lease)
+        context.later(1, context.world.freeze, context.node)
 
-    scene.later(3, shorten)
+    context.later(3, shorten)
 
 
-def alone_with_the_device(scene: Scene) -> None:
+def alone_with_the_device(context: ScenarioContext) -> None:
     """The holder relies on the device for quorum, and is isolated. Another node starts and gets the vote."""
-    world = scene.world
-    for node in scene.others:
+    world = context.world
+    for node in context.others:
         world.kill(node)
 
     def lose_all() -> None:
-        world.device_hears[scene.node] = False
-        scene.cut_off(scene.node)
-        world.after(0.2, world.unless_mended, world.start, scene.others[0])
-        scene.later(10.5, world.freeze, scene.node)
+        world.device_hears[context.node] = False
+        context.isolate(context.node)
+        world.after(0.2, world.unless_healed, world.start, context.others[0])
+        context.later(10.5, world.freeze, context.node)
 
-    scene.later(30, lose_all)
+    context.later(30, lose_all)
 
 
-def both_frozen(scene: Scene) -> None:
+def both_frozen(context: ScenarioContext) -> None:
     """The holder relies on the device for quorum. Its daemon freezes, and the other node takes over."""
-    world = scene.world
-    for node in scene.others:
+    world = context.world
+    for node in context.others:
         world.kill(node)
 
     def freeze() -> None:
-        world.freeze(scene.node)
+        world.freeze(context.node)
         world.connect(*([node] for node in range(len(world.daemons))))
-        world.after(0.2, world.unless_mended, world.start, scene.others[0])
-        scene.later(60, world.thaw, scene.node)
+        world.after(0.2, world.unless_healed, world.start, context.others[0])
+        context.later(60, world.thaw, context.node)
 
-    scene.later(30, freeze)
+    context.later(30, freeze)
 
 
-def started_while_frozen(scene: Scene) -> None:
+def started_while_frozen(context: ScenarioContext) -> None:
     """Like `both_frozen`, but a new `run` process also starts on the node whose daemon is frozen."""
-    both_frozen(scene)
-    scene.later(45, scene.world.member, scene.node)
+    both_frozen(context)
+    context.later(45, context.world.member, context.node)
 
 
-SITUATIONS: Final = (
+SCENARIOS: Final = (
     frozen_corosync,
     thawed_for_a_moment,
     messages_from_the_past,
     restarted_corosync,
     killed_run,
     first_run_elsewhere,
-    mended_soon,
-    mended_late,
+    healed_soon,
+    healed_late,
     two_deaf_nodes,
     waiter_changes_sides,
     frozen_run,
-    frozen_run_cut_off,
+    frozen_run_isolated,
     unheard_claim,
     unheard_claim_after_waiting,
     killed_at_its_start,
@@ -537,7 +537,7 @@ def _fault(world: World) -> None:
 
     def restart_corosync() -> None:
         world.kill(node)
-        world.after(soon, world.unless_mended, world.start, node)
+        world.after(soon, world.unless_healed, world.start, node)
 
     def restart_run() -> None:
         if here:
@@ -561,7 +561,7 @@ def _fault(world: World) -> None:
     faults: list[tuple[Callable[[], None], int]] = [
         (split, 16),
         (lambda: world.connect({node}, {*others}), 6),
-        (world.mend, 10),
+        (world.heal, 10),
         (lambda: world.deafen(node, [chance.choice(others)]), 5),
         (lambda: world.deafen(node, others), 5),
         (freeze_corosync, 10),
@@ -584,21 +584,21 @@ class Outcome:
     """The result of one history."""
 
     seed: int
-    situation: str
+    scenario: str
     violation: str | None
     trace: list[str]
 
 
-def history(seed: int, situation: Callable[[Scene], None] | None = None) -> Outcome:
-    """Simulate one history. If `situation` is not given, the seed chooses one."""
+def history(seed: int, scenario: Callable[[ScenarioContext], None] | None = None) -> Outcome:
+    """Simulate one history. If `scenario` is not given, the seed chooses one."""
     chance = random.Random(seed)
-    only = situation is not None
-    if situation is None and chance.random() < 0.5:
-        situation = chance.choice(SITUATIONS)
+    only = scenario is not None
+    if scenario is None and chance.random() < 0.5:
+        scenario = chance.choice(SCENARIOS)
     nodes, device = chance.choice(
         ((3, False), (3, False), (3, False), (4, False), (5, False), (2, True), (4, True))
     )
-    if situation in WITH_DEVICE:
+    if scenario in WITH_DEVICE:
         nodes, device = 2, True
     world = World(seed, nodes, device=device)
 
@@ -608,16 +608,16 @@ def history(seed: int, situation: Callable[[Scene], None] | None = None) -> Outc
             world.after(1 + chance.random() * 3, world.member, node)
     world.run(world.terms.quiet_period + 14)
     holder = world.holder()
-    if situation is not None and holder is not None:
-        world.note(f"--- {situation.__name__}")
-        situation(Scene(world, holder))
+    if scenario is not None and holder is not None:
+        world.note(f"--- {scenario.__name__}")
+        scenario(ScenarioContext(world, holder))
         world.run(chance.random() * 40)
     if not only or chance.random() < 0.5:
-        for _ in range(chance.randint(0 if situation else 2, 9)):
+        for _ in range(chance.randint(0 if scenario else 2, 9)):
             _fault(world)
             world.run(chance.choice((0.2, 1, 3, 8, 15)) * chance.random() * 2)
-    world.run(45 + world.terms.quiet_period * (situation in WITH_DEVICE))
-    _mend_all(world, chance)
+    world.run(45 + world.terms.quiet_period * (scenario in WITH_DEVICE))
+    _heal_all(world, chance)
     world.run(world.terms.quiet_period + 5)
     patience = 2 * world.terms.quiet_period
     while world.violation is None and world.holder() is None:
@@ -625,13 +625,13 @@ def history(seed: int, situation: Callable[[Scene], None] | None = None) -> Outc
             world.violation = "nobody runs it, though all is well"
         world.run(5)
         patience -= 5
-    return Outcome(seed, situation.__name__ if situation else "faults", world.violation, world.trace)
+    return Outcome(seed, scenario.__name__ if scenario else "faults", world.violation, world.trace)
 
 
-def _mend_all(world: World, chance: random.Random) -> None:
+def _heal_all(world: World, chance: random.Random) -> None:
     """Repair all faults. One `run` process may be left hanging forever, which must not block the others."""
-    world.mend()
-    world.mended = True
+    world.heal()
+    world.healed = True
     for node in range(len(world.daemons)):
         world.thaw(node)
         world.start(node)

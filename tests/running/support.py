@@ -13,7 +13,7 @@ from votequorum_ipc.blocking import Cmap
 from votequorum_ipc.testing import SimulatedClusterProxy
 from votequorum_ipc.types import ValueType
 
-STUBBORN = """
+IGNORES_SIGTERM = """
 trap '' TERM
 (setsid sh -c 'trap "" TERM; echo child; exec sleep 1000' &)
 while :; do sleep 1; done
@@ -37,14 +37,14 @@ class Run:
     def __exit__(self, *exc_info: object) -> None:
         with self.process:
             self.process.kill()
-            self.rest()  # The supervisor terminates any remaining processes.
+            self.remaining_stdout()  # The supervisor terminates any remaining processes.
 
-    def prints(self, line: str) -> None:
+    def expect_stdout(self, line: str) -> None:
         """Read the next line of the command's output, and check that it equals `line`."""
         assert self.process.stdout
         assert self.process.stdout.readline() == line + "\n"
 
-    def says(self, part: str) -> str:
+    def wait_for_log(self, part: str) -> str:
         """Wait until `run` logs a line that contains `part`, and return that line."""
         assert self.process.stderr
         lines = []
@@ -58,7 +58,7 @@ class Run:
         """Send a signal to `run` itself."""
         self.process.send_signal(number)
 
-    def rest(self) -> str:
+    def remaining_stdout(self) -> str:
         """Read the command's output until every process has closed the pipe."""
         assert self.process.stdout
         return self.process.stdout.read()
@@ -68,7 +68,7 @@ class Run:
         return self.process.wait(DEADLINE)
 
 
-def hurry(cluster: SimulatedClusterProxy) -> None:
+def shorten_timeouts(cluster: SimulatedClusterProxy) -> None:
     """Shorten the token timeout, so that a failover among three nodes takes 3.5 seconds at most."""
     for node in cluster.config.nodeids:
         with Cmap.initialize(address=cluster.address(node)) as cmap:

@@ -38,7 +38,7 @@ LONGEST: Final = 120.0
 """How long to wait for some node to restart the command, in seconds."""
 
 
-class Stage:
+class LockCluster:
     """Three nodes with `run --lock` on each, and the log that their commands share."""
 
     def __init__(self, nodes: Cluster, directory: Path, stop_within: float, *options: str) -> None:
@@ -73,15 +73,15 @@ class Stage:
         lines = self.lines()
         return lines[-1] if lines else (0.0, 0)
 
-    def said(self, node: int) -> str:
+    def log_of(self, node: int) -> str:
         """Return the log of the `run` process on a node."""
         return (self._directory / f"run{node}.log").read_text()
 
     def describe(self) -> str:
         """Return the end of every member's log, for use in an error message."""
-        return "\n".join([f"{NAME} runs", *(f"{node}: {self.said(node)[-2000:]}" for node in self.runs)])
+        return "\n".join([f"{NAME} runs", *(f"{node}: {self.log_of(node)[-2000:]}" for node in self.runs)])
 
-    def measure(self, event: Callable[[Stage, int], None]) -> float:
+    def measure(self, event: Callable[[LockCluster, int], None]) -> float:
         """Inject a fault on the holder, and return how long the command was down, in seconds."""
         self.holder()
         holder = eventually(self._known_holder, within=LONGEST, otherwise=self.describe)
@@ -103,10 +103,10 @@ class Stage:
         """
         holder = self._last()[1]
         others = [node for node, run in self.runs.items() if node != holder and run.alive]
-        heard = all(self.said(node).endswith(f"node{holder} holds the lock\n") for node in others)
+        heard = all(self.log_of(node).endswith(f"node{holder} holds the lock\n") for node in others)
         return holder if heard else 0
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """Undo all faults, and restart any `run` processes that have exited."""
         for process in self.runs.values():
             process.signal(signal.SIGCONT)
@@ -127,51 +127,51 @@ class Stage:
 
 
 @contextlib.contextmanager
-def on_stage(nodes: Cluster, directory: Path, stop_within: float, *options: str) -> Iterator[Stage]:
+def lock_cluster(nodes: Cluster, directory: Path, stop_within: float, *options: str) -> Iterator[LockCluster]:
     """Start `run --lock` on each node, and kill these processes at the end of the block."""
-    stage = Stage(nodes, directory, stop_within, *options)
-    stage.start()
+    contenders = LockCluster(nodes, directory, stop_within, *options)
+    contenders.start()
     try:
-        yield stage
+        yield contenders
     finally:
-        for run in stage.runs.values():
+        for run in contenders.runs.values():
             run.signal(signal.SIGKILL)  # The supervisors terminate the commands.
             run.close()
 
 
-def _end(stage: Stage, node: int) -> None:
-    stage.runs[node].signal(signal.SIGTERM)
+def _terminate_run(contenders: LockCluster, node: int) -> None:
+    contenders.runs[node].signal(signal.SIGTERM)
 
 
-def _kill_run(stage: Stage, node: int) -> None:
-    stage.runs[node].signal(signal.SIGKILL)
+def _kill_run(contenders: LockCluster, node: int) -> None:
+    contenders.runs[node].signal(signal.SIGKILL)
 
 
-def _freeze_run(stage: Stage, node: int) -> None:
-    stage.runs[node].signal(signal.SIGSTOP)
+def _freeze_run(contenders: LockCluster, node: int) -> None:
+    contenders.runs[node].signal(signal.SIGSTOP)
 
 
-def _cut_off(stage: Stage, node: int) -> None:
-    stage.nodes.isolate(node)
+def _isolate(contenders: LockCluster, node: int) -> None:
+    contenders.nodes.isolate(node)
 
 
-def _stop_corosync(stage: Stage, node: int) -> None:
-    stage.nodes[node].signal(signal.SIGTERM)
+def _stop_corosync(contenders: LockCluster, node: int) -> None:
+    contenders.nodes[node].signal(signal.SIGTERM)
 
 
-def _kill_corosync(stage: Stage, node: int) -> None:
-    stage.nodes[node].signal(signal.SIGKILL)
+def _kill_corosync(contenders: LockCluster, node: int) -> None:
+    contenders.nodes[node].signal(signal.SIGKILL)
 
 
-def _freeze_corosync(stage: Stage, node: int) -> None:
-    stage.nodes[node].signal(signal.SIGSTOP)
+def _freeze_corosync(contenders: LockCluster, node: int) -> None:
+    contenders.nodes[node].signal(signal.SIGSTOP)
 
 
-EVENTS: Final[dict[str, Callable[[Stage, int], None]]] = {
-    "`run` gets SIGTERM": _end,
+EVENTS: Final[dict[str, Callable[[LockCluster, int], None]]] = {
+    "`run` gets SIGTERM": _terminate_run,
     "`run` is killed": _kill_run,
     "`run` hangs": _freeze_run,
-    "the node is isolated": _cut_off,
+    "the node is isolated": _isolate,
     "corosync is stopped": _stop_corosync,
     "corosync is killed": _kill_corosync,
     "corosync hangs": _freeze_corosync,
@@ -197,15 +197,15 @@ def main(times: int, out: bool) -> None:
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
         config = Config(nodes=three_nodes(), totem={"token": 3000, "token_coefficient": 650})
         nodes = stack.enter_context(cluster(config, Path(directory)))
-        with on_stage(nodes, Path(directory), stop_within=10) as stage:
+        with lock_cluster(nodes, Path(directory), stop_within=10) as contenders:
             for name, event in EVENTS.items():
                 seconds = []
                 for _ in range(times):
-                    seconds.append(stage.measure(event))
-                    stage.mend()
+                    seconds.append(contenders.measure(event))
+                    contenders.heal()
                     click.echo(f"{name}: {seconds[-1]:.2f} s", err=True)
                 table += _row(name, seconds)
-            overlaps = stage.overlaps()
+            overlaps = contenders.overlaps()
     click.echo(table)
     if overlaps:
         raise click.ClickException(f"two nodes ran it at once: {overlaps}")

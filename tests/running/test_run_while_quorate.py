@@ -18,7 +18,7 @@ import pytest
 from harness.backends import TASKS, all_backends, task_group
 from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
-from tests.running.support import hurry
+from tests.running.support import shorten_timeouts
 from votequorum_ipc import InvalidParam, run_while_quorate
 from votequorum_ipc._runtime.backend import shielded, sleep
 from votequorum_ipc.node.failover import FailoverTimes
@@ -197,7 +197,7 @@ def test_watchdog_kills_blocked_loop(
             assert process.stdout.readline() == "blocks\n"
             yield process
 
-    hurry(cluster)
+    shorten_timeouts(cluster)
     with blocked("no watchdog") as unguarded, blocked("watchdog") as guarded:
         assert guarded.wait(DEADLINE) == -signal.SIGKILL
         assert 'File "<string>", line 7 in work' in guarded.stderr.read()

@@ -19,8 +19,8 @@ from harness.daemon import Daemon
 from harness.waiting import eventually
 from tests.cli.command import votequorum_ipc
 from tests.conftest import StartCluster, StartDaemon
-from tests.qdevice.support import need
-from tests.running.takeover import EVENTS, NAME, Stage, on_stage
+from tests.qdevice.support import require_program
+from tests.running.takeover import EVENTS, NAME, LockCluster, lock_cluster
 from votequorum_ipc import InfoFlags
 from votequorum_ipc.blocking import Votequorum
 
@@ -28,8 +28,8 @@ STOP_WITHIN = 1.0
 
 
 def test_holder_and_takeover(cluster3: Cluster, tmp_path: Path) -> None:
-    with on_stage(cluster3, tmp_path, STOP_WITHIN) as stage:
-        first = stage.holder()
+    with lock_cluster(cluster3, tmp_path, STOP_WITHIN) as contenders:
+        first = contenders.holder()
         answers = {node.nodeid: votequorum_ipc(node, "holder", NAME) for node in cluster3}
         assert {answer.stdout for answer in answers.values()} == {f"node{first}\n"}
         assert {node for node, answer in answers.items() if answer.returncode == 0} == {first}
@@ -45,34 +45,34 @@ def test_holder_and_takeover(cluster3: Cluster, tmp_path: Path) -> None:
         other = votequorum_ipc(cluster3[1], "run", "--lock", NAME, "--stop-within", "2", "--", "true")
         assert other.returncode == 125
         assert f"node{first} uses 1 s, but this node uses 2 s" in other.stderr
-        stage.measure(EVENTS["`run` gets SIGTERM"])
-        second = stage.holder()
-        stage.measure(EVENTS["the node is isolated"])
+        contenders.measure(EVENTS["`run` gets SIGTERM"])
+        second = contenders.holder()
+        contenders.measure(EVENTS["the node is isolated"])
         assert votequorum_ipc(cluster3[second], "holder", NAME).returncode == 1
-        assert not stage.overlaps()
+        assert not contenders.overlaps()
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", EVENTS.values(), ids=lambda event: event.__name__.strip("_"))
 def test_takeover_after_each_fault(
-    event: Callable[[Stage, int], None], cluster3: Cluster, tmp_path: Path
+    event: Callable[[LockCluster, int], None], cluster3: Cluster, tmp_path: Path
 ) -> None:
-    with on_stage(cluster3, tmp_path, STOP_WITHIN) as stage:
-        stage.measure(event)
-        stage.mend()
-        stage.holder()
-        assert not stage.overlaps()
+    with lock_cluster(cluster3, tmp_path, STOP_WITHIN) as contenders:
+        contenders.measure(event)
+        contenders.heal()
+        contenders.holder()
+        assert not contenders.overlaps()
 
 
 @pytest.mark.thorough
 def test_lock_survives_corosync_restart(cluster3: Cluster, tmp_path: Path) -> None:
-    with on_stage(cluster3, tmp_path, STOP_WITHIN) as stage:
-        holder = stage.holder()
+    with lock_cluster(cluster3, tmp_path, STOP_WITHIN) as contenders:
+        holder = contenders.holder()
         cluster3[holder].kill()
         cluster3.start()
         answer = eventually(lambda: votequorum_ipc(cluster3[holder], "holder", NAME).stdout)
         assert answer == f"node{holder}\n"
-        assert {node for _, node in stage.lines()} == {holder}
+        assert {node for _, node in contenders.lines()} == {holder}
         log = (tmp_path / f"run{holder}.log").read_text()
         assert log.count(" starts: ") == 1
 
@@ -80,8 +80,8 @@ def test_lock_survives_corosync_restart(cluster3: Cluster, tmp_path: Path) -> No
 @pytest.mark.thorough
 def test_takeover_with_two_nodes_and_qnetd(start_cluster: StartCluster, tmp_path: Path) -> None:
     """If the other node fails, the holder keeps the lock. If the holder fails, the other node takes over."""
-    need("corosync-qdevice", "corosync-qdevice")
-    need("corosync-qnetd", "corosync-qnetd")
+    require_program("corosync-qdevice", "corosync-qdevice")
+    require_program("corosync-qnetd", "corosync-qnetd")
     arbitrator = "192.0.2.100"
     options = {"host": arbitrator, "tls": "off", "algorithm": "ffsplit"}
     device = Device(votes=1, timeout=2000, options=options)
@@ -93,17 +93,17 @@ def test_takeover_with_two_nodes_and_qnetd(start_cluster: StartCluster, tmp_path
     for node in nodes:
         node.run(["mkdir", "/run/corosync-qdevice"], check=True)
         node.host.start(["corosync-qdevice", "-f"], tmp_path / "qdevice.log")
-    with on_stage(nodes, tmp_path, STOP_WITHIN) as stage:
-        first = stage.holder()
+    with lock_cluster(nodes, tmp_path, STOP_WITHIN) as contenders:
+        first = contenders.holder()
         other = 3 - first
         nodes.isolate(other)
         eventually(lambda: not quorate(nodes[other]))
-        before = len(stage.lines())
-        eventually(lambda: len(stage.lines()) > before + 1000)
-        assert {node for _, node in stage.lines()} == {first}
+        before = len(contenders.lines())
+        eventually(lambda: len(contenders.lines()) > before + 1000)
+        assert {node for _, node in contenders.lines()} == {first}
         nodes.heal()
-        stage.measure(EVENTS["the node is isolated"])
-        assert not stage.overlaps()
+        contenders.measure(EVENTS["the node is isolated"])
+        assert not contenders.overlaps()
 
 
 LEASE_DEVICE = """
@@ -137,8 +137,8 @@ def test_one_holder_with_flapping_link(start_cluster: StartCluster, tmp_path: Pa
     nodes.partition([1, 2], [3, 4])
     nodes.wait_agreed()
 
-    with on_stage(nodes, tmp_path, STOP_WITHIN) as stage:
-        first = stage.holder()
+    with lock_cluster(nodes, tmp_path, STOP_WITHIN) as contenders:
+        first = contenders.holder()
         assert first in (1, 2)
         devices[1].signal(signal.SIGKILL)
         devices[2].signal(signal.SIGKILL)
@@ -146,12 +146,12 @@ def test_one_holder_with_flapping_link(start_cluster: StartCluster, tmp_path: Pa
         for groups in itertools.islice(flaps, 20):
             nodes.partition(*groups)
             time.sleep(4)  # The period of the flapping link, which must be shorter than sync_timeout.
-            if stage.lines()[-1][1] != first:
+            if contenders.lines()[-1][1] != first:
                 break
 
         assert (has_flag(1, InfoFlags.QUORATE), has_flag(3, InfoFlags.QUORATE)) == (True, True)
-        holders = [node for node, _ in itertools.groupby(node for _, node in sorted(stage.lines()))]
-        assert holders in ([first, 3], [first, 4]), stage.describe()
+        holders = [node for node, _ in itertools.groupby(node for _, node in sorted(contenders.lines()))]
+        assert holders in ([first, 3], [first, 4]), contenders.describe()
 
 
 def quorate(node: Daemon) -> bool:
@@ -170,17 +170,20 @@ def test_two_node_lock_is_refused(start_daemon: StartDaemon) -> None:
 @pytest.mark.thorough
 def test_one_holder_after_failed_fencing(start_cluster: StartCluster, tmp_path: Path) -> None:
     nodes = start_cluster(Config(nodes=(Node(1), Node(2)), quorum={"two_node": 1}))
-    with on_stage(nodes, tmp_path, STOP_WITHIN, "--fenced") as stage:
-        first = stage.holder()
+    with lock_cluster(nodes, tmp_path, STOP_WITHIN, "--fenced") as contenders:
+        first = contenders.holder()
         nodes.isolate(1)
-        eventually(lambda: {node for _, node in stage.lines()} == {1, 2}, otherwise=stage.describe)
-        assert " stops: " not in stage.said(first)
+        eventually(lambda: {node for _, node in contenders.lines()} == {1, 2}, otherwise=contenders.describe)
+        assert " stops: " not in contenders.log_of(first)
         nodes.heal()
-        eventually(lambda: any(" stops: " in stage.said(node) for node in (1, 2)), otherwise=stage.describe)
-        winner = 2 if " stops: " in stage.said(1) else 1
+        eventually(
+            lambda: any(" stops: " in contenders.log_of(node) for node in (1, 2)),
+            otherwise=contenders.describe,
+        )
+        winner = 2 if " stops: " in contenders.log_of(1) else 1
         waits = f"waits: node{winner} holds the lock\n"
-        eventually(lambda: stage.said(3 - winner).endswith(waits), otherwise=stage.describe)
-        before = len(stage.lines())
-        eventually(lambda: len(stage.lines()) > before + 100)
-        assert {node for _, node in stage.lines()[before:]} == {winner}
-        assert stage.said(winner).count(" starts: ") == 1
+        eventually(lambda: contenders.log_of(3 - winner).endswith(waits), otherwise=contenders.describe)
+        before = len(contenders.lines())
+        eventually(lambda: len(contenders.lines()) > before + 100)
+        assert {node for _, node in contenders.lines()[before:]} == {winner}
+        assert contenders.log_of(winner).count(" starts: ") == 1

@@ -33,7 +33,7 @@ from votequorum_ipc.testing import (
 
 Open = Callable[..., AbstractContextManager[SimulatedClusterProxy]]
 
-each_place = pytest.mark.parametrize(
+thread_and_process = pytest.mark.parametrize(
     "open_cluster",
     [
         pytest.param(simulated_cluster_in_thread, id="thread"),
@@ -52,7 +52,7 @@ def quorate(cluster: SimulatedClusterProxy, node: int) -> bool:
         return votequorum.getinfo(timeout=30).quorate
 
 
-@each_place
+@thread_and_process
 def test_changes_apply_before_returning(open_cluster: Open) -> None:
     steps: list[tuple[str, tuple[Any, ...]]] = [
         ("partition", ({1}, {2, 3})),
@@ -102,7 +102,7 @@ def test_error_propagates_to_caller() -> None:
         assert quorate(cluster, 1)
 
 
-@each_place
+@thread_and_process
 def test_invalid_config_is_rejected(open_cluster: Open) -> None:
     with (
         pytest.raises(ValueError, match="device"),

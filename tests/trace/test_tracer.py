@@ -20,7 +20,7 @@ from votequorum_ipc.trace.messages import SeenCall, SeenEvent, Trouble
 from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire.votequorum import GETINFO, QUORUM_NOTIFICATION, SETEXPECTED
 
-from .talk import Talk, connection_directory, of, until
+from .fake_connection import FakeConnection, connection_directory, until, with_layout
 
 NOBODY = 65534
 
@@ -39,8 +39,10 @@ def test_short_lived_client_is_identified(shm_daemon):
         for _ in range(10):
             shm_daemon.host.run(["corosync-quorumtool", "-e", "1"], check=True)
             # Poll after each command, because only a few connections can be queued for the tracer.
-            seen += until(tracer, lambda seen: of(seen, SETEXPECTED) or troubles(seen, "was refused"))
-    calls = of(seen, SETEXPECTED)
+            seen += until(
+                tracer, lambda seen: with_layout(seen, SETEXPECTED) or troubles(seen, "was refused")
+            )
+    calls = with_layout(seen, SETEXPECTED)
     assert len(calls) >= 5
     assert {call.client.program.command for call in calls} == {"corosync-quorumtool -e 1"}
     assert not any(each.error for each in seen if isinstance(each, SeenCall))
@@ -63,14 +65,14 @@ def test_unread_events_are_reported(shm_daemon):
     with Tracer(shm_daemon.pid) as tracer, CVotequorum() as votequorum:
         votequorum.trackstart(1, 1)
         seen = until(tracer, lambda seen: troubles(seen, "does not read its events"))
-    assert of(seen, QUORUM_NOTIFICATION)
+    assert with_layout(seen, QUORUM_NOTIFICATION)
 
 
 def test_node_loss_event_is_traced(cluster3):
     with cluster3[1].namespace(), CVotequorum() as votequorum, Tracer(cluster3[1].pid) as tracer:
         votequorum.trackstart(1, 2)
         cluster3.isolate(3)
-        until(tracer, lambda seen: [e for e in of(seen, QUORUM_NOTIFICATION) if 3 not in members(e)])
+        until(tracer, lambda seen: [e for e in with_layout(seen, QUORUM_NOTIFICATION) if 3 not in members(e)])
 
 
 def members(event: SeenEvent) -> set[int]:
@@ -91,10 +93,10 @@ def test_detects_server_exit_without_leak(start_daemon):
 
 
 def test_flow_control_is_reported():
-    with Talk() as talk, Tracer(os.getpid()) as tracer:
-        talk.requests.flow_control = 1
+    with FakeConnection() as fake, Tracer(os.getpid()) as tracer:
+        fake.requests.flow_control = 1
         until(tracer, lambda seen: troubles(seen, "is not accepting requests for votequorum"))
-        talk.requests.flow_control = 0
+        fake.requests.flow_control = 0
         until(tracer, lambda seen: troubles(seen, "resumed accepting requests after "))
 
 
@@ -109,9 +111,9 @@ def test_late_rings_are_traced(monkeypatch, empty_directory):
     monkeypatch.setattr("votequorum_ipc.trace.discovery._RING_CREATION_TIMEOUT", DEADLINE)
     with Tracer(os.getpid()) as tracer:
         seen = tracer.poll()  # This returns after the tracer has examined the empty directory.
-        with Talk(directory=empty_directory) as talk:
-            talk.call(7)
-            seen += until(tracer, lambda seen: of(seen, GETINFO))
+        with FakeConnection(directory=empty_directory) as fake:
+            fake.call(7)
+            seen += until(tracer, lambda seen: with_layout(seen, GETINFO))
     assert not troubles(seen, "was refused")
 
 
@@ -137,8 +139,8 @@ def make_huge(path: Path) -> None:
 
 @pytest.mark.parametrize("damage", [replace_by_link, replace_by_fifo, make_huge])
 def test_invalid_ring_files_are_reported(damage):
-    with Talk() as talk:
-        damage(Path(talk.requests.paths[1]))
+    with FakeConnection() as fake:
+        damage(Path(fake.requests.paths[1]))
         with Tracer(os.getpid()) as tracer:
             until(tracer, lambda seen: troubles(seen, "cannot be traced"))
             assert len(tracer) == 0
@@ -149,7 +151,7 @@ def test_spoofed_connection_is_ignored():
     """A user must not be able to forge traffic that is attributed to another user."""
     if os.geteuid():
         skip_unavailable("only root can give a directory to another user")
-    with Talk() as invented, Talk("cmap") as real:
+    with FakeConnection() as invented, FakeConnection("cmap") as real:
         os.chown(invented.directory, NOBODY, NOBODY)
         with Tracer(os.getpid()) as tracer:
             tracer.poll()
@@ -186,9 +188,9 @@ def test_optional_syscalls_may_be_missing(monkeypatch, restrict):
     with Tracer(os.getpid()) as tracer:
         tracer.poll()
         assert tracer.uses_inotify == (restrict is not without_inotify)
-        with Talk() as talk:
-            talk.call(7)
-            [call] = of(until(tracer, lambda seen: of(seen, GETINFO)), GETINFO)
+        with FakeConnection() as fake:
+            fake.call(7)
+            [call] = with_layout(until(tracer, lambda seen: with_layout(seen, GETINFO)), GETINFO)
         until(tracer, lambda _: len(tracer) == 0)
     assert GETINFO.decode(call.request).nodeid == 7
 
@@ -202,20 +204,20 @@ def test_file_descriptors_above_fd_setsize():
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
         for _ in range(1024):
             stack.callback(os.close, os.open(os.devnull, os.O_RDONLY))
-        with Talk() as talk, Tracer(os.getpid()) as tracer:
+        with FakeConnection() as fake, Tracer(os.getpid()) as tracer:
             tracer.poll()
-            talk.call()
-            assert len(of(until(tracer, lambda seen: of(seen, GETINFO)), GETINFO)) == 1
+            fake.call()
+            assert len(with_layout(until(tracer, lambda seen: with_layout(seen, GETINFO)), GETINFO)) == 1
 
 
 def test_other_service_is_not_paired():
     """Pacemaker answers some requests with an event, so pairing in order would shift all later responses."""
     with Tracer(os.getpid(), is_corosync=False) as tracer:
         tracer.poll()
-        with Talk("cib_ro") as talk:
-            talk.ask(1)
-            talk.ask(2)
-            talk.answer(2)
+        with FakeConnection("cib_ro") as fake:
+            fake.request(1)
+            fake.request(2)
+            fake.respond(2)
             seen = until(tracer, lambda seen: len(seen) == 3)
     assert [(each.name, each.error) for each in seen] == [("request", ""), ("request", ""), ("response", "")]
 
@@ -229,6 +231,6 @@ def test_other_server_is_not_called_corosync(monkeypatch, empty_directory):
 
 def test_connection_limit(monkeypatch):
     monkeypatch.setattr("votequorum_ipc.trace.tracer.MAX_CONNECTIONS", 1)
-    with Talk(), Talk(), Tracer(os.getpid()) as tracer:
+    with FakeConnection(), FakeConnection(), Tracer(os.getpid()) as tracer:
         until(tracer, lambda seen: troubles(seen, "the limit of 1 connections has been reached"))
         assert len(tracer) == 1

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from . import clone, results, site_packages
-from .cells import CELLS, Cell, Way, named
+from .cells import CELLS, Cell, Mode, named
 from .chroot import ROOT, CannotMake, Chroot, export
 from .machine import Machine, last_report
 from .results import Outcome, Versions
@@ -40,7 +40,7 @@ exec unshare --mount --propagation private sh -c '
 
 
 @dataclass(frozen=True)
-class Place:
+class Environment:
     """Where the tests of a cell run."""
 
     checkout: Path
@@ -48,7 +48,7 @@ class Place:
     seen_as: Path
     """The path at which the tests see the copy."""
     python: str
-    environment: dict[str, str]
+    variables: dict[str, str]
     enter: Callable[[list[str]], list[str]] = list
     """Wraps a command line so that it runs in this environment."""
     console: bool = False
@@ -70,7 +70,7 @@ class Matrix:
         log.unlink(missing_ok=True)
         started = time.monotonic()
         commit = _commit()
-        print(f"{cell.name}: {cell.title} ({cell.way.value})", flush=True)
+        print(f"{cell.name}: {cell.title} ({cell.mode.value})", flush=True)
         try:
             outcome = self._run(cell, log)
         except (CannotMake, OSError, subprocess.CalledProcessError) as error:
@@ -86,14 +86,14 @@ class Matrix:
         return outcome
 
     def _run(self, cell: Cell, log: Path) -> Outcome:
-        if cell.way is Way.CLONE:
+        if cell.mode is Mode.CLONE:
             return self._in_clone(cell, log)
-        if cell.way is Way.PREFIX:
+        if cell.mode is Mode.PREFIX:
             return self._from_prefix(cell, log)
         chroot = Chroot(cell, self.directory)
         print(f"{cell.name}: preparing {chroot.path}", flush=True)
         chroot.make(log)
-        if cell.way is Way.DAEMON_ONLY:
+        if cell.mode is Mode.DAEMON_ONLY:
             return self._against(cell, chroot, log)
         return self._inside(cell, chroot, log)
 
@@ -108,7 +108,9 @@ class Matrix:
         def run(argv: list[str]) -> subprocess.CompletedProcess[str]:
             return subprocess.run(argv, capture_output=True, text=True, check=False)
 
-        return self.tried(cell, Place(checkout, checkout, python, {}, enter), log, _versions(run, python))
+        return self.run_cell(
+            cell, Environment(checkout, checkout, python, {}, enter), log, _versions(run, python)
+        )
 
     def _from_prefix(self, cell: Cell, log: Path) -> Outcome:
         if self._prefix is None:
@@ -120,22 +122,22 @@ class Matrix:
             text=True,
             check=True,
         ).stdout
-        place = self._here(cell, {"COROSYNC_PREFIX": str(self._prefix)})
-        return self.tried(cell, place, log, Versions(_corosync_version(described), "", _python_here()))
+        env = self._here(cell, {"COROSYNC_PREFIX": str(self._prefix)})
+        return self.run_cell(cell, env, log, Versions(_corosync_version(described), "", _python_here()))
 
     def _against(self, cell: Cell, chroot: Chroot, log: Path) -> Outcome:
         wrapper = self.directory / f"corosync-of-{cell.name}"
         wrapper.write_text(_WRAPPER.format(root=chroot.path))
         wrapper.chmod(0o755)
-        place = self._here(cell, {"COROSYNC": str(wrapper)})
-        return self.tried(cell, place, log, replace(_versions(chroot.run), python=_python_here()))
+        env = self._here(cell, {"COROSYNC": str(wrapper)})
+        return self.run_cell(cell, env, log, replace(_versions(chroot.run), python=_python_here()))
 
-    def _here(self, cell: Cell, environment: dict[str, str]) -> Place:
+    def _here(self, cell: Cell, environment: dict[str, str]) -> Environment:
         """Prepare to run the tests directly on this machine, with the current Python."""
         checkout = self._checkout(cell)
         # Fail if corosync is missing. Otherwise, nearly every test in these cells would be skipped.
         environment = {"PYTHONPATH": str(checkout), "REQUIRE_COROSYNC": "1", **environment}
-        return Place(checkout, checkout, sys.executable, environment)
+        return Environment(checkout, checkout, sys.executable, environment)
 
     def _checkout(self, cell: Cell) -> Path:
         checkout = self.directory / f"checkout-{cell.name}"
@@ -162,25 +164,29 @@ class Matrix:
         seen_as = Path("/checkout")
         if not cell.kernel:
             enter = functools.partial(chroot.command, binds=binds)
-            return self.tried(cell, Place(checkout, seen_as, "python3", environment, enter), log, versions)
+            return self.run_cell(
+                cell, Environment(checkout, seen_as, "python3", environment, enter), log, versions
+            )
         machine = Machine(cell, chroot.path, self.directory)
         machine.make()
         boot = functools.partial(
             machine.command, binds=binds, environment=environment, report=seen_as / REPORT
         )
-        return self.tried(cell, Place(checkout, seen_as, "python3", {}, boot, console=True), log, versions)
+        return self.run_cell(
+            cell, Environment(checkout, seen_as, "python3", {}, boot, console=True), log, versions
+        )
 
-    def tried(self, cell: Cell, place: Place, log: Path, versions: Versions) -> Outcome:
+    def run_cell(self, cell: Cell, env: Environment, log: Path, versions: Versions) -> Outcome:
         """Run a cell's tests, then retry the failed tests one at a time."""
         # corosync runs with real-time priority. Under emulation, it leaves little CPU time for other workers.
         workers = 1 if cell.emulator else self._workers
-        together = self._pytest(cell, place, log, workers, cell.paths)
+        together = self._pytest(cell, env, log, workers, cell.paths)
         if together is None:
             return Outcome(cell, versions, problem="pytest exited without a report; see the cell's log")
         alone = None
         if together.failed and workers > 1:
             print(f"{cell.name}: retrying {len(together.failed)} failed tests one at a time", flush=True)
-            alone = self._pytest(cell, place, log, 1, together.failed)
+            alone = self._pytest(cell, env, log, 1, together.failed)
         passed_alone = [test for test in together.failed if alone and test in alone.passed]
         failures = [test for test in together.failed if test not in passed_alone]
         return Outcome(
@@ -188,22 +194,22 @@ class Matrix:
         )
 
     def _pytest(
-        self, cell: Cell, place: Place, log: Path, workers: int, tests: Sequence[str]
+        self, cell: Cell, env: Environment, log: Path, workers: int, tests: Sequence[str]
     ) -> results.Report | None:
-        report = place.checkout / REPORT
+        report = env.checkout / REPORT
         report.unlink(missing_ok=True)
         timeout = 900 if cell.emulator else 300
         options = ["-v", "-p", "no:cacheprovider", f"--timeout={timeout}"]
-        options += [f"--junitxml={place.seen_as / report.name}", "--override-ini=junit_family=xunit1"]
+        options += [f"--junitxml={env.seen_as / report.name}", "--override-ini=junit_family=xunit1"]
         if workers > 1:
             options += [f"--numprocesses={workers}", "--dist=worksteal"]
-        argv = [place.python, "-m", "pytest", *options, *self._pytest_args, *tests]
-        self._follow(place.enter(argv), log, place)
-        if place.console and (printed := last_report(log.read_bytes())):
+        argv = [env.python, "-m", "pytest", *options, *self._pytest_args, *tests]
+        self._follow(env.enter(argv), log, env)
+        if env.console and (printed := last_report(log.read_bytes())):
             report.write_bytes(printed)
         return results.read(report) if report.exists() else None
 
-    def _follow(self, argv: list[str], log: Path, place: Place) -> None:
+    def _follow(self, argv: list[str], log: Path, env: Environment) -> None:
         """Run pytest with its output redirected to the log, and print the progress periodically."""
         shown = b""
         # We use COROSYNC for an installation prefix, but the tests would take it for an executable.
@@ -211,11 +217,11 @@ class Matrix:
         with log.open("ab") as output:
             process = subprocess.Popen(
                 argv,
-                cwd=place.checkout,
+                cwd=env.checkout,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
-                env=inherited | place.environment,
+                env=inherited | env.variables,
             )
             try:
                 while process.poll() is None:
@@ -278,7 +284,7 @@ def main() -> None:
         cells = named(arguments.cells)
     except ValueError as error:
         parser.error(str(error))
-    if any(arguments.directory.resolve().is_relative_to(place) for place in ("/tmp", "/run")):
+    if any(arguments.directory.resolve().is_relative_to(path) for path in ("/tmp", "/run")):
         parser.error(
             "--directory must not be under /tmp or /run, because the tests mount over those directories"
         )

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 
-class Way(enum.Enum):
+class Mode(enum.Enum):
     """Which Python runs the tests, and which corosync they run against."""
 
     CLONE = "a fresh copy on this machine"
@@ -89,7 +89,7 @@ class Cell:
 
     name: str
     title: str
-    way: Way
+    mode: Mode
     paths: tuple[str, ...]
     suite: str = ""
     """The Debian release to install in the chroot. Empty if the cell doesn't use a chroot."""
@@ -117,13 +117,13 @@ class Cell:
 
 
 CELLS = (
-    Cell("user", "Debian 12", Way.CLONE, EVERYTHING, user=User.ORDINARY),
-    Cell("confined", "Debian 12", Way.CLONE, EVERYTHING, user=User.CONFINED_ROOT),
-    Cell("conda-3.12", "Debian 12, conda-forge Python", Way.CLONE, EVERYTHING, conda_python="3.12"),
+    Cell("user", "Debian 12", Mode.CLONE, EVERYTHING, user=User.ORDINARY),
+    Cell("confined", "Debian 12", Mode.CLONE, EVERYTHING, user=User.CONFINED_ROOT),
+    Cell("conda-3.12", "Debian 12, conda-forge Python", Mode.CLONE, EVERYTHING, conda_python="3.12"),
     Cell(
         "conda-3.14",
         "Debian 12, conda-forge Python",
-        Way.CLONE,
+        Mode.CLONE,
         EVERYTHING,
         user=User.ORDINARY,
         conda_python="3.14",
@@ -131,17 +131,17 @@ CELLS = (
     Cell(
         "debian-11",
         "Debian 11",
-        Way.DAEMON_ONLY,
+        Mode.DAEMON_ONLY,
         DAEMON,
         "bullseye",
         note="Debian 11 ships Python 3.9, which is too old, so we test its corosync with a newer Python.",
     ),
-    Cell("debian-12", "Debian 12", Way.INSIDE, EVERYTHING, "bookworm"),
-    Cell("debian-13", "Debian 13", Way.INSIDE, EVERYTHING, "trixie"),
+    Cell("debian-12", "Debian 12", Mode.INSIDE, EVERYTHING, "bookworm"),
+    Cell("debian-13", "Debian 13", Mode.INSIDE, EVERYTHING, "trixie"),
     Cell(
         "debian-sid",
         "Debian sid",
-        Way.INSIDE,
+        Mode.INSIDE,
         EVERYTHING,
         "sid",
         unreleased=True,
@@ -149,14 +149,14 @@ CELLS = (
     Cell(
         "corosync-main",
         "corosync main",
-        Way.PREFIX,
+        Mode.PREFIX,
         DAEMON,
         note="Build and install corosync and libqb, then pass the installation prefix as `COROSYNC=PREFIX`.",
     ),
     Cell(
         "arm64",
         "Debian 12, arm64",
-        Way.INSIDE,
+        Mode.INSIDE,
         PROCESSOR,
         "bookworm",
         "arm64",
@@ -171,7 +171,7 @@ CELLS = (
     Cell(
         "s390x",
         "Debian 12, s390x",
-        Way.INSIDE,
+        Mode.INSIDE,
         BOOTED,
         "bookworm",
         "s390x",
@@ -182,7 +182,7 @@ CELLS = (
     Cell(
         "i386",
         "Debian 12, i386",
-        Way.REFUSAL,
+        Mode.REFUSAL,
         REFUSED,
         "bookworm",
         "i386",

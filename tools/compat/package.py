@@ -16,7 +16,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from .cells import Cell, Way
+from .cells import Cell, Mode
 from .chroot import ROOT, CannotMake, Chroot, export
 
 SUITE = "trixie"
@@ -106,7 +106,7 @@ class Builder:
         return self._run(chroot, _SMOKE_TEST, "the smoke test failed")
 
     def _chroot(self, name: str, packages: Sequence[str]) -> Chroot:
-        cell = Cell(name, "Debian 13", Way.PACKAGE, (), SUITE, packages=tuple(packages))
+        cell = Cell(name, "Debian 13", Mode.PACKAGE, (), SUITE, packages=tuple(packages))
         chroot = Chroot(cell, self._directory)
         print(f"preparing {chroot.path}", flush=True)
         chroot.make(self._log)

@@ -37,7 +37,7 @@ _MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "s390x": "s390x", "i386": "i
 _PLATFORMS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 
 
-def wanted(pyproject: Path) -> list[str]:
+def read_requirements(pyproject: Path) -> list[str]:
     """Return the requirements of the package and its tests, except references to the package itself."""
     project = tomllib.loads(pyproject.read_text())["project"]
     extras = project["optional-dependencies"]
@@ -60,7 +60,7 @@ def install(directory: Path, python: str, arch: str) -> list[str]:
     """
     if directory.exists():
         shutil.rmtree(directory)
-    requirements = wanted(ROOT / "pyproject.toml")
+    requirements = read_requirements(ROOT / "pyproject.toml")
     left_out: list[str] = []
     target = _target(directory, python, arch)
     if _pip(target, requirements):

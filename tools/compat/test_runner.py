@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from tools.compat.__main__ import Matrix, Place
-from tools.compat.cells import CELLS, Cell, Way, named
+from tools.compat.__main__ import Environment, Matrix
+from tools.compat.cells import CELLS, Cell, Mode, named
 from tools.compat.chroot import ROOT, Chroot
 from tools.compat.machine import init_script, last_report
 from tools.compat.results import Outcome, Report, Versions, read, store, stored, table
-from tools.compat.site_packages import name_of, wanted, write_commands
+from tools.compat.site_packages import name_of, read_requirements, write_commands
 
 CELL = Cell(
     "a-cell",
     "A cell",
-    Way.INSIDE,
+    Mode.INSIDE,
     ("tests",),
     "asuite",
     explained={"tests/test_it.py::test_old[": "This corosync version lacks the call."},
@@ -56,7 +56,7 @@ def test_select_cells_by_name() -> None:
 
 
 def test_requirements_from_pyproject() -> None:
-    names = {name_of(need) for need in wanted(ROOT / "pyproject.toml")}
+    names = {name_of(need) for need in read_requirements(ROOT / "pyproject.toml")}
     assert {"construct", "trio", "click", "pytest"} <= names
     assert not {"votequorum-ipc", "mypy"} & names
 
@@ -131,17 +131,17 @@ END
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Place:
+def env(tmp_path: Path) -> Environment:
     """A test environment that runs the fake pytest."""
     python = tmp_path / "python"
     python.write_text(PYTEST)
     python.chmod(0o755)
-    return Place(tmp_path, tmp_path, str(python), {})
+    return Environment(tmp_path, tmp_path, str(python), {})
 
 
-def test_failed_test_is_rerun_serially(tmp_path: Path, place: Place) -> None:
+def test_failed_test_is_rerun_serially(tmp_path: Path, env: Environment) -> None:
     matrix = Matrix(tmp_path, None, workers=2, pytest_args=[])
-    outcome = matrix.tried(CELL, place, tmp_path / "log", Versions())
+    outcome = matrix.run_cell(CELL, env, tmp_path / "log", Versions())
     assert (outcome.passed, outcome.alone, outcome.failures) == (
         1,
         ("test_it.py::slow",),
@@ -150,11 +150,11 @@ def test_failed_test_is_rerun_serially(tmp_path: Path, place: Place) -> None:
 
 
 def test_corosync_variable_not_inherited(
-    tmp_path: Path, place: Place, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, env: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """For `make compat`, COROSYNC names a directory, but the tests would treat it as a program."""
     monkeypatch.setenv("COROSYNC", "/opt/corosync")
-    Matrix(tmp_path, None, workers=2, pytest_args=[]).tried(CELL, place, tmp_path / "log", Versions())
+    Matrix(tmp_path, None, workers=2, pytest_args=[]).run_cell(CELL, env, tmp_path / "log", Versions())
     assert "COROSYNC is not set" in (tmp_path / "log").read_text()
 
 

@@ -87,7 +87,7 @@ class Day:
                     await device.qdevice_poll("witness", int(vote), RingId(*node.ring_id))
 
 
-async def told() -> str:
+async def sample_metrics() -> str:
     """Return the day's samples in OpenMetrics format, with the labels that Prometheus would add."""
     families: Lines = collections.defaultdict(list)
     async with simulated_cluster(config=_CONFIG) as cluster, _observers(cluster) as observers:

@@ -223,7 +223,7 @@ _PANELS: Final[Mapping[str, Callable[[Any, Series], None]]] = {
 def main() -> None:
     """Regenerate the image."""
     assert shutil.which("prometheus"), "prometheus is not installed"
-    with prometheus_with(trio.run(day.told)) as query:
+    with prometheus_with(trio.run(day.sample_metrics)) as query:
         draw(query, PICTURE)
 
 

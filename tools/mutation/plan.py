@@ -14,7 +14,7 @@ from .running import ROOT
 
 _MODEL: Final = (
     "tests/cluster",
-    "tests/against_corosync/test_taking_time.py",
+    "tests/against_corosync/test_latency.py",
     "tests/against_corosync/test_vqsim.py",
     "tests/against_corosync/test_reload.py",
 )

@@ -96,4 +96,4 @@ class Copy:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
-            remove_files(process.pid)  # left by embedded daemons if the run timed out
+            remove_files(process.pid)  # left by simulators if the run timed out

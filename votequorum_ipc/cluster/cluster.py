@@ -57,7 +57,7 @@ def usually_speaks_first(members: tuple[int, ...]) -> int:
     Starting from index 0, that brings us to the third member from the end.
 
     When we compared this rule with real corosync, it held for all rings of up to 6 nodes and for most larger
-    ones (see `tests/against_corosync/test_on_real.py`).
+    ones (see `tests/against_corosync/test_recorded_scenarios.py`).
     """
     return -_SERVICES_BEFORE_VOTEQUORUM % len(members)
 

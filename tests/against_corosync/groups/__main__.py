@@ -20,8 +20,8 @@ from harness import installation, leftovers
 from harness.cluster import cluster, three_nodes
 from harness.config import Config
 
+from .clusters import Real
 from .history import run
-from .worlds import Real
 
 BURST = 3_000
 """Messages that a member sends at a time."""

@@ -2,8 +2,8 @@
 
 Strategy: a seed makes a plan: the network is cut and healed, daemons are killed and started, and before each
 step every member sends a burst of messages, which are under way when the step comes. The same plan runs on a
-real cluster and on the simulated one (`worlds`). Each connection keeps a log, which the totem events cut into
-pieces, one for each ring. The logs are compared at the end.
+real cluster and on the simulated one (`clusters`). Each connection keeps a log, which the totem events cut
+into pieces, one for each ring. The logs are compared at the end.
 """
 
 from __future__ import annotations

@@ -9,13 +9,13 @@ import trio
 
 from harness.cluster import three_nodes
 from harness.config import Config
-from tests.against_corosync.subjects import each_transport
+from tests.against_corosync.simulator import each_transport
 from tests.conftest import StartCluster
 from votequorum_ipc.cluster import Latency
 from votequorum_ipc.testing import simulated_cluster
 
+from .clusters import Real, Simulated
 from .history import run
-from .worlds import Real, Simulated
 
 
 @each_transport

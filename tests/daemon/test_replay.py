@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from protocol_specs.conversations import CONFIG, conversation, names
-from tests.against_corosync.subjects import as_model
+from tests.against_corosync.simulator import as_model
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.trace.messages import Client, SeenCall, SeenEvent

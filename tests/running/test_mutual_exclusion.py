@@ -13,7 +13,7 @@ from votequorum_ipc.running.rules import HEARTBEAT, Contender, Terms
 from votequorum_ipc.types import RingId
 
 from .defects import DEFECTS, quorum_does_not_matter
-from .histories import SITUATIONS, Outcome, Scene, World, history
+from .histories import SCENARIOS, Outcome, ScenarioContext, World, history
 
 FIRST_SEED = 3_000_000
 HISTORIES = 15
@@ -26,7 +26,7 @@ DEFECT_SEEDS = range(43, 63)
 def _format_failure(outcome: Outcome) -> str:
     """Format the end of the trace and the violation, for an assertion message."""
     end = "\n".join(outcome.trace[-40:])
-    return f"{end}\nseed {outcome.seed}, {outcome.situation}: {outcome.violation}"
+    return f"{end}\nseed {outcome.seed}, {outcome.scenario}: {outcome.violation}"
 
 
 def test_mutual_exclusion_and_liveness() -> None:
@@ -35,28 +35,28 @@ def test_mutual_exclusion_and_liveness() -> None:
         assert outcome.violation is None, _format_failure(outcome)
 
 
-@pytest.mark.parametrize("situation", SITUATIONS, ids=lambda situation: situation.__name__)
-def test_hard_scenarios_stay_exclusive(situation: Callable[[Scene], None]) -> None:
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
+def test_hard_scenarios_stay_exclusive(scenario: Callable[[ScenarioContext], None]) -> None:
     """Each scenario breaks a simpler version of the locking rules."""
-    outcome = history(FIRST_SEED, situation)
+    outcome = history(FIRST_SEED, scenario)
     assert outcome.violation is None, _format_failure(outcome)
 
 
 @pytest.mark.parametrize("rule", DEFECTS)
 def test_injected_defect_is_detected(rule: str) -> None:
-    defect, situation = DEFECTS[rule]
+    defect, scenario = DEFECTS[rule]
     with defect():
-        assert any(history(seed, situation).violation for seed in DEFECT_SEEDS)
+        assert any(history(seed, scenario).violation for seed in DEFECT_SEEDS)
 
 
-@pytest.mark.parametrize("ends_at_once", [False, True])
+@pytest.mark.parametrize("stops_immediately", [False, True])
 @pytest.mark.parametrize("nodes", [2, 3])
-def test_one_holder_after_failed_fencing(nodes: int, ends_at_once: bool) -> None:
+def test_one_holder_after_failed_fencing(nodes: int, stops_immediately: bool) -> None:
     """With `--fenced`, both partitions run the command if fencing fails. One stops when they merge."""
     with quorum_does_not_matter():
         for seed in range(FIRST_SEED, FIRST_SEED + 5):
             world = World(seed, nodes)
-            world.ends_at_once = ends_at_once
+            world.stops_immediately = stops_immediately
             for node in range(nodes):
                 world.start(node)
                 world.member(node)
@@ -66,7 +66,7 @@ def test_one_holder_after_failed_fencing(nodes: int, ends_at_once: bool) -> None
             _advance(world, 60)
             works = [*world.works]
             assert len(works) == 2
-            world.mend()
+            world.heal()
             _advance(world, 50)
             assert len(world.works) == 1
             assert world.works[0] in works

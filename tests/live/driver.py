@@ -40,24 +40,22 @@ def in_asyncio(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., 
     return run
 
 
-class TestClock(ScreenClock):
-    """A clock that only advances when you call `pass_time`."""
-
-    __test__ = False
+class FakeClock(ScreenClock):
+    """A clock that only advances when you call `advance`."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
         super().__init__(lambda: NOON + self.seconds, lambda: self.seconds)
 
-    def pass_time(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         """Advance the clock."""
         self.seconds += seconds
 
 
-class Stage:
+class AppDriver:
     """A running app, together with the observer that feeds it."""
 
-    def __init__(self, app: LiveApp, pilot: Pilot[None], clock: TestClock) -> None:
+    def __init__(self, app: LiveApp, pilot: Pilot[None], clock: FakeClock) -> None:
         self.app = app
         self.pilot = pilot
         self.clock = clock
@@ -68,7 +66,7 @@ class Stage:
         """From now on, query the node at this address."""
         self._observer = await self._resources.enter_async_context(Observer(address, seconds=40))
 
-    async def ask(self) -> None:
+    async def poll(self) -> None:
         """Query quorum and links, and display the results."""
         overview = await self._observer.read()
         self.app.update_view(replace(overview.view, asked_at=self.clock.seconds))
@@ -80,9 +78,9 @@ class Stage:
         await self.pilot.press(*keys)
         await self.pilot.pause()
 
-    async def pass_time(self, seconds: float) -> None:
+    async def advance(self, seconds: float) -> None:
         """Advance the clock and redraw, as the app's once-per-second timer would."""
-        self.clock.pass_time(seconds)
+        self.clock.advance(seconds)
         self.app.redraw()
         await self.pilot.pause()
 
@@ -100,25 +98,25 @@ class Stage:
 
 
 @contextlib.asynccontextmanager
-async def staged(
+async def drive_app(
     address: str | None = None,
     *,
     size: tuple[int, int] = (80, 24),
     directory: Path | None = None,
-    patience: float = 1000,
-) -> AsyncIterator[Stage]:
+    timeout: float = 1000,
+) -> AsyncIterator[AppDriver]:
     """Run the app on a screen of the given size. If `address` is given, query that node once."""
-    clock = TestClock()
-    app = LiveApp(None, timeout=patience, clock=clock, directory=directory)
+    clock = FakeClock()
+    app = LiveApp(None, timeout=timeout, clock=clock, directory=directory)
     async with app.run_test(size=size) as pilot:
-        stage = Stage(app, pilot, clock)
+        driver = AppDriver(app, pilot, clock)
         try:
             if address is not None:
-                await stage.watch(address)
-                await stage.ask()
-            yield stage
+                await driver.watch(address)
+                await driver.poll()
+            yield driver
         finally:
-            await stage.aclose()
+            await driver.aclose()
 
 
 def rows_of(svg: str) -> list[str]:
@@ -130,10 +128,8 @@ def rows_of(svg: str) -> list[str]:
     return [rows.get(number, "").rstrip() for number in range(max(rows, default=-1) + 1)]
 
 
-class TestDevice:
+class FakeDevice:
     """A quorum device that only votes when the test tells it to."""
-
-    __test__ = False
 
     def __init__(self, address: str) -> None:
         self._handle = blocking.Votequorum.initialize(address=address)
@@ -141,17 +137,17 @@ class TestDevice:
         self._handle.trackstart()
         self._ring_id = blocking.cluster_status(address).ring_id
 
-    def votes(self, yes: bool) -> None:
+    def vote(self, yes: bool) -> None:
         """Cast a vote for the known membership."""
         self._handle.qdevice_poll("witness", yes, self._ring_id)
 
-    def votes_on_change(self, yes: bool) -> None:
+    def vote_on_change(self, yes: bool) -> None:
         """Wait for a new membership, and cast a vote for it."""
         for event in self._handle.events(timeout=DEADLINE):
             if isinstance(event, NodelistNotification) and event.ring_id != self._ring_id:
                 self._ring_id = event.ring_id
                 break
-        self.votes(yes)
+        self.vote(yes)
 
     def close(self) -> None:
         """Close the connection."""

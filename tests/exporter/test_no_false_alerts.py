@@ -22,7 +22,7 @@ from votequorum_ipc.cli.health import FIGURES, Health, judged
 from votequorum_ipc.exporter.collector import CorosyncCollector
 from votequorum_ipc.node.overview import Observer, Overview
 
-from .test_monitoring import DIRECTORY, needs_prometheus
+from .prometheus import DIRECTORY, needs_prometheus
 
 _PAIR = (Node(1), Node(2))
 KINDS = {

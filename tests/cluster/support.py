@@ -42,15 +42,15 @@ def quorate(cluster: Cluster) -> set[int]:
     return {nodeid for nodeid, node in cluster.nodes.items() if node.quorate}
 
 
-def ask(cluster: Cluster, nodeid: int, request: Request) -> Response:
+def send_request(cluster: Cluster, nodeid: int, request: Request) -> Response:
     """Send a request on a new votequorum connection, and return the response."""
     conn = cluster.connect(nodeid, ServiceKind.VOTEQUORUM)
-    response = answer(cluster.request(conn, request), conn)
+    response = response_to(cluster.request(conn, request), conn)
     cluster.disconnect(conn)
     return response
 
 
-def answer(outputs: Outputs, conn: Conn) -> Response:
+def response_to(outputs: Outputs, conn: Conn) -> Response:
     """Return the response that was sent to `conn`. There must be exactly one."""
     (response,) = [output for output in sent_to(conn, outputs) if isinstance(output, Response)]
     return response
@@ -58,12 +58,12 @@ def answer(outputs: Outputs, conn: Conn) -> Response:
 
 def error(cluster: Cluster, nodeid: int, request: Request) -> CsErrorCode:
     """Send a request on a new votequorum connection, and return the error code."""
-    return ask(cluster, nodeid, request).error
+    return send_request(cluster, nodeid, request).error
 
 
 def info(cluster: Cluster, nodeid: int, of: int = 0) -> NodeInfo:
     """Call getinfo on a node and return the result."""
-    value = ask(cluster, nodeid, GetInfo(of)).value
+    value = send_request(cluster, nodeid, GetInfo(of)).value
     assert isinstance(value, NodeInfo)
     return value
 

@@ -1,6 +1,6 @@
 """Find wait_for_all scenarios in which vqsim and the model disagree, and run them on real clusters.
 
-    python -m tests.against_corosync.on_real [--scenarios N] [--played N] [--seed S] [--record FILE]
+    python -m tests.against_corosync.record_scenarios [--scenarios N] [--played N] [--seed S] [--record FILE]
 
 vqsim has no barrier, so a node may decide on a new ring before it has heard from the others. With
 wait_for_all, this changes the final state. Real nodes wait for each other. We therefore run each such
@@ -15,8 +15,8 @@ lowest node id, one for each service that synchronizes before votequorum. For ex
 ring of nodes 1 and 2, and node 1 sends first in a ring of three. In 3 scenarios (including one of those 5),
 the result depends on whether a node is briefly isolated while it moves between partitions.
 
-Each scenario takes 20 seconds. `--record` saves the scenarios, so that `test_on_real` can replay them in the
-model in milliseconds.
+Each scenario takes 20 seconds. `--record` saves the scenarios, so that `test_recorded_scenarios` can replay
+them in the model in milliseconds.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ from harness.cluster import cluster
 from harness.config import Config, Node
 from harness.vqsim import Vqsim
 from harness.waiting import DeadlineError, eventually
-from tests.cluster import bench
+from tests.cluster import support
 from votequorum_ipc.cluster import Cluster, ClusterConfig, TieBreaker
 
 from . import scenarios
 from .differential import View, model_views, vqsim_views
-from .observed import Following, Ring, in_order
+from .observed import ReplayCluster, Ring, in_order
 from .scenarios import Down, Scenario, Split, Step, Up
 
 OPTIONS: dict[str, tuple[dict[str, Any], dict[str, str | int]]] = {
@@ -56,10 +56,10 @@ OPTIONS: dict[str, tuple[dict[str, Any], dict[str, str | int]]] = {
 
 NODES = (1, 2, 3)
 
-Said = dict[int, tuple[int, ...]]
-"""The state of each running node: whether it is quorate, followed by the fields in `_ASKED`."""
+Reports = dict[int, tuple[int, ...]]
+"""The state of each running node: whether it is quorate, followed by the fields in `_FIELDS`."""
 
-_ASKED = ("flags", "quorum", "total_votes", "highest_expected")
+_FIELDS = ("flags", "quorum", "total_votes", "highest_expected")
 
 
 def config_of(options: str) -> ClusterConfig:
@@ -67,21 +67,21 @@ def config_of(options: str) -> ClusterConfig:
     return ClusterConfig.of(NODES, wait_for_all=True, **OPTIONS[options][0])
 
 
-def draw(chance: random.Random) -> tuple[str, Scenario]:
+def draw(rng: random.Random) -> tuple[str, Scenario]:
     """Return a random scenario in which three nodes start together, and then move, crash and restart."""
-    options = chance.choice(list(OPTIONS))
+    options = rng.choice(list(OPTIONS))
     steps: list[Step] = [Up(nodeid, 0) for nodeid in NODES]
     up = set(NODES)
     for _ in range(6):
-        nodeid = chance.choice(NODES)
+        nodeid = rng.choice(NODES)
         if nodeid not in up:
-            steps.append(Up(nodeid, chance.randrange(3)))
+            steps.append(Up(nodeid, rng.randrange(3)))
             up.add(nodeid)
-        elif chance.random() < 0.2 and len(up) > 1:
+        elif rng.random() < 0.2 and len(up) > 1:
             steps.append(Down(nodeid))
             up.remove(nodeid)
         else:
-            steps.append(Split((nodeid,), chance.randrange(3)))
+            steps.append(Split((nodeid,), rng.randrange(3)))
     return options, Scenario(config_of(options), tuple(steps))
 
 
@@ -104,7 +104,7 @@ def move(where: dict[int, int], step: Step) -> None:
             where.update(dict.fromkeys(nodeids, partition))
 
 
-def take(model: Following, step: Step, rings: Sequence[Ring]) -> None:
+def apply_step(model: ReplayCluster, step: Step, rings: Sequence[Ring]) -> None:
     """Perform a step in the model, using the rings that the real nodes formed."""
     if isinstance(step, Down):
         model.kill(step.nodeid)
@@ -114,37 +114,41 @@ def take(model: Following, step: Step, rings: Sequence[Ring]) -> None:
         model.follow(ring)
 
 
-def said_by_model(model: Cluster) -> Said:
+def model_reports(model: Cluster) -> Reports:
     """The reports of the model's nodes."""
-    return {nodeid: _said(node.quorate, bench.info(model, nodeid)) for nodeid, node in model.nodes.items()}
+    return {
+        nodeid: _report(node.quorate, support.info(model, nodeid)) for nodeid, node in model.nodes.items()
+    }
 
 
-def _said(quorate: bool, info: Any) -> tuple[int, ...]:
-    asked = info if isinstance(info, dict) else {name: getattr(info, name) for name in _ASKED}
-    return (int(quorate), *(int(asked[name]) for name in _ASKED))
+def _report(quorate: bool, info: Any) -> tuple[int, ...]:
+    fields = info if isinstance(info, dict) else {name: getattr(info, name) for name in _FIELDS}
+    return (int(quorate), *(int(fields[name]) for name in _FIELDS))
 
 
 @dataclass
-class Played:
+class Recording:
     """A recording of a scenario on real nodes, with the rings and the nodes' reports for each step."""
 
     options: str
     steps: tuple[Step, ...] = ()
     rings: list[list[Ring]] = field(default_factory=list)
-    said: list[Said] = field(default_factory=list)
+    reports: list[Reports] = field(default_factory=list)
 
     def as_json(self) -> dict[str, Any]:
         steps = [[type(step).__name__, *vars(step).values()] for step in self.steps]
-        return {"options": self.options, "steps": steps, "rings": self.rings, "said": self.said}
+        return {"options": self.options, "steps": steps, "rings": self.rings, "reports": self.reports}
 
 
-def from_json(written: dict[str, Any]) -> Played:
-    """The inverse of `Played.as_json`."""
-    return Played(
+def from_json(written: dict[str, Any]) -> Recording:
+    """The inverse of `Recording.as_json`."""
+    return Recording(
         options=written["options"],
         steps=tuple(getattr(scenarios, name)(*map(_tupled, values)) for name, *values in written["steps"]),
         rings=[[Ring(seq, *map(tuple, rest)) for seq, *rest in rings] for rings in written["rings"]],
-        said=[{int(nodeid): tuple(words) for nodeid, words in said.items()} for said in written["said"]],
+        reports=[
+            {int(nodeid): tuple(words) for nodeid, words in reports.items()} for reports in written["reports"]
+        ],
     )
 
 
@@ -152,13 +156,13 @@ def _tupled(value: Any) -> Any:
     return tuple(value) if isinstance(value, list) else value
 
 
-class Stage:
+class Recorder:
     """A real cluster, initially stopped, and a model that mirrors it."""
 
     def __init__(self, real: RealCluster, options: str) -> None:
         self.real = real
-        self.played = Played(options)
-        self._model = Following(config_of(options))
+        self.recording = Recording(options)
+        self._model = ReplayCluster(config_of(options))
         self._where: dict[int, int] = {}
         self._read = {node.nodeid: len(node.log_text()) for node in real}
         self._followed: set[Ring] = set()
@@ -175,8 +179,8 @@ class Stage:
             except DeadlineError:
                 rings, model = self._follow(step)
                 return (
-                    f"step {number}, {step}: after {rings} the model says {said_by_model(model)}, "
-                    f"the real nodes {self._said()}"
+                    f"step {number}, {step}: after {rings} the model reports {model_reports(model)}, "
+                    f"the real nodes {self._reports()}"
                 )
         return ""
 
@@ -192,38 +196,38 @@ class Stage:
 
     def _agrees(self, step: Step) -> bool:
         rings, model = self._follow(step)
-        said = self._said()
-        if said is None or said != said_by_model(model):
+        reports = self._reports()
+        if reports is None or reports != model_reports(model):
             return False
         self._model = model
         self._followed.update(rings)
-        self.played.steps += (step,)
-        self.played.rings.append(rings)
-        self.played.said.append(said)
+        self.recording.steps += (step,)
+        self.recording.rings.append(rings)
+        self.recording.reports.append(reports)
         return True
 
-    def _follow(self, step: Step) -> tuple[list[Ring], Following]:
+    def _follow(self, step: Step) -> tuple[list[Ring], ReplayCluster]:
         logs = [node.log_text()[self._read[node.nodeid] :] for node in self.real]
         rings = [ring for ring in in_order(logs) if ring not in self._followed]
         model = copy.deepcopy(self._model)
-        take(model, step, rings)
+        apply_step(model, step, rings)
         return rings, model
 
-    def _said(self) -> Said | None:
+    def _reports(self) -> Reports | None:
         statuses = self.real.statuses()
         if not all(statuses.values()):
             return None
-        return {nodeid: _said(status.quorate, status.info) for nodeid, status in statuses.items() if status}
+        return {nodeid: _report(status.quorate, status.info) for nodeid, status in statuses.items() if status}
 
 
-def part(scenario: Scenario) -> bool:
+def vqsim_disagrees(scenario: Scenario) -> bool:
     """Whether vqsim disagrees with the model at some step."""
     expected: list[View] = model_views(scenario)
     with Vqsim(scenario.config) as vqsim:
         return vqsim_views(scenario, vqsim, expected) != expected
 
 
-def play(options: str, scenario: Scenario) -> tuple[str, Played]:
+def play(options: str, scenario: Scenario) -> tuple[str, Recording]:
     """Run a scenario on a new cluster. Return the difference ("" if there is none) and the recording."""
     with tempfile.TemporaryDirectory() as directory:
         config = Config(
@@ -232,24 +236,24 @@ def play(options: str, scenario: Scenario) -> tuple[str, Played]:
         with cluster(config, Path(directory)) as real:
             real.discard()
             real.partition(*((nodeid,) for nodeid in NODES))
-            stage = Stage(real, options)
-            return stage.play(scenario.steps), stage.played
+            recorder = Recorder(real, options)
+            return recorder.play(scenario.steps), recorder.recording
 
 
 def main() -> int:
     """Run the program."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--scenarios", type=int, default=500)
-    parser.add_argument("--played", type=int, default=28, help="end when that many were played")
+    parser.add_argument("--played", type=int, default=28, help="stop after this many scenarios")
     parser.add_argument("--seed", type=int, default=499)
     parser.add_argument("--record", type=Path, help="write the scenarios played to this file")
     arguments = parser.parse_args()
-    chance, results = random.Random(arguments.seed), Counter[str]()
+    rng, results = random.Random(arguments.seed), Counter[str]()
     kept: list[dict[str, Any]] = []
     for number in range(arguments.scenarios):
-        options, scenario = draw(chance)
+        options, scenario = draw(rng)
         results["drawn"] += 1
-        if not part(scenario):
+        if not vqsim_disagrees(scenario):
             continue
         results["vqsim and the model disagree"] += 1
         why, played = play(options, scenario)

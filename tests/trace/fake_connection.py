@@ -15,7 +15,7 @@ from votequorum_ipc.trace.tracer import Tracer
 from votequorum_ipc.wire import Layout
 from votequorum_ipc.wire.votequorum import GETINFO, GETINFO_RESPONSE
 
-ANSWER = {
+RESPONSE = {
     **dict.fromkeys(GETINFO_RESPONSE.fields, 1),
     "qdevice_name": "",
 }
@@ -26,52 +26,52 @@ def connection_directory() -> str:
     return tempfile.mkdtemp(prefix=f"qb-{os.getpid()}-{os.getpid()}-9-", dir="/dev/shm")
 
 
-class Talk:
+class FakeConnection:
     """Plays both the client and corosync on one connection."""
 
     def __init__(self, service: str = "votequorum", max_msg_size: int = 8192, directory: str = "") -> None:
         self.directory = directory or connection_directory()
-        self.requests, self.answers, self.events = (
-            Ring.create(f"{self.directory}/qb-{way}-{service}", max_msg_size)
-            for way in ("request", "response", "event")
+        self.requests, self.responses, self.events = (
+            Ring.create(f"{self.directory}/qb-{direction}-{service}", max_msg_size)
+            for direction in ("request", "response", "event")
         )
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        for ring in (self.requests, self.answers, self.events):
+        for ring in (self.requests, self.responses, self.events):
             ring.close()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def call(self, nodeid: int = 0) -> None:
         """Simulate a complete call, in which both the request and the response are read."""
-        self.ask(nodeid)
+        self.request(nodeid)
         self.requests.read()
-        self.answer(nodeid)
+        self.respond(nodeid)
 
-    def ask(self, nodeid: int = 0) -> None:
+    def request(self, nodeid: int = 0) -> None:
         """Write a request and leave it unread."""
         assert self.requests.write(GETINFO.encode(nodeid=nodeid))
 
-    def answer(self, nodeid: int = 0) -> None:
+    def respond(self, nodeid: int = 0) -> None:
         """Write a response, and read it as the client would."""
-        assert self.answers.write(GETINFO_RESPONSE.encode(**{**ANSWER, "nodeid": nodeid}))
-        self.answers.read()
+        assert self.responses.write(GETINFO_RESPONSE.encode(**{**RESPONSE, "nodeid": nodeid}))
+        self.responses.read()
 
 
 def until(tracer: Tracer, found: Callable[[list[Seen]], object]) -> list[Seen]:
     """Poll the tracer until the records so far satisfy `found`, and return those records."""
     seen: list[Seen] = []
 
-    def look() -> object:
+    def poll() -> object:
         seen.extend(tracer.poll())
         return found(seen)
 
-    eventually(look, otherwise=lambda: f"it is among {seen}")
+    eventually(poll, otherwise=lambda: f"it is among {seen}")
     return seen
 
 
-def of(seen: Iterable[Seen], layout: Layout) -> list[Seen]:
+def with_layout(seen: Iterable[Seen], layout: Layout) -> list[Seen]:
     """Return the records that have the given layout."""
     return [each for each in seen if getattr(each, "layout", None) is layout]

@@ -9,15 +9,8 @@ from typing import NamedTuple
 
 import pytest
 
-from harness.host import ROOT
+from tests.docs.pages import PAGES
 
-PAGES = [
-    ROOT / "README.md",
-    *(ROOT / "docs" / "tutorial").glob("*.md"),
-    *(ROOT / "docs" / "howto").glob("*.md"),
-    ROOT / "docs" / "reference" / "c-api.md",
-    ROOT / "docs" / "reference" / "api" / "strategies.md",
-]
 PRINTED = re.compile(r"```python\n((?:(?!```).)*)```(?:(?!```).)*```text\n((?:(?!```).)*)```", re.DOTALL)
 
 
@@ -37,7 +30,7 @@ SAMPLES = [
 
 
 @pytest.mark.parametrize("sample", SAMPLES, ids=[sample.name for sample in SAMPLES])
-def test_a_program_prints_what_the_page_says(
+def test_example_output_matches_page(
     sample: Sample, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     program = tmp_path / "program.py"

@@ -1,7 +1,7 @@
-"""The model against real clusters of three nodes with wait_for_all, as recorded by `on_real`.
+"""The model against real clusters of three nodes with wait_for_all, as recorded by `record_scenarios`.
 
-`on_real.json` has 28 scenarios in which vqsim and the model disagree. It was recorded on corosync 3.1.7 with
-`python -m tests.against_corosync.on_real --record tests/against_corosync/on_real.json`.
+`recorded_scenarios.json` has 28 scenarios in which vqsim and the model disagree. It was recorded on corosync
+3.1.7, with the `--record` option.
 """
 
 from __future__ import annotations
@@ -18,10 +18,12 @@ from harness.waiting import eventually
 from tests.conftest import StartCluster
 from votequorum_ipc.cluster.cluster import usually_speaks_first
 
-from .observed import Following, Ring, in_order, rings_in
-from .on_real import Played, Said, config_of, from_json, said_by_model, take
+from .observed import ReplayCluster, Ring, in_order, rings_in
+from .record_scenarios import Recording, Reports, apply_step, config_of, from_json, model_reports
 
-RECORDED = [from_json(each) for each in json.loads(Path(__file__).with_name("on_real.json").read_text())]
+RECORDED = [
+    from_json(each) for each in json.loads(Path(__file__).with_name("recorded_scenarios.json").read_text())
+]
 
 Change = Callable[[Ring], Ring]
 
@@ -32,23 +34,23 @@ def as_observed(ring: Ring) -> Ring:
 
 def without_order(ring: Ring) -> Ring:
     """Return the ring without its message order, so that the model chooses the order."""
-    return ring._replace(speakers=())
+    return ring._replace(senders=())
 
 
-def follow(played: Played, change: Change) -> list[Said]:
+def follow(recording: Recording, change: Change) -> list[Reports]:
     """The model's reports after each step."""
-    model = Following(config_of(played.options))
-    said = []
-    for step, rings in zip(played.steps, played.rings, strict=True):
-        take(model, step, [change(ring) for ring in rings])
-        said.append(said_by_model(model))
-    return said
+    model = ReplayCluster(config_of(recording.options))
+    reports = []
+    for step, rings in zip(recording.steps, recording.rings, strict=True):
+        apply_step(model, step, [change(ring) for ring in rings])
+        reports.append(model_reports(model))
+    return reports
 
 
 @pytest.mark.parametrize("change", [as_observed, without_order])
-@pytest.mark.parametrize("played", RECORDED)
-def test_model_matches_recording(played: Played, change: Change) -> None:
-    assert follow(played, change) == played.said
+@pytest.mark.parametrize("recording", RECORDED)
+def test_model_matches_recording(recording: Recording, change: Change) -> None:
+    assert follow(recording, change) == recording.reports
 
 
 def default_order(members: tuple[int, ...]) -> tuple[int, ...]:
@@ -58,9 +60,9 @@ def default_order(members: tuple[int, ...]) -> tuple[int, ...]:
 
 
 def test_message_order_in_recorded_rings() -> None:
-    rings = {ring for played in RECORDED for step in played.rings for ring in step}
+    rings = {ring for recording in RECORDED for step in recording.rings for ring in step}
     assert {len(ring.members) for ring in rings} == {1, 2, 3}
-    assert [ring for ring in rings if ring.speakers != default_order(ring.members)] == []
+    assert [ring for ring in rings if ring.senders != default_order(ring.members)] == []
 
 
 @pytest.mark.thorough
@@ -72,7 +74,7 @@ def test_message_order_in_five_node_ring(start_cluster: StartCluster) -> None:
     def heard() -> list[tuple[int, ...]]:
         """The order of the last ring, from each node's log."""
         last = (ring for node in real for ring in [*rings_in(node.log_text())][-1:])
-        return [ring.speakers for ring in last if ring.members == nodeids]
+        return [ring.senders for ring in last if ring.members == nodeids]
 
     orders = eventually(lambda: (found := heard())[4:] and found, otherwise=real.describe)
     # A node that starts late may have missed the first messages from the others.

@@ -1,6 +1,6 @@
-"""Runs a real corosync daemon and the embedded daemon side by side, so that a test can compare them.
+"""Runs a real corosync daemon and the simulator side by side, so that a test can compare them.
 
-Each daemon runs on its own host. `printed` runs one of corosync's programs on a host and normalizes the
+Each daemon runs on its own host. `output_of` runs one of corosync's programs on a host and normalizes the
 output. It removes the date and the ring sequence number, which depends on how many memberships have formed.
 """
 
@@ -33,7 +33,7 @@ each_transport = pytest.mark.parametrize(
 
 
 @dataclass(frozen=True)
-class Printed:
+class Output:
     """What a program printed, and its exit code."""
 
     argv: tuple[str, ...]
@@ -42,12 +42,12 @@ class Printed:
     err: str
 
 
-async def printed(host: Host, argv: Argv, uid: int = 0, gid: int = 0) -> Printed:
+async def output_of(host: Host, argv: Argv, uid: int = 0, gid: int = 0) -> Output:
     """Run a program on a host, as root or as another user."""
     done = await trio.run_process(
         host.command(argv, uid=uid, gid=gid), capture_stdout=True, capture_stderr=True, check=False, stdin=b""
     )
-    return Printed(tuple(argv), done.returncode, comparable(done.stdout), comparable(done.stderr))
+    return Output(tuple(argv), done.returncode, comparable(done.stdout), comparable(done.stderr))
 
 
 def comparable(raw: bytes) -> str:
@@ -98,7 +98,7 @@ async def served(
     access: AccessRule | None = None,
     latency: Latency | None = None,
 ) -> AsyncIterator[Simulation]:
-    """Serve the embedded daemon, with all nodes running or only those in `up`.
+    """Serve the simulator, with all nodes running or only those in `up`.
 
     Node 1 listens on corosync's standard socket names.
     """

@@ -18,7 +18,9 @@ NAMES, CLOCK = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
 
-def test_quorumtool_shows_a_node_under_corosyncs_own_names(host: Host) -> None:
+def test_example_serves_quorumtool(host: Host) -> None:
+    """The example listens on corosync's default socket names."""
+
     def shown() -> bool:
         tool = subprocess.run(
             host.command(["corosync-quorumtool", "-s"]), capture_output=True, text=True, check=False
@@ -34,7 +36,7 @@ def test_quorumtool_shows_a_node_under_corosyncs_own_names(host: Host) -> None:
             leftovers.remove_files(program.pid)
 
 
-def test_a_service_of_the_users_own_answers(host: Host) -> None:
+def test_custom_service_example(host: Host) -> None:
     before = int(time.time())
     done = program_on(host, CLOCK)
     assert done.stderr == ""

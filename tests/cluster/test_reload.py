@@ -19,7 +19,7 @@ from votequorum_ipc.cluster import (
 )
 from votequorum_ipc.errors import CsErrorCode
 
-from .bench import DEVICE, cluster_of, error, info, live_device, poll, register, sent_to
+from .support import DEVICE, cluster_of, error, info, live_device, poll, register, sent_to
 
 
 def value(cluster: Cluster, key: str) -> int | None:

@@ -1,7 +1,7 @@
 """Our parser and corosync interpret realistically edited files in the same way.
 
-The default run uses a fixed seed. `pytest tests/against_corosync/test_reader.py --thorough` tries a thousand
-more files, which are different each time.
+The default run uses a fixed seed. `pytest tests/against_corosync/test_conf_parser.py --thorough` tries a
+thousand more files, which are different each time.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from votequorum_ipc.cluster.corosync_conf import CorosyncConf, parse_corosync_co
 from votequorum_ipc.types import NodeInfo
 
 from .edited_files import EDITS, FILES, SAVED_AS, edited
-from .real_reader import RealReader, real_reader
+from .real_parser import RealParser, real_parser
 
 UNRESOLVED = re.compile(r"failed to parse node address '[a-zA-Z][\w-]*'")
 REFERENCE = (3, 1, 7)
@@ -43,21 +43,21 @@ files = st.builds(
 
 
 @pytest.fixture(scope="module")
-def corosync(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealReader]:
+def corosync(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealParser]:
     if installation.version() != REFERENCE:
         pytest.skip("other releases read some files differently")
-    with real_reader(tmp_path_factory.mktemp("reader")) as reader:
+    with real_parser(tmp_path_factory.mktemp("reader")) as reader:
         yield reader
 
 
 @pytest.mark.parametrize("file", range(len(FILES)))
-def test_unedited_files_match_corosync(file: int, corosync: RealReader) -> None:
+def test_unedited_files_match_corosync(file: int, corosync: RealParser) -> None:
     content = edited(file, [])
     assert not corosync.read(content).refusal
     check(content, corosync)
 
 
-def test_derived_node_id_0_never_joins(corosync: RealReader) -> None:
+def test_derived_node_id_0_never_joins(corosync: RealParser) -> None:
     content = edited(1, []).replace(b"ring0_addr: 10.77.0.2", b"ring0_addr: 0.0.0.0")
     assert len(parse_corosync_conf(content).absent) == 1
     check(content, corosync)
@@ -72,7 +72,7 @@ def test_derived_node_id_0_never_joins(corosync: RealReader) -> None:
         ["token: 4294967295", "token_coefficient: 3001"],
     ],
 )
-def test_token_sum_wraps_around(timers: list[str], corosync: RealReader) -> None:
+def test_token_sum_wraps_around(timers: list[str], corosync: RealParser) -> None:
     """With three nodes, corosync adds the coefficient to the token timeout in 32 bits."""
     content = edited(2, []) + "\n".join(["", "totem {", *timers, "}", ""]).encode()
     assert len(parse_corosync_conf(edited(2, [])).cluster.nodes) == 3
@@ -81,7 +81,7 @@ def test_token_sum_wraps_around(timers: list[str], corosync: RealReader) -> None
 
 @settings(max_examples=20, derandomize=True)
 @given(files)
-def test_edited_files_match_corosync(corosync: RealReader, content: bytes) -> None:
+def test_edited_files_match_corosync(corosync: RealParser, content: bytes) -> None:
     check(content, corosync)
 
 
@@ -89,11 +89,11 @@ def test_edited_files_match_corosync(corosync: RealReader, content: bytes) -> No
 @pytest.mark.timeout(1800)
 @settings(max_examples=1000)
 @given(files)
-def test_many_edited_files_match_corosync(corosync: RealReader, content: bytes) -> None:
+def test_many_edited_files_match_corosync(corosync: RealParser, content: bytes) -> None:
     check(content, corosync)
 
 
-def check(content: bytes, corosync: RealReader) -> None:
+def check(content: bytes, corosync: RealParser) -> None:
     """Compare how corosync and our parser interpret a file."""
     real, ours = corosync.read(content), read(content)
     if isinstance(ours, ConfigurationError):
@@ -154,7 +154,7 @@ def figures(conf: CorosyncConf, nodeid: int) -> tuple[int, int, int]:
     return answer.value.node_expected_votes, answer.value.quorum, int(answer.value.flags)
 
 
-def test_duplicate_key_in_logger(corosync: RealReader) -> None:
+def test_duplicate_key_in_logger(corosync: RealParser) -> None:
     logger = "logging {\nlogging_daemon {\nname: corosync\nsubsys: QUORUM\ndebug: off\ndebug: maybe\n}\n}\n"
     content = edited(0, []) + logger.encode()
     assert parse_corosync_conf(content).keys["logging.logger_subsys.QUORUM.debug"] == "off"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from harness.host import ROOT
-from tests.docs.test_samples import PAGES
+from tests.docs.pages import PAGES
 
 pytest.importorskip("mypy")
 
@@ -112,7 +112,7 @@ PROGRAMS = {
     "running.py": RUNNING,
     **programs_of(ROOT / "README.md", *PAGES),
 }
-NOTICED = [("mistakes.py", line) for line in (9, 12, 13, 14, 15, 16)] + [("running.py", 10)]
+EXPECTED_ERRORS = [("mistakes.py", line) for line in (9, 12, 13, 14, 15, 16)] + [("running.py", 10)]
 
 
 @pytest.fixture
@@ -123,7 +123,8 @@ def programs(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_mypy_accepts_each_program_and_notices_mistakes(programs: Path) -> None:
+def test_mypy_on_examples(programs: Path) -> None:
+    """mypy must accept the examples and report each deliberate mistake."""
     done = subprocess.run(
         [
             *(sys.executable, "-m", "mypy", "--strict", "--no-error-summary"),
@@ -138,10 +139,11 @@ def test_mypy_accepts_each_program_and_notices_mistakes(programs: Path) -> None:
         env={"MYPYPATH": str(ROOT), "PATH": ""},
     )
     found = re.findall(r"^(\w+\.py):(\d+): error", done.stdout, re.MULTILINE)
-    assert sorted((name, int(line)) for name, line in found) == NOTICED, done.stdout + done.stderr
+    assert sorted((name, int(line)) for name, line in found) == EXPECTED_ERRORS, done.stdout + done.stderr
 
 
-def test_pyright_accepts_each_program_and_notices_mistakes(programs: Path) -> None:
+def test_pyright_on_examples(programs: Path) -> None:
+    """pyright must accept the examples and report each deliberate mistake."""
     command = shutil.which("pyright") or shutil.which("basedpyright")
     if command is None:
         pytest.skip("neither pyright nor basedpyright is installed")
@@ -163,4 +165,4 @@ def test_pyright_accepts_each_program_and_notices_mistakes(programs: Path) -> No
         # Each mistake also causes follow-up errors about unknown types, which we ignore.
         and ((name := Path(each["file"]).name) != "mistakes.py" or each["rule"] in rules)
     }
-    assert sorted(found) == NOTICED
+    assert sorted(found) == EXPECTED_ERRORS

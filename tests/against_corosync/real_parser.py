@@ -38,7 +38,7 @@ class Reading:
     """votequorum's getinfo for the node itself; empty without a provider."""
 
 
-class RealReader(Daemon):
+class RealParser(Daemon):
     """Starts corosync repeatedly, with a different file each time."""
 
     def read(self, content: bytes) -> Reading:
@@ -68,7 +68,7 @@ class RealReader(Daemon):
 
 
 @contextlib.contextmanager
-def real_reader(directory: Path) -> Iterator[RealReader]:
+def real_parser(directory: Path) -> Iterator[RealParser]:
     """Create a reader on a new host that has all the addresses and names that the files use."""
     host = Host(directory)
     try:
@@ -86,6 +86,6 @@ def real_reader(directory: Path) -> Iterator[RealReader]:
             "mkdir /var/log/corosync /var/log/cluster",
         ]
         host.run(["sh", "-ec", "\n".join(commands)], check=True)
-        yield RealReader(host, Config(), directory)
+        yield RealParser(host, Config(), directory)
     finally:
         host.close()

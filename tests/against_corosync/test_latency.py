@@ -1,4 +1,4 @@
-"""With a latency configured, the embedded daemon has the same delays as corosync. Each test runs on both."""
+"""With a latency configured, the simulator has the same delays as corosync. Each test runs on both."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import trio.testing
 from harness.config import Config, Device, Node
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE
-from tests.against_corosync.subjects import as_model, served
+from tests.against_corosync.simulator import as_model, served
 from tests.conftest import StartDaemon
 from votequorum_ipc import CsError, CsErrorCode, Votequorum
 from votequorum_ipc.cluster import Latency
@@ -21,22 +21,22 @@ from votequorum_ipc.wire import votequorum as wire
 CONFIG = Config(nodes=(Node(1), Node(2, address="127.0.0.2")), device=Device(votes=1))
 
 
-@pytest.fixture(params=["corosync", "embedded"])
+@pytest.fixture(params=["corosync", "simulator"])
 def kind(request: pytest.FixtureRequest) -> str:
     return request.param
 
 
 @pytest.fixture
 def clock(kind: str) -> trio.testing.MockClock | None:
-    """A mock clock for the embedded daemon, so that its latency can't elapse in the middle of a batch."""
-    if kind == "embedded":
+    """A mock clock for the simulator, so that its latency can't elapse in the middle of a batch."""
+    if kind == "simulator":
         return trio.testing.MockClock(autojump_threshold=0)
     return None
 
 
 @pytest.fixture
 async def daemon(kind: str, start_daemon: StartDaemon, host: object) -> AsyncIterator[Daemon | None]:
-    """Serve each kind of daemon on the standard socket names. Yields None for the embedded daemon."""
+    """Serve each kind of daemon on the standard socket names. Yields None for the simulator."""
     if kind == "corosync":
         real = start_daemon(CONFIG)
         with real.namespace():
