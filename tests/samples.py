@@ -19,7 +19,7 @@ _WITHOUT_PLUGINS: Final = [
 """Tests start faster without these plugins."""
 
 
-def program_on(host: Host, program: str) -> subprocess.CompletedProcess[str]:
+def run_python(host: Host, program: str) -> subprocess.CompletedProcess[str]:
     """Run a program on a host, and wait for it to exit."""
     return subprocess.run(
         host.command([sys.executable, "-c", program]),
@@ -30,7 +30,7 @@ def program_on(host: Host, program: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def pytest_on(program: str, directory: Path) -> str:
+def run_pytest(program: str, directory: Path) -> str:
     """Write a file of tests to an empty directory, run pytest on it, and return the output."""
     (directory / "test_sample.py").write_text(program)
     done = subprocess.run(

@@ -1,6 +1,6 @@
 """Runs `votequorum-ipc` as a user would: as a separate process, on a daemon's host.
 
-`votequorum_ipc`, `without_daemon` and `as_nobody` run the command to completion, and `start` runs it in the
+`votequorum_ipc`, `run_cli` and `as_nobody` run the command to completion, and `start` runs it in the
 background. These functions fork the process from a server that has already imported everything (see
 `forkserver`), which saves half a second of CPU. Use `COMMAND` if a test needs a fresh interpreter, or if
 another program has to start the command.
@@ -64,7 +64,7 @@ def on_host(host: Host, *arguments: str, uid: int = 0) -> Result:
     return _server().run(arguments, ENVIRONMENT, typed="", timeout=DEADLINE, host=host, uid=uid)
 
 
-def without_daemon(*arguments: str, typed: str = "") -> Result:
+def run_cli(*arguments: str, typed: str = "") -> Result:
     """Run the command without a daemon, with `typed` as its standard input."""
     return _server().run(arguments, ENVIRONMENT, typed=typed, timeout=DEADLINE)
 
@@ -113,12 +113,12 @@ class Monitor:
         try:
             self.wait_for("status")
         except BaseException:
-            self._end()
+            self._kill()
             raise
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._end()
+        self._kill()
 
     def lines(self) -> list[Line]:
         """All complete lines so far."""
@@ -141,7 +141,7 @@ class Monitor:
             for line in self.lines():
                 if wanted.items() <= line.items():
                     return line
-            assert self._process.poll() is None, f"monitor has ended: {self.errors()}"
+            assert self._process.poll() is None, f"monitor has exited: {self.errors()}"
             return None
 
         line = eventually(found, otherwise=lambda: f"a line with {wanted} among {self.lines()}")
@@ -158,12 +158,12 @@ class Monitor:
         try:
             return self._process.wait(DEADLINE)
         except subprocess.TimeoutExpired:
-            raise DeadlineError(f"monitor has not ended: {self.lines()} {self.errors()}") from None
+            raise DeadlineError(f"monitor has not exited: {self.lines()} {self.errors()}") from None
 
     def errors(self) -> str:
         """Return everything that the process has written to stderr."""
         return self._errors.read_text()
 
-    def _end(self) -> None:
+    def _kill(self) -> None:
         self._process.kill()
         self._process.wait()

@@ -30,7 +30,7 @@ from votequorum_ipc.cli.app import COMMANDS, app
 from votequorum_ipc.cli.common import json_text, printable
 from votequorum_ipc.testing import ClusterConfig, NodeConfig, simulated_cluster_in_thread
 
-from .command import COMMAND, ENVIRONMENT, NOBODY, Result, as_nobody, start, votequorum_ipc, without_daemon
+from .command import COMMAND, ENVIRONMENT, NOBODY, Result, as_nobody, run_cli, start, votequorum_ipc
 
 ALL = ["status", "monitor", "setexpected", "setvotes"]
 
@@ -49,7 +49,7 @@ def call(name: str) -> list[str]:
 
 @pytest.mark.parametrize("name", [name for name in ALL if name != "monitor"])
 def test_no_listener_error_message(name: str) -> None:
-    result = without_daemon(*call(name), "--json", "--address", "@nothing-listens-here")
+    result = run_cli(*call(name), "--json", "--address", "@nothing-listens-here")
     assert result.returncode == 1
     error = json.loads(result.stdout)["error"]
     assert (error["code"], error["number"]) == ("LIBRARY", 2)
@@ -113,7 +113,7 @@ def test_access_error_names_uid_and_remedy(daemon: Daemon, name: str) -> None:
     ],
 )
 def test_usage_errors_exit_64(arguments: list[str]) -> None:
-    result = without_daemon(*arguments)
+    result = run_cli(*arguments)
     assert (result.returncode, result.stdout) == (64, "")
     assert "Usage: votequorum-ipc" in result.stderr
 
@@ -174,7 +174,7 @@ def test_modulefinder_finds_subcommands(module: str, names: set[str]) -> None:
 
 
 def test_version_matches_library() -> None:
-    assert without_daemon("--version").stdout == f"votequorum-ipc, version {library.__version__}\n"
+    assert run_cli("--version").stdout == f"votequorum-ipc, version {library.__version__}\n"
 
 
 def test_help_lists_commands_without_import() -> None:
@@ -193,7 +193,7 @@ GROUPS = [[], ["cmap"], ["qdevice"]]
 
 @pytest.mark.parametrize("group", GROUPS, ids=" ".join)
 def test_help_fits_80_columns_untruncated(group: list[str]) -> None:
-    lines = without_daemon(*group, "--help").stdout.splitlines()
+    lines = run_cli(*group, "--help").stdout.splitlines()
     listed = lines[lines.index("Commands:") :]
     assert [line for line in listed if line.endswith("...")] == []
     assert max(map(len, lines)) <= 80
@@ -201,7 +201,7 @@ def test_help_fits_80_columns_untruncated(group: list[str]) -> None:
 
 @pytest.mark.parametrize(("words", "meant"), [("statsu", "status"), ("cmap lst", "list")])
 def test_mistyped_command_gets_suggestion(words: str, meant: str) -> None:
-    result = without_daemon(*words.split())
+    result = run_cli(*words.split())
     assert result.returncode == 64
     assert f"'{meant}'" in result.stderr.partition("Did you mean")[2]
 
@@ -335,7 +335,7 @@ def test_closed_streams_and_latin_1_output(polish: str) -> None:
 
 
 def test_json_escapes_surrogates(polish: str) -> None:
-    members = json.loads(without_daemon("status", "--json", "--address", polish).stdout)["members"]
+    members = json.loads(run_cli("status", "--json", "--address", polish).stdout)["members"]
     assert [member["name"] for member in members] == ["łódź", r"bad\udcff"]
     for name in ("\\", "\\ud800", "\U0001f600", "\n\udcff\\\udcff"):
         assert json.loads(json_text([name])) == [name.encode("utf-8", "backslashreplace").decode()]
@@ -343,13 +343,13 @@ def test_json_escapes_surrogates(polish: str) -> None:
 
 def test_unwritable_page_still_prints_report(tmp_path: Path) -> None:
     page, conf = tmp_path / "missing/page.html", ROOT / "examples/qdevice/two-nodes.conf"
-    result = without_daemon("check", "--no-remedies", "--html", str(page), str(conf))
+    result = run_cli("check", "--no-remedies", "--html", str(page), str(conf))
     assert (result.returncode, "cold start" in result.stdout) == (1, True)
     assert result.stderr.endswith(f"cannot write {page}: No such file or directory\n")
 
 
 def test_file_name_is_escaped_in_error() -> None:
-    result = without_daemon("check", "a\x1b]0;title\x07\n::error::b.conf")
+    result = run_cli("check", "a\x1b]0;title\x07\n::error::b.conf")
     assert result.stderr.splitlines() == [
         "votequorum-ipc check: a\\x1b]0;title\\x07\\n::error::b.conf: No such file or directory"
     ]

@@ -19,7 +19,7 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from votequorum_ipc.cli.cmap import TYPE_NAMES, value_json, value_text
 
-from .command import COMMAND, ENVIRONMENT, Result, start, votequorum_ipc, without_daemon
+from .command import COMMAND, ENVIRONMENT, Result, run_cli, start, votequorum_ipc
 
 VALUES = {
     "i8": "-128",
@@ -176,7 +176,7 @@ def test_read_only_error_is_one_line(shm_daemon: Daemon) -> None:
     ],
 )
 def test_usage_errors_exit_64(words: list[str]) -> None:
-    assert without_daemon("cmap", *words).returncode == 64
+    assert run_cli("cmap", *words).returncode == 64
 
 
 def test_bytes_are_escaped_like_cmapctl() -> None:
@@ -244,5 +244,5 @@ def tracking(daemon: Daemon, output: Path, argv: list[str]) -> Iterator[Path]:
 
 
 def test_help_lists_every_type() -> None:
-    text = without_daemon("cmap", "set", "--help").stdout
+    text = run_cli("cmap", "set", "--help").stdout
     assert [name for name in TYPE_NAMES if not re.search(rf"\b{name}\b", text)] == []

@@ -11,12 +11,12 @@ import pytest
 
 from harness.waiting import DEADLINE
 
-from .command import COMMAND, ENVIRONMENT, start, without_daemon
+from .command import COMMAND, ENVIRONMENT, run_cli, start
 
 
 @pytest.fixture(scope="module")
 def output() -> str:
-    result = without_daemon("demo", "--pace", "0")
+    result = run_cli("demo", "--pace", "0")
     assert (result.returncode, result.stderr) == (0, "")
     return result.stdout
 

@@ -29,12 +29,12 @@ from votequorum_ipc.testing import (
 )
 
 from . import quorumtool
-from .command import Result, status, votequorum_ipc, without_daemon
+from .command import Result, run_cli, status, votequorum_ipc
 
 
 async def health(cluster: SimulatedCluster, *arguments: str) -> Result:
     where = ["--address", cluster.address(1)]
-    return await trio.to_thread.run_sync(partial(without_daemon, "health", *where, *arguments))
+    return await trio.to_thread.run_sync(partial(run_cli, "health", *where, *arguments))
 
 
 async def test_healthy_cluster_is_ok_with_perfdata() -> None:
@@ -90,7 +90,7 @@ async def test_two_node_peer_may_be_quorate() -> None:
     async with simulated_cluster(nodes=2, two_node=True) as cluster:
         cluster.partition({1}, {2})
         result = await health(cluster)
-        status = await trio.to_thread.run_sync(without_daemon, "status", "--address", cluster.address(1))
+        status = await trio.to_thread.run_sync(run_cli, "status", "--address", cluster.address(1))
     said = "node2 (with two_node, that node may also be quorate)"
     assert f"missing: {said}" in result.stdout
     assert re.search(rf"^Missing: +{re.escape(said)}$", status.stdout, re.MULTILINE)
@@ -182,11 +182,11 @@ def test_missing_metric_with_range_is_unknown() -> None:
 
 
 def test_no_daemon_is_unknown() -> None:
-    result = without_daemon("health", "--address", "@nothing-listens-here-{service}")
+    result = run_cli("health", "--address", "@nothing-listens-here-{service}")
     assert result.returncode == 3
     assert result.stdout.startswith("QUORUM UNKNOWN - ")
     assert result.stdout.count("\n") == 1
-    down = without_daemon("health", "--critical-if-down", "--address", "@nothing-listens-here-{service}")
+    down = run_cli("health", "--critical-if-down", "--address", "@nothing-listens-here-{service}")
     assert (down.returncode, down.stdout) == (2, result.stdout.replace("UNKNOWN", "CRITICAL"))
 
 
@@ -228,7 +228,7 @@ def test_nagios_range_syntax(text: str, good: list[float], bad: list[float]) -> 
     ],
 )
 def test_usage_error_is_unknown(words: list[str], why: str) -> None:
-    result = without_daemon("health", *words)
+    result = run_cli("health", *words)
     assert (result.returncode, result.stdout.count("\n")) == (3, 1)
     assert result.stdout.startswith("QUORUM UNKNOWN - ")
     assert why in result.stdout

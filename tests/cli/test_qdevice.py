@@ -20,7 +20,7 @@ from votequorum_ipc.cli.app import app
 from votequorum_ipc.cluster import DeviceConfig
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
-from .command import COMMAND, ENVIRONMENT, start, without_daemon
+from .command import COMMAND, ENVIRONMENT, run_cli, start
 from .forkserver import Started
 
 
@@ -38,7 +38,7 @@ class Shell:
 
     def run(self, *arguments: str, exits: int = 0) -> str:
         """Run to completion; return the output, or the error message if it failed."""
-        done = without_daemon(*self.words(*arguments))
+        done = run_cli(*self.words(*arguments))
         assert done.returncode == exits, done.stderr
         return done.stderr if exits else done.stdout
 

@@ -15,7 +15,7 @@ import pytest
 
 from harness.host import ROOT
 from harness.waiting import DEADLINE
-from tests.cli.command import COMMAND, ENVIRONMENT, without_daemon
+from tests.cli.command import COMMAND, ENVIRONMENT, run_cli
 from tests.running.support import IGNORES_SIGTERM, Run, shorten_timeouts
 from votequorum_ipc.testing import SimulatedClusterProxy, simulated_cluster_in_thread
 
@@ -122,19 +122,17 @@ def test_command_stops_if_corosync_stays_down(cluster: SimulatedClusterProxy) ->
     ids=["its own", "a signal", "not executable", "not found", "success"],
 )
 def test_exit_status_is_propagated(cluster: SimulatedClusterProxy, command: list[str], code: int) -> None:
-    assert without_daemon("run", "--address", cluster.address(1), *command).returncode == code
+    assert run_cli("run", "--address", cluster.address(1), *command).returncode == code
 
 
 def test_orphaned_children_are_terminated(cluster: SimulatedClusterProxy) -> None:
-    done = without_daemon(
-        "run", "--address", cluster.address(1), "sh", "-c", "setsid sleep 1000 & echo works"
-    )
+    done = run_cli("run", "--address", cluster.address(1), "sh", "-c", "setsid sleep 1000 & echo works")
     assert (done.stdout, done.returncode) == ("works\n", 0)
     assert "sh exited with status 0; terminated 1 of its child processes" in done.stderr
 
 
 def test_failed_cleanup_exits_125(cluster: SimulatedClusterProxy) -> None:
-    done = without_daemon("run", "--address", cluster.address(1), "--cleanup", "exit 4", "true")
+    done = run_cli("run", "--address", cluster.address(1), "--cleanup", "exit 4", "true")
     assert "exit status 4" in done.stderr
     assert done.returncode == 125
 

@@ -34,7 +34,7 @@ from votequorum_ipc.testing import simulated_cluster
 if TYPE_CHECKING:
     from votequorum_ipc.cli.serve.line_input import LineInput
 
-from .command import NOBODY, on_host, start, votequorum_ipc, without_daemon
+from .command import NOBODY, on_host, run_cli, start, votequorum_ipc
 
 
 @dataclass
@@ -160,7 +160,7 @@ def served(tmp_path: Path, prefix: str) -> Iterator[Served]:
 
 
 def status(prefix: str, node: str = "") -> dict[str, Any]:
-    result = without_daemon("status", "--json", "--address", f"@{prefix}{node}-{{service}}")
+    result = run_cli("status", "--json", "--address", f"@{prefix}{node}-{{service}}")
     shape: dict[str, Any] = json.loads(result.stdout)
     return shape
 
@@ -213,9 +213,9 @@ def test_clients_see_console_commands(served: Served, prefix: str) -> None:
     served.run_command("split 1:1")
     assert status(prefix)["quorate"] is False
     assert status(prefix, "-2")["quorate"] is True
-    assert without_daemon("status", "--address", f"@{prefix}-{{service}}").returncode == 2
+    assert run_cli("status", "--address", f"@{prefix}-{{service}}").returncode == 2
     served.run_command("down 1")
-    assert without_daemon("status", "--address", f"@{prefix}-{{service}}").returncode == 1
+    assert run_cli("status", "--address", f"@{prefix}-{{service}}").returncode == 1
 
 
 def test_qdevice_on_and_off(tmp_path: Path, prefix: str) -> None:
@@ -317,7 +317,7 @@ def test_client_changes_are_shown(tmp_path: Path, prefix: str) -> None:
                 ring = status(prefix)["ring_id"]
                 device.qdevice_poll("mine", vote, RingId(ring["nodeid"], ring["seq"]))
                 eventually(lambda line=line: line in shown(), otherwise=served.output)  # type: ignore[misc]
-        assert without_daemon("setvotes", "4", "3", "--address", f"@{prefix}-{{service}}").returncode == 0
+        assert run_cli("setvotes", "4", "3", "--address", f"@{prefix}-{{service}}").returncode == 0
         eventually(lambda: "votes 3/" in shown(), otherwise=served.output)
 
 
@@ -445,7 +445,7 @@ def test_second_instance_needs_own_prefix(served: Served, tmp_path: Path, prefix
     with Served(tmp_path / "other", "--nodes", "1", "--prefix", f"{prefix}-b"):
         assert len(status(prefix)["members"]) == 3
         assert len(status(f"{prefix}-b")["members"]) == 1
-    refused = without_daemon("serve", "--prefix", prefix)
+    refused = run_cli("serve", "--prefix", prefix)
     assert refused.returncode == 1
     assert f"the abstract socket '{prefix}-votequorum' is in use: is corosync" in refused.stderr
     assert refused.stderr.endswith("serve --prefix NAME'\n")
@@ -546,6 +546,6 @@ def test_usage_errors_exit_64(tmp_path: Path, arguments: tuple[str, ...], compla
     (tmp_path / "BROKEN").write_text("nonsense\n")
     (tmp_path / "BINARY").write_bytes(b"\x89PNG\r\n\x1a\n\0\0\xff")
     paths = {name: str(tmp_path / name) for name in ("FILE", "BROKEN", "BINARY")}
-    result = without_daemon("serve", *(paths.get(argument, argument) for argument in arguments))
+    result = run_cli("serve", *(paths.get(argument, argument) for argument in arguments))
     assert result.returncode == 64
     assert complaint in " ".join(result.stderr.split())

@@ -36,7 +36,7 @@ from votequorum_ipc.testing import simulated_cluster
 
 from . import quorumtool
 from .agreement import assert_matches_quorumtool
-from .command import Result, status, votequorum_ipc, without_daemon
+from .command import Result, run_cli, status, votequorum_ipc
 from .quorumtool import words
 
 TWO_NODES = (Node(1), Node(2, address="192.0.2.2"))
@@ -229,15 +229,15 @@ async def test_wait_for_members() -> None:
 
         def timed_out() -> Result | None:
             # If the timeout expires before the first response, node 2 is listed as missing too.
-            result = without_daemon(*arguments, "--timeout", "0.5")
+            result = run_cli(*arguments, "--timeout", "0.5")
             if result.stderr.endswith(": 2, node3\n"):
                 return None
             return result
 
         early = await trio.to_thread.run_sync(eventually, timed_out)
         cluster.up(3)
-        late = await trio.to_thread.run_sync(without_daemon, *arguments)
-        typo = await trio.to_thread.run_sync(without_daemon, *arguments, "--wait-for", "nod1")
+        late = await trio.to_thread.run_sync(run_cli, *arguments)
+        typo = await trio.to_thread.run_sync(run_cli, *arguments, "--wait-for", "nod1")
     assert (early.returncode, early.stderr) == (
         1,
         "votequorum-ipc: timed out after 0.5 s waiting for these nodes to join: node3\n",
@@ -248,7 +248,7 @@ async def test_wait_for_members() -> None:
 
 def test_wait_for_retries_without_daemon() -> None:
     address = f"@not-running-{os.getpid()}-{{service}}"
-    result = without_daemon("status", "--address", address, "--wait-for", "1", "--timeout", "0.5")
+    result = run_cli("status", "--address", address, "--wait-for", "1", "--timeout", "0.5")
     assert (result.returncode, result.stderr) == (
         1,
         "votequorum-ipc: timed out after 0.5 s waiting for these nodes to join: 1\n",
@@ -289,9 +289,7 @@ def test_service_address_finds_all_services(shm_daemon: Daemon, address: str) ->
 
 def test_socket_path_finds_all_services(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(filesystem_sockets=True))
-    shape = json.loads(
-        without_daemon("status", "--json", "--address", str(daemon.socket_path("votequorum"))).stdout
-    )
+    shape = json.loads(run_cli("status", "--json", "--address", str(daemon.socket_path("votequorum"))).stdout)
     (member,) = shape["members"]
     assert (shape["quorate"], shape["provider"], member["name"]) == (True, "corosync_votequorum", "node1")
 
@@ -302,8 +300,8 @@ def test_only_votequorum_is_reachable(start_daemon: StartDaemon, tmp_path: Path)
     daemon = start_daemon(Config(filesystem_sockets=True, quorum=options))
     whole_address, alone = str(daemon.socket_path("votequorum")), tmp_path / "elsewhere"
     alone.symlink_to(whole_address)
-    whole = json.loads(without_daemon("status", "--json", "--address", whole_address).stdout)
-    part = json.loads(without_daemon("status", "--json", "--address", str(alone)).stdout)
+    whole = json.loads(run_cli("status", "--json", "--address", whole_address).stdout)
+    part = json.loads(run_cli("status", "--json", "--address", str(alone)).stdout)
     (member,) = whole["members"]
     assert {**part, "time": None} == {
         **whole,
@@ -316,7 +314,7 @@ def test_only_votequorum_is_reachable(start_daemon: StartDaemon, tmp_path: Path)
         "scheduling_misses": None,
     }
     assert whole["margin"]["alone"] == [1]
-    text = without_daemon("status", "--address", str(alone)).stdout
+    text = run_cli("status", "--address", str(alone)).stdout
     assert ["Quorum", "provider:", "unknown"] in words(text)
 
 

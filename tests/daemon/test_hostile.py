@@ -23,87 +23,22 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from harness.waiting import DEADLINE, eventually_async
+from tests.daemon.hostile import GETINFO, HostileClient, words
 from votequorum_ipc import CsError, Votequorum
 from votequorum_ipc.addresses import abstract
 from votequorum_ipc.daemon import listener
 from votequorum_ipc.ipc import Connection, connect
-from votequorum_ipc.ipc.handshake import Setup, set_up
 from votequorum_ipc.ring.buffer import Ring, ring_words
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster
 from votequorum_ipc.types import TransportName
 from votequorum_ipc.wire import SERVICES, Kind
 from votequorum_ipc.wire import quorum as quorum_wire
 from votequorum_ipc.wire import votequorum as wire
-from votequorum_ipc.wire.parts import offset_of
-from votequorum_ipc.wire.setup import CONNECTION_REQUEST, DISCONNECT, RING_HEADER, UCRED
+from votequorum_ipc.wire.setup import CONNECTION_REQUEST, DISCONNECT, UCRED
 
 DISCONNECT_REQUEST = struct.pack("=i4xi4x", DISCONNECT, 16)
 REFUSAL = struct.pack("=i4xi4xi4x", 0, 24, 7)
-GETINFO = wire.GETINFO.encode(nodeid=0)
-WORD = struct.Struct("=I")
 WORDS = ring_words(8192)
-
-
-class HostileClient:
-    """A client that completes the handshake correctly, and then misuses its files and its socket."""
-
-    def __init__(self, setup: Setup) -> None:
-        self.setup = setup
-        self.socket = setup.socket
-        self.response = setup.response
-
-    @classmethod
-    async def connect(cls, cluster: SimulatedCluster, service: str = "votequorum") -> HostileClient:
-        return cls(await set_up(service, 8192, cluster.address(1)))
-
-    @property
-    def directory(self) -> Path:
-        return Path(self.response.request).parent
-
-    def file(self, way: str, part: str = "header") -> str:
-        return f"{getattr(self.response, way)}-{part}"
-
-    def poke(self, way: str, field: str, value: bytes) -> HostileClient:
-        """Overwrite a field of a ring's header, without mapping it."""
-        self.write(self.file(way), offset_of(RING_HEADER, field), value)
-        return self
-
-    def write(self, path: str, offset: int, value: bytes) -> None:
-        descriptor = os.open(path, os.O_RDWR)
-        try:
-            os.pwrite(descriptor, value, offset)
-        finally:
-            os.close(descriptor)
-
-    def send_request(self, request: bytes = GETINFO) -> HostileClient:
-        """Put a valid request into the ring, and send the notification byte."""
-        ring = Ring.open(self.response.request, self.response.max_msg_size)
-        try:
-            assert ring.write(request)
-        finally:
-            ring.close()
-        self.ring_doorbell()
-        return self
-
-    def ring_doorbell(self, times: int = 1) -> None:
-        self.socket.send(bytes(times))
-
-    async def wait_closed(self) -> None:
-        """Wait for the server to close the connection, and check that the connection's directory is gone."""
-        with trio.fail_after(DEADLINE):
-            while await self._more():
-                pass
-        assert not self.directory.exists()
-
-    async def _more(self) -> bytes:
-        await trio.lowlevel.wait_readable(self.socket)
-        try:
-            return self.socket.recv(4096)
-        except ConnectionResetError:
-            return b""
-
-    def close(self) -> None:
-        self.socket.close()
 
 
 @pytest.fixture
@@ -131,10 +66,6 @@ async def hostile(cluster: SimulatedCluster) -> AsyncIterator[HostileClient]:
 async def assert_served(vq: Votequorum) -> None:
     for _ in range(5):
         assert (await vq.getinfo()).node_id == 1
-
-
-def words(*values: int) -> bytes:
-    return b"".join(map(WORD.pack, values))
 
 
 def announce(hostile: HostileClient, size: int, magic: int = 0xA1A1A1A1) -> None:

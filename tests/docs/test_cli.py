@@ -15,7 +15,7 @@ import pytest
 
 from harness.daemon import Daemon
 from harness.host import ROOT
-from tests.cli.command import COMMAND, ENVIRONMENT, status, votequorum_ipc, without_daemon
+from tests.cli.command import COMMAND, ENVIRONMENT, run_cli, status, votequorum_ipc
 from votequorum_ipc import InfoFlags, Library, NodeInfo, NodeState, QuorumType, RingId
 from votequorum_ipc.cli import serve
 from votequorum_ipc.cli.app import COMMANDS
@@ -176,7 +176,7 @@ def test_set_commands_match_page() -> None:
             # Wait until the last node reports that all nodes have joined.
             assert any(re.match("node 3 .* members 1 2 3$", line) for line in cluster.stdout)
             for command, text in shown:
-                done = without_daemon(*command.split(), "--address", f"@{prefix}-{{service}}")
+                done = run_cli(*command.split(), "--address", f"@{prefix}-{{service}}")
                 assert done.stdout == text, done.stderr
         finally:
             cluster.kill()
@@ -196,7 +196,7 @@ def test_serve_output_matches_page(worker_id: str) -> None:
     typed = re.match(r"printf '(.*)' \| votequorum-ipc serve --prefix try$", command)
     assert typed
     lines = typed[1].replace("\\n", "\n")
-    result = without_daemon("serve", "--prefix", f"try-{worker_id}", typed=lines)
+    result = run_cli("serve", "--prefix", f"try-{worker_id}", typed=lines)
     assert result.stdout.replace(f"try-{worker_id}", "try") == text
 
 

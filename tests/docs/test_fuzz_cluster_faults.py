@@ -9,7 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from harness.host import ROOT
-from tests.samples import pytest_on
+from tests.samples import run_pytest
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
@@ -45,7 +45,7 @@ def test_hypothesis_finds_two_leaders():
 
 @pytest.mark.thorough
 def test_pytest_output_matches_page(tmp_path):
-    output = " ".join(pytest_on(seeded(NAIVE), tmp_path).split())
+    output = " ".join(run_pytest(seeded(NAIVE), tmp_path).split())
     for line in SHOWN_FAILURE.splitlines():
         assert " ".join(line.removeprefix("E").split()) in output
 

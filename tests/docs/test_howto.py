@@ -20,7 +20,7 @@ from harness import leftovers
 from harness.config import Config
 from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually
-from tests.samples import pytest_on
+from tests.samples import run_pytest
 
 HOWTO = ROOT / "docs" / "howto"
 ENVIRONMENT = {
@@ -205,7 +205,7 @@ def test_device_status_shows_vote_reason(served: Served, tmp_path: Path) -> None
 )
 def test_pytest_examples_pass(tmp_path: Path, page: str, program: slice) -> None:
     programs = re.findall(r"```python\n(.*?)```", (HOWTO / f"{page}.md").read_text(), re.DOTALL)
-    stdout = pytest_on("\n".join(programs[program]), tmp_path)
+    stdout = run_pytest("\n".join(programs[program]), tmp_path)
     assert "1 passed" in stdout, stdout
 
 

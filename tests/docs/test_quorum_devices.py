@@ -22,7 +22,7 @@ from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import DEADLINE, eventually
-from tests.cli.command import ENVIRONMENT, status, without_daemon
+from tests.cli.command import ENVIRONMENT, run_cli, status
 from tests.conftest import StartDaemon
 from tests.qdevice.support import CAST, REGISTERED
 from votequorum_ipc.cluster import DeviceConfig
@@ -168,7 +168,7 @@ async def test_walkthrough_without_corosync(tmp_path: Path) -> None:
     async def until_status(code: int) -> None:
         """Wait until `votequorum-ipc status` exits with the given status."""
         with trio.fail_after(DEADLINE):
-            while (await trio.to_thread.run_sync(without_daemon, "status", *address)).returncode != code:
+            while (await trio.to_thread.run_sync(run_cli, "status", *address)).returncode != code:
                 await trio.sleep(0.05)
 
     async with contextlib.AsyncExitStack() as stack:

@@ -14,7 +14,7 @@ from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.host import ROOT, Host
 from harness.waiting import eventually
-from tests.samples import program_on, pytest_on
+from tests.samples import run_pytest, run_python
 from votequorum_ipc.blocking import Votequorum
 
 TEXT = (ROOT / "README.md").read_text()
@@ -51,7 +51,7 @@ def test_device_example_votes(start_daemon) -> None:
 
 def test_missing_corosync_error_has_hint(host: Host) -> None:
     program = "from votequorum_ipc.blocking import Votequorum; Votequorum.initialize()"
-    assert re.search("systemctl start corosync|votequorum-ipc serve", program_on(host, program).stderr)
+    assert re.search("systemctl start corosync|votequorum-ipc serve", run_python(host, program).stderr)
 
 
 QUICK_PROFILE = """from hypothesis import Phase, settings
@@ -62,7 +62,7 @@ settings.load_profile("quick")
 
 
 def test_property_example_finds_bug(tmp_path: Path) -> None:
-    said = pytest_on(QUICK_PROFILE + PROPERTY, tmp_path)
+    said = run_pytest(QUICK_PROFILE + PROPERTY, tmp_path)
     assert "response=Frame('quorum','getquorateresponse',{'error':0,'quorate':1}" in re.sub(
         r"^E|\s", "", said, flags=re.M
     )

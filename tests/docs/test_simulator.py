@@ -11,7 +11,7 @@ import time
 from harness import leftovers
 from harness.host import ROOT, Host
 from harness.waiting import eventually
-from tests.samples import program_on
+from tests.samples import run_python
 
 TEXT = (ROOT / "docs" / "reference" / "api" / "daemon.md").read_text()
 NAMES, CLOCK = re.findall(r"```python\n(.*?)```", TEXT, re.DOTALL)
@@ -38,7 +38,7 @@ def test_example_serves_quorumtool(host: Host) -> None:
 
 def test_custom_service_example(host: Host) -> None:
     before = int(time.time())
-    done = program_on(host, CLOCK)
+    done = run_python(host, CLOCK)
     assert done.stderr == ""
     told = time.mktime(time.strptime(done.stdout, "it is %a %b %d %H:%M:%S %Y\n"))
     assert before <= told <= time.time()

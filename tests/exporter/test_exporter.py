@@ -26,7 +26,7 @@ from prometheus_client import generate_latest
 
 from harness.config import Config, Node
 from harness.waiting import DEADLINE, eventually
-from tests.cli.command import NOBODY, as_nobody, start, without_daemon
+from tests.cli.command import NOBODY, as_nobody, run_cli, start
 from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc import CsError, RingId, TryAgain
 from votequorum_ipc.addresses import KNOWN_SERVICES, locate
@@ -46,9 +46,7 @@ async def test_ha_cluster_exporter_metrics() -> None:
         device = await cluster.connect(1)
         await device.qdevice_register("witness")
         info = await device.getinfo()
-        result = await in_thread(
-            partial(without_daemon, "exporter", "--once", "--address", cluster.address(1))
-        )
+        result = await in_thread(partial(run_cli, "exporter", "--once", "--address", cluster.address(1)))
         scrape = parsed(result.stdout)
     assert result.returncode == 0
     assert value(scrape, "quorate") == 1
@@ -70,7 +68,7 @@ async def test_ha_cluster_exporter_metrics() -> None:
 async def test_ring_id_option_adds_label() -> None:
     async with simulated_cluster(nodes=2) as cluster:
         arguments = ("exporter", "--once", "--ring-id", "--address", cluster.address(1))
-        scrape = parsed((await in_thread(partial(without_daemon, *arguments))).stdout)
+        scrape = parsed((await in_thread(partial(run_cli, *arguments))).stdout)
     assert [labels for name, labels in scrape if name.endswith("_rings") and "ring_id" in dict(labels)]
 
 
@@ -304,7 +302,7 @@ async def test_textfile_removed_on_write_error(
 def test_textfile_refuses_fifo(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
-    result = without_daemon("exporter", "--textfile", str(pipe))
+    result = run_cli("exporter", "--textfile", str(pipe))
     assert (result.returncode, pipe.is_fifo()) == (64, True)
 
 
@@ -331,14 +329,14 @@ def _write_until(number: signal.Signals, path: Path, address: str) -> None:
 
 
 def test_single_service_address_exits_1() -> None:
-    result = without_daemon("exporter", "--address", "@leads-to-one-service")
+    result = run_cli("exporter", "--address", "@leads-to-one-service")
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
 
 
 def test_port_in_use_exits_1() -> None:
     with exporter("--address", "@nothing-here-{service}") as url:
         port = url.split(":")[2].split("/")[0]
-        result = without_daemon("exporter", "--listen", f"127.0.0.1:{port}")
+        result = run_cli("exporter", "--listen", f"127.0.0.1:{port}")
     assert (result.returncode, result.stderr.count("\n")) == (1, 1)
 
 

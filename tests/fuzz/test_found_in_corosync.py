@@ -25,7 +25,7 @@ from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import eventually, eventually_async
 from tests.conftest import StartDaemon
-from tests.daemon.test_hostile import Liar, words
+from tests.daemon.hostile import HostileClient, words
 from votequorum_ipc._runtime.blocking_backend import run_blocking
 from votequorum_ipc.ipc import connect
 from votequorum_ipc.ipc.handshake import set_up
@@ -93,11 +93,11 @@ def test_a_cmap_value_longer_than_its_message_is_read_from_the_daemons_heap(
     [place] = [place for place in mutation_sites(cmap.SET, bytes(lie)) if place.name == "value_len"]
     struct.pack_into("=Q", lie, place.start, length)
     with daemon.namespace():
-        liar, reader = (run_blocking(connect("cmap", max_msg_size=size)) for size in (8192, 1 << 16))
-        cmap.SET_RESPONSE.decode(run_blocking(liar.request(bytes(lie))))
+        hostile, reader = (run_blocking(connect("cmap", max_msg_size=size)) for size in (8192, 1 << 16))
+        cmap.SET_RESPONSE.decode(run_blocking(hostile.request(bytes(lie))))
         read = reader.request(cmap.GET.encode(key_name="fuzz.key", value_len=length))
         answer = cmap.GET_RESPONSE.decode(run_blocking(read))
-        for connection in (liar, reader):
+        for connection in (hostile, reader):
             run_blocking(connection.aclose())
     # The daemon's receive buffer is 8192 bytes long, and our request filled fewer than 300 of them. Anything
     # past the end of the buffer is unrelated heap memory.
@@ -169,9 +169,9 @@ def test_reproducers_need_no_hypothesis() -> None:
     assert done.stdout == "3\n", done.stderr
 
 
-FATAL_CORRUPTIONS: dict[str, Callable[[Liar], Any]] = {
-    "a truncated ring": lambda liar: os.truncate(liar.file("response"), 0),
-    "a semaphore with an impossible way to wake waiters": lambda liar: liar.poke(
+FATAL_CORRUPTIONS: dict[str, Callable[[HostileClient], Any]] = {
+    "a truncated ring": lambda hostile: os.truncate(hostile.file("response"), 0),
+    "a semaphore with an impossible way to wake waiters": lambda hostile: hostile.poke(
         "response", "posted_sem", words(0, 1, 0x7FFFFFFF, 0x7FFFFFFF)
     ),
 }
@@ -181,9 +181,9 @@ FATAL_CORRUPTIONS: dict[str, Callable[[Liar], Any]] = {
 async def test_corrupt_ring_crashes_corosync(start_daemon: StartDaemon, lie: str) -> None:
     daemon = start_daemon(Config())
     with daemon.namespace():
-        liar = Liar(await set_up("votequorum", 8192, None))
-    FATAL_CORRUPTIONS[lie](liar)
+        hostile = HostileClient(await set_up("votequorum", 8192, None))
+    FATAL_CORRUPTIONS[lie](hostile)
     with contextlib.suppress(BrokenPipeError):
-        liar.ask()
+        hostile.send_request()
     await eventually_async(lambda: not daemon.alive)
-    liar.close()
+    hostile.close()

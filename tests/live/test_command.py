@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from harness.waiting import DEADLINE, DeadlineError, eventually
-from tests.cli.command import start, without_daemon
+from tests.cli.command import run_cli, start
 from tests.cli.forkserver import Started
 from votequorum_ipc.cli.monitor import live
 
@@ -119,7 +119,7 @@ def test_terminal_restored_after_sigcont(stop, under_a_shell) -> None:
     ],
 )
 def test_invalid_options_are_usage_errors(arguments: tuple[str, ...], said: str) -> None:
-    result = without_daemon("monitor", *arguments)
+    result = run_cli("monitor", *arguments)
     assert result.returncode == os.EX_USAGE
     assert said in " ".join(result.stderr.split())
 
@@ -143,6 +143,6 @@ def test_missing_textual_has_install_hint(
 
 
 def test_help_mentions_quit_key() -> None:
-    text = " ".join(without_daemon("monitor", "--help").stdout.split())
+    text = " ".join(run_cli("monitor", "--help").stdout.split())
     assert re.search(r"--live Show a full-screen .* q to quit\.", text)
     assert re.search(r"--demo .*simulated cluster", text)

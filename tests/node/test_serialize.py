@@ -7,7 +7,7 @@ import math
 import pytest
 
 import votequorum_ipc as vq
-from tests.cli.command import without_daemon
+from tests.cli.command import run_cli
 from votequorum_ipc import as_dict, blocking
 from votequorum_ipc.testing import simulated_cluster_in_thread
 
@@ -82,7 +82,7 @@ def test_results_have_named_fields_and_a_status_matches_the_command_line():
         with blocking.Cfg.initialize(address=address) as cfg:
             node = through_json(cfg.node_status_get(2))
         status = through_json(blocking.cluster_status(address))
-        printed = json.loads(without_daemon("status", "--json", "--address", address).stdout)
+        printed = json.loads(run_cli("status", "--json", "--address", address).stdout)
     assert (info["node_state"], info["total_votes"], info["flags"]) == ("MEMBER", 3, ["QUORATE"])
     assert info["quorate"] is True
     assert node["link_status"][0]["connected"] is True

@@ -16,7 +16,7 @@ import trio
 from harness.skipping import require_python_in_user_namespace, skip_unavailable
 from harness.waiting import DEADLINE, eventually_async
 from tests.cli.command import ENVIRONMENT
-from tests.qdevice.test_commands import alive
+from tests.process.support import alive
 from votequorum_ipc._process.session import SessionCommand
 
 DAEMON = "mkfifo fifo; (setsid sh -c 'echo $$ > fifo; exec sleep 60' &); cat fifo > pid"

@@ -15,6 +15,7 @@ import trio
 import trio.testing
 
 from harness.waiting import DEADLINE, eventually, eventually_async
+from tests.process.support import alive
 from votequorum_ipc import RingId
 from votequorum_ipc.qdevice import Command, Commands, Outcome, View
 
@@ -23,15 +24,6 @@ PYTHON = shlex.quote(sys.executable)
 
 def view(time_left: float = 60.0) -> View:
     return View(RingId(1, 4), (1, 3), 3, True, 3, 2, trio.current_time() + time_left)
-
-
-def alive(pid: int) -> bool:
-    """Return whether a process is running. Zombies don't count."""
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
-        return False
-    return stat.rpartition(")")[2].split()[0] != "Z"
 
 
 async def time_out(command: Command, clock: trio.testing.MockClock, ready: Callable[[], object]) -> Outcome:

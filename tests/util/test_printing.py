@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.backends import TASKS, all_backends, task_group
-from tests.cli.command import without_daemon
+from tests.cli.command import run_cli
 from votequorum_ipc import run_while_quorate, watch_quorum
 from votequorum_ipc._runtime.backend import sleep
 from votequorum_ipc.blocking import Cfg, Votequorum
@@ -31,7 +31,7 @@ def cluster() -> Iterator[SimulatedClusterProxy]:
 def test_device_name_is_escaped(cluster: SimulatedClusterProxy) -> None:
     with Votequorum.initialize(address=cluster.address(1)) as votequorum:
         votequorum.qdevice_register(f"device{TITLE}")
-    done = without_daemon("qdevice", "unregister", "--address", cluster.address(1))
+    done = run_cli("qdevice", "unregister", "--address", cluster.address(1))
     assert done.stdout == f"Unregistered: device{SHOWN}\n"
 
 

@@ -10,7 +10,7 @@ import pytest
 from harness.cluster import Cluster
 from harness.config import Config, Device, Node
 from harness.daemon import Daemon
-from tests.cli.command import Line, votequorum_ipc, without_daemon
+from tests.cli.command import Line, run_cli, votequorum_ipc
 from tests.conftest import StartDaemon
 from votequorum_ipc.testing import simulated_cluster_in_process
 
@@ -56,8 +56,8 @@ def test_options_are_read_from_daemon(
 def test_changed_node_votes_are_reported() -> None:
     with simulated_cluster_in_process(nodes=3) as cluster:
         address = cluster.address()
-        changed = without_daemon("setvotes", "2", "3", "--address", address)
-        result = without_daemon("check", "--running", "--no-remedies", "--address", address)
+        changed = run_cli("setvotes", "2", "3", "--address", address)
+        result = run_cli("check", "--running", "--no-remedies", "--address", address)
     assert changed.returncode == 0, changed.stderr
     assert "node 2 currently has 3 votes; the check uses the configured value (1)" in result.stdout
     assert "Current state\n  Quorate; members 1 2 3.\n" in result.stdout
@@ -66,9 +66,9 @@ def test_changed_node_votes_are_reported() -> None:
 def test_changed_expected_votes_are_reported() -> None:
     with simulated_cluster_in_process(nodes=3) as cluster:
         address = cluster.address()
-        before = without_daemon("check", "--running", "--no-remedies", "--address", address)
-        changed = without_daemon("setexpected", "5", "--address", address)
-        result = without_daemon("check", "--running", "--no-remedies", "--address", address)
+        before = run_cli("check", "--running", "--no-remedies", "--address", address)
+        changed = run_cli("setexpected", "5", "--address", address)
+        result = run_cli("check", "--running", "--no-remedies", "--address", address)
     assert changed.returncode == 0, changed.stderr
     assert "an operator" not in before.stdout
     assert (

@@ -23,7 +23,7 @@ import trio
 from harness.config import Config
 from harness.host import ROOT
 from harness.waiting import DEADLINE, eventually, eventually_async
-from tests.cli.command import start, without_daemon
+from tests.cli.command import run_cli, start
 from tests.cli.forkserver import Started
 from tests.conftest import StartDaemon
 from votequorum_ipc import QuorumView, cluster_status
@@ -322,7 +322,7 @@ async def test_sighup_without_terminal_is_ignored(log: Path) -> None:
     ],
 )
 def test_usage_errors(arguments: list[str], complaint: str) -> None:
-    result = without_daemon("monitor", *arguments)
+    result = run_cli("monitor", *arguments)
     assert result.returncode == 64
     assert complaint in " ".join(result.stderr.split())
 

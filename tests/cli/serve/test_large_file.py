@@ -1,8 +1,8 @@
 """`serve` refuses a configuration file that would exhaust the memory."""
 
-from tests.cli.command import without_daemon
+from tests.cli.command import run_cli
 
 
 def test_oversized_config_is_rejected():
-    result = without_daemon("serve", "--config", "/dev/zero")
+    result = run_cli("serve", "--config", "/dev/zero")
     assert "the limit is 16 MiB" in result.stderr
