@@ -13,6 +13,7 @@ from votequorum_ipc import BeingDecided, Cmap, RingId, cluster_status, watch_quo
 from votequorum_ipc.node.failover import FailoverTimes
 from votequorum_ipc.node.overview import Observer, read_once
 from votequorum_ipc.node.pauses import PauseDetector
+from votequorum_ipc.node.ring_check import RingCheck
 from votequorum_ipc.running.permit import QuorumPermit
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.testing.cluster import configuration
@@ -175,6 +176,27 @@ async def test_no_false_alarm_after_pause(autojump_clock, cluster, seconds):
         pause(cluster, seconds, isolate=False)
         assert (await watcher.current()).quorate
     assert (await cluster_status(cluster.address(1))).quorate
+
+
+async def test_token_age_lags_after_pause(autojump_clock, cluster):
+    """corosync computes the age when it resumes, and keeps reporting that value for 1.5 s."""
+    pause(cluster, 20, isolate=False)
+    cluster.set_statistic(1, "stats.srp.time_since_token_last_received", 20_000)
+    async with watch_quorum(cluster.address(1)) as watcher:
+        assert (await watcher.current()).quorate
+
+
+async def test_change_during_statistics(autojump_clock, monkeypatch):
+    """The statistics are read after the status, which may be outdated by then."""
+    is_intact = RingCheck.is_intact
+
+    async def overtaken(*args):
+        cluster.partition({1}, {2, 3})
+        return await is_intact(*args)
+
+    monkeypatch.setattr(RingCheck, "is_intact", overtaken)
+    async with simulated_cluster(3) as cluster:
+        assert not (await cluster_status(cluster.address(1))).quorate
 
 
 # --- The real daemon ---

@@ -349,8 +349,10 @@ class Follower:
         if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
             self.inconsistent = False
             return None
-        # If the pause has interrupted this last request, corosync may have responded before recording it.
-        self.inconsistent = status is None or current_time() - queried_at > self.failover.token
+        is_outdated = self.drain()
+        # If the pause has interrupted the last request, corosync may have responded before recording it.
+        was_paused = current_time() - queried_at > self.failover.token
+        self.inconsistent = status is None or is_outdated or was_paused
         if self.inconsistent:
             return None
         self._announced.started = True

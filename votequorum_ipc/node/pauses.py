@@ -35,6 +35,8 @@ class PauseDetector:
     def __init__(self) -> None:
         self.newest_miss: int | None = None
         """The timestamp of the newest scheduling miss that we have seen."""
+        self.token_seen_after = -math.inf
+        """A lower bound on the time when corosync last received the token, if that was after a pause."""
         self._checked_at = -math.inf
         """When we last knew all scheduling misses."""
         self._resumed_at = -math.inf
@@ -46,6 +48,7 @@ class PauseDetector:
         """The first ring that corosync reported after the pause."""
         self._token_count: int | None = None
         """The number of tokens received, including those that were queued during the pause."""
+        self._counted_at = -math.inf
 
     def is_suspect(self, now: float) -> bool:
         """Return whether the ring may be one that the other nodes have left."""
@@ -97,4 +100,6 @@ class PauseDetector:
         if token_count is not None and self._token_count is not None and token_count > self._token_count:
             # The token may belong to a new ring that corosync has yet to announce.
             self._proven_at = min(self._proven_at, now + _SETTLING_TIME)
+            self.token_seen_after = self._counted_at
         self._token_count = token_count
+        self._counted_at = now

@@ -81,7 +81,8 @@ class RingCheck:
             self._token_seen_after = self._ring_count_polled_at
         self._ring_count = ring_count
         self._ring_count_polled_at = now
-        return now - self._token_seen_after <= max(failover.token, _TOKEN_AGE_LAG)
+        seen_after = max(self._token_seen_after, self.pauses.token_seen_after)
+        return now - seen_after <= max(failover.token, _TOKEN_AGE_LAG)
 
     async def _read_counter(self, key: str) -> int | None:
         """Return an integer from the stats map, or None if it is unavailable."""
