@@ -6,6 +6,7 @@ receive events with `next_event`. Messages are `bytes` and include their header.
 | modules | purpose |
 |---|---|
 | `opening`, `handshake`, `identity` | connect, and authenticate the server |
+| `attempts` | end the connection attempts of an object that is being closed |
 | `diagnosis` | explain why connecting failed |
 | `connection`, `multiplex` | the public API |
 | `exchange`, `event_queue` | match requests with responses, and queue events |

@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 from .._runtime.backend import current
@@ -21,6 +21,7 @@ from ..addresses import KNOWN_SERVICES, Address, locate
 from ..errors import CsError, Library, TooBig, error_from_errno, is_system_error
 from ..ring.sockets import Credentials, credentials, receive_all, send_all
 from ..wire.setup import CONNECTION_REQUEST, CONNECTION_RESPONSE, UCRED
+from . import attempts
 from .diagnosis import refusal, unreachable
 from .identity import check_server, unknown_server
 
@@ -39,16 +40,11 @@ class Setup(NamedTuple):
 
 
 async def set_up(
-    service: str,
-    max_msg_size: int,
-    address: Address,
-    server_uids: Collection[int] | None = None,
-    on_open: Callable[[socket.socket], None] | None = None,
+    service: str, max_msg_size: int, address: Address, server_uids: Collection[int] | None = None
 ) -> Setup:
     """Connect to a service and perform the handshake. The caller must close the returned socket.
 
-    See `votequorum_ipc.ipc.connect` for the arguments and errors. `on_open` is called with the socket before
-    we wait for the server. Shutting that socket down ends the handshake.
+    See `votequorum_ipc.ipc.connect` for the arguments and errors.
     """
     if isinstance(address, socket.socket):
         sock = address
@@ -76,8 +72,7 @@ async def set_up(
 
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(sock.close)
-        if on_open is not None:
-            on_open(sock)
+        attempts.track(sock)
         try:
             backend = current()
             await backend.checkpoint()

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
-import socket
 from collections.abc import Callable, Collection
 from typing import Final
 
@@ -14,10 +12,10 @@ from ..addresses import Address
 from ..errors import CsError, InvalidParam, NotSupported, error_from_errno
 from ..ring.files import SharedFileMissing
 from ..ring.platform import check_platform
-from ..ring.sockets import hang_up
 from ..wire.layout import ServiceMessages
 from ..wire.setup import TRANSPORT_SHM, TRANSPORT_SOCKET
 from . import lingering
+from .attempts import Attempts
 from .connecting import connecting
 from .connection import Connection
 from .datagram import SocketTransport
@@ -91,18 +89,16 @@ async def connect_for(
     """
     lifetime = owner._lifetime
     lifetime.check_open()
-
-    def hang_up_on_close(sock: socket.socket) -> None:
-        lifetime.on_close.append(functools.partial(hang_up, sock))
-        cleanup.callback(lifetime.on_close.remove, lifetime.on_close[-1])
-
-    with contextlib.ExitStack() as cleanup:
-        try:
-            setup = await set_up(service, DEFAULT_MAX_MSG_SIZE, address, server_uids, hang_up_on_close)
-            connection = _open_transport(setup)
-        except CsError:
-            lifetime.check_open()
-            raise
+    attempts = Attempts()
+    lifetime.on_close.append(attempts.abort)
+    try:
+        with attempts.attempt():
+            connection = await connect(service, address=address, server_uids=server_uids)
+    except CsError:
+        lifetime.check_open()
+        raise
+    finally:
+        lifetime.on_close.remove(attempts.abort)
     lifetime.adopt(connection._lifetime)
     if not lifetime.is_accessible():
         await connection.aclose()
