@@ -316,11 +316,9 @@ async def test_cmap_matches_libcmap(daemon: Daemon) -> None:
                 error, found = theirs.items(prefix)
                 assert error == CS_OK
                 keys = await ours.keys(prefix)
-                if prefix:  # the full map has counters that change with connections, including this one
-                    assert keys == list(found)
-                for key in keys if prefix else keys[:50]:
-                    value = await ours.get_or_none(key)
-                    assert (CS_OK, value) == theirs.get(key) or "stats" in key
+                assert keys == list(found)
+                for key in keys:
+                    assert (CS_OK, await ours.get_or_none(key)) == theirs.get(key), key
             with pytest.raises(NotExist, match=r"key 'no\.such\.key' does not exist"):
                 await ours.get("no.such.key")
 

@@ -33,6 +33,9 @@ CONFIGS: dict[str, tuple[ClusterConfig, DeviceKind | None, int | None]] = {
     "too many expected": (ClusterConfig.of(3, expected_votes=7), None, None),
 }
 
+ORDER_DEPENDENT = {"an odd tie breaker", "last man standing, waiting"}
+"""vqsim cannot confirm any counterexample for these."""
+
 
 @pytest.fixture(scope="module", autouse=True)
 def vqsim_available() -> None:
@@ -45,13 +48,14 @@ def vqsim_available() -> None:
 def test_vqsim_confirms_counterexamples(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     config, device, faults = CONFIGS[name]
     report = check(config, device=device, bounds=Bounds(faults=faults))
-    told = [(one.name, story) for one in report.bad for story in one.stories]
-    assert told
-    for what, story in told:
-        # vqsim may deliver messages in a different order, and its nodes decide before all have arrived.
-        if not depends_on_message_order(config, story):
-            assert confirm(config, what, story)
-            assert capsys.readouterr() == (f"{what}: confirmed by corosync-vqsim\n", "")
+    found = [(one.name, story) for one in report.bad for story in one.stories]
+    # vqsim may deliver messages in a different order, and its nodes decide before all have arrived.
+    comparable = [(what, story) for what, story in found if not depends_on_message_order(config, story)]
+    assert found
+    assert comparable or name in ORDER_DEPENDENT
+    for what, story in comparable:
+        assert confirm(config, what, story)
+        assert capsys.readouterr() == (f"{what}: confirmed by corosync-vqsim\n", "")
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -50,6 +49,7 @@ from votequorum_ipc import (
     RingId,
     Timeout,
     Votequorum,
+    cluster_status,
 )
 from votequorum_ipc.qdevice import Ballot, QuorumDevice, Timeouts, View, Vote, run_qdevice
 from votequorum_ipc.qdevice.run import CHANGED
@@ -416,28 +416,27 @@ async def test_corosync_rejects_stale_ring_id(pair: Cluster) -> None:
 
 
 async def test_vote_follows_each_ring_change(pair: Cluster) -> None:
-    """Measure the time from corosync's "waiting for quorum device" log line to its response to the poll."""
-    begun = "waiting for quorum device device poll"
-    skip = len(log_times(pair[1], begun))
-    accepted: list[tuple[RingId | None, float]] = []
+    rings: set[RingId | None] = set()
 
     def report(ballot: Ballot) -> None:
-        if ballot.vote and (not accepted or accepted[-1][0] != ballot.ring_id):
-            accepted.append((ballot.ring_id, time.time()))
+        if ballot.vote:
+            rings.add(ballot.ring_id)
+
+    async def until_vote_accepted() -> None:
+        with pair[1].namespace():
+            status = await cluster_status()
+        await eventually_async(lambda: status.ring_id in rings)
 
     async with watch(pair[1]) as (one,), devices(pair[1], vote=lambda _: yes, interval=2.0, report=report):
-        await one.until_flags(CAST)
+        await until_vote_accepted()
         for _ in range(2):
             pair.partition([1], [2])
             assert await one.settled(1)
+            await until_vote_accepted()
             pair.heal()
             assert await one.settled(1, 2)
-        # The device learns that its vote was accepted a moment after the vote has let the nodes settle.
-        await eventually_async(lambda: accepted[-1][1] >= log_times(pair[1], begun)[-1] - TICKS)
-    starts = log_times(pair[1], begun)[skip:]
-    took = [min(when for _, when in accepted if when >= start - TICKS) - start for start in starts]
-    # Each log line was followed by a ballot for the new ring.
-    assert len(took) >= 4
+            await until_vote_accepted()
+    assert len(rings) >= 5
 
 
 async def test_device_starts_during_sync(pair: Cluster) -> None:

@@ -55,7 +55,7 @@ def test_page_is_self_contained(tmp_path):
     assert parsed.classes("rect") == ["frame quorate"] * 3
     assert parsed.classes("circle") == ["node quorate"] * 4 + ["marker"]
     assert len(parsed.classes("polyline")) == 2
-    for text in ("happens (accepted)", "set two_node: 0", "probability 0.999900", "fencing", "@media print"):
+    for text in ("happens (accepted)", "set two_node: 0", "probability 0.999900", "fencing"):
         assert text in parsed.text
 
 

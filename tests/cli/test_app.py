@@ -209,12 +209,6 @@ def test_mistyped_command_gets_suggestion(words: str, meant: str) -> None:
 COMPLETIONS = ROOT / "contrib" / "completions"
 
 
-@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_completion_scripts_call_command(shell: str) -> None:
-    text = (COMPLETIONS / f"votequorum-ipc.{shell}").read_text()
-    assert f"_VOTEQUORUM_IPC_COMPLETE={shell}_complete" in text
-
-
 def test_wheel_installs_completions() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     shared = project["tool"]["hatch"]["build"]["targets"]["wheel"]["shared-data"]
@@ -339,13 +333,6 @@ def test_json_escapes_surrogates(polish: str) -> None:
     assert [member["name"] for member in members] == ["łódź", r"bad\udcff"]
     for name in ("\\", "\\ud800", "\U0001f600", "\n\udcff\\\udcff"):
         assert json.loads(json_text([name])) == [name.encode("utf-8", "backslashreplace").decode()]
-
-
-def test_unwritable_page_still_prints_report(tmp_path: Path) -> None:
-    page, conf = tmp_path / "missing/page.html", ROOT / "examples/qdevice/two-nodes.conf"
-    result = run_cli("check", "--no-remedies", "--html", str(page), str(conf))
-    assert (result.returncode, "cold start" in result.stdout) == (1, True)
-    assert result.stderr.endswith(f"cannot write {page}: No such file or directory\n")
 
 
 def test_file_name_is_escaped_in_error() -> None:

@@ -96,17 +96,20 @@ def test_counterexample_lists_steps(tmp_path: Path) -> None:
 
 
 def test_remedy_prevents_split_brain(tmp_path: Path) -> None:
-    odd = conf(3, "auto_tie_breaker: 1", "wait_for_all: 1")
-    (split,) = [
-        one
-        for one in first_report(run("--json", write(tmp_path, odd)))["verdicts"]
-        if one["name"] == "split brain"
-    ]
-    remedies = [one["text"] for one in split["remedies"]]
-    assert "set auto_tie_breaker: 0" in remedies
-    without = first_report(run("--json", "--no-remedies", write(tmp_path, conf(3, "wait_for_all: 1"))))
-    outcomes = {one["name"]: one["outcome"] for one in without["verdicts"]}
-    assert outcomes["split brain"] == "CANNOT_HAPPEN"
+    """Apply each suggested setting to the file, and check the file again."""
+
+    def split_brain(settings: dict[str, str], *options: str) -> Any:
+        file = write(tmp_path, conf(3, *(f"{name}: {value}" for name, value in settings.items())))
+        verdicts = first_report(run("--json", *options, file))["verdicts"]
+        (verdict,) = [one for one in verdicts if one["name"] == "split brain"]
+        return verdict
+
+    settings = {"auto_tie_breaker": "1", "wait_for_all": "1"}
+    remedies = "\n".join(one["text"] for one in split_brain(settings)["remedies"])
+    changes = re.findall(r"^set (\w+): (\d+)$", remedies, re.MULTILINE)
+    assert ("auto_tie_breaker", "0") in changes
+    for name, value in changes:
+        assert split_brain(settings | {name: value}, "--no-remedies")["outcome"] == "CANNOT_HAPPEN"
 
 
 def test_json_keys_are_stable(tmp_path: Path) -> None:

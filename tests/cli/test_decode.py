@@ -72,9 +72,14 @@ def test_invalid_hex_error_is_one_line():
 
 
 @pytest.mark.parametrize(
-    ("words", "code"), [(["no-such-file"], 64), (["votequorm", "file"], 64), (["votequorum"], 1)], ids=str
+    ("words", "code", "message"),
+    [
+        (["no-such-file"], 64, "neither a service nor a readable file"),
+        (["votequorm", "file"], 64, "unknown service 'votequorm'"),
+        (["votequorum"], 1, "no bytes found"),
+    ],
 )
-def test_usage_errors_and_non_hex_input(words, code):
+def test_usage_errors_and_non_hex_input(words, code, message):
     result = decode("hello\n", *words)
     assert result.exit_code == code
-    assert result.output
+    assert message in result.output

@@ -27,6 +27,7 @@ from harness.waiting import DEADLINE, eventually
 from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc.cli import monitor
 from votequorum_ipc.node.notices import notice
+from votequorum_ipc.testing import simulated_cluster_in_thread
 
 from . import quorumtool
 from .agreement import assert_matches_quorumtool
@@ -259,3 +260,17 @@ def test_initial_state_without_provider(start_daemon: StartDaemon, tmp_path: Pat
     with Monitor(start_daemon(Config(provider=None)), tmp_path) as monitor:
         (first,) = monitor.lines()
     assert (first["quorate"], first["quorum_type"], first["votequorum"]) == (None, "FREE", None)
+
+
+def test_memberships_without_provider() -> None:
+    with simulated_cluster_in_thread(2, provider="") as cluster:
+        arguments = ("monitor", "--json", "--patience", "100", "--address", cluster.address(1))
+        with start(*arguments, stdout=subprocess.PIPE) as monitor:
+            try:
+                lines = map(json.loads, monitor.stdout)
+                assert next(lines)["quorum_type"] == "FREE"
+                cluster.kill(2)
+                membership = next(line for line in lines if line["event"] == "membership")
+            finally:
+                monitor.kill()
+    assert (membership["members"], membership["left"]) == ([1], [2])

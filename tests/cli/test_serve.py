@@ -282,23 +282,14 @@ def test_invalid_command_changes_nothing(served: Served) -> None:
         assert served.run_command("show") == before
 
 
-def test_help_lists_every_command(served: Served) -> None:
-    served.process.stdin.write("Help\n")  # type: ignore[union-attr]
-    served.run_command("show")
-    for word in (
-        "up",
-        "down",
-        "leave",
-        "split",
-        "join",
-        "heal",
-        "qdevice",
-        "link",
-        "latency",
-        "show",
-        "exit",
-    ):
-        assert f"\n  {word} " in served.output()
+async def test_help_lists_every_command(capsys: pytest.CaptureFixture[str]) -> None:
+    async with simulated_cluster(1) as cluster:
+        console = Console(cluster)
+        assert not console.run("Help")
+    text = capsys.readouterr().out
+    commands = console.completions([])
+    assert "split" in commands
+    assert [name for name in commands if not re.search(rf"^  {name}\b|\(alias.*\b{name}\b", text, re.M)] == []
 
 
 def test_client_changes_are_shown(tmp_path: Path, prefix: str) -> None:

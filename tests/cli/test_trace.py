@@ -11,6 +11,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Self
 
 import pytest
@@ -20,6 +21,7 @@ from click.testing import CliRunner
 from harness.skipping import skip_unavailable
 from harness.waiting import eventually
 from protocol_specs.conversations import DIRECTORY
+from tests.trace.fake_connection import RESPONSE
 from votequorum_ipc.blocking import Votequorum
 from votequorum_ipc.cli.app import app
 from votequorum_ipc.daemon import Service, open_server, simulation
@@ -48,6 +50,21 @@ def replay_json(name: str, *options: str) -> list[dict]:
     return [json.loads(line) for line in result.output.splitlines()]
 
 
+def record_calls(path: Path, durations: list[float], *problems: str, response: bytes = b"") -> Path:
+    """Record one getinfo call per second, with these durations, followed by these problems."""
+    client = Client(Program(7, "tool"), "votequorum")
+    request = votequorum.GETINFO.encode(nodeid=1)
+    recorder = Recorder(path)
+    for second, seconds in enumerate(durations):
+        recorder.add(
+            SeenCall(1_000_000 + second, client, request, response, seconds, answer_omitted=not response)
+        )
+    for problem in problems:
+        recorder.add(Trouble(1_000_000 + len(durations), client, problem))
+    recorder.close()
+    return path
+
+
 def test_changes_option_shows_program_once():
     introduction, change = replay_lines("quorumtool", "--changes")
     assert introduction.split(maxsplit=1)[1].startswith("+ corosync-quorumtool -e 1")
@@ -64,12 +81,7 @@ def test_repeated_calls_are_collapsed():
 
 def test_replay_uses_recorded_times(tmp_path):
     """Every repeated call is counted."""
-    client = Client(Program(7, "tool"), "votequorum")
-    request = votequorum.GETINFO.encode(nodeid=1)
-    recorder = Recorder(tmp_path / "file")
-    for second, seconds in enumerate([0, 0, 0, 0.5, 0]):
-        recorder.add(SeenCall(1_000_000 + second, client, request, b"", seconds, answer_omitted=True))
-    recorder.close()
+    record_calls(tmp_path / "file", [0, 0, 0, 0.5, 0])
     lines = CliRunner().invoke(app, ["trace", "--read", str(tmp_path / "file")]).output.splitlines()
     assert lines[-1].startswith(time.strftime("%H:%M:%S.000", time.localtime(1_000_004)))
     assert lines[-1].endswith("votequorum.getinfo: 3 more")
@@ -82,18 +94,32 @@ def test_errors_filter():
     assert {each["call"] for each in found} == {"get"}
 
 
+def test_errors_filter_shows_problems(tmp_path):
+    path = record_calls(tmp_path / "file", [0], "was refused")
+    output = CliRunner().invoke(app, ["trace", "--errors", "--read", str(path)]).output
+    assert "was refused" in output
+    assert "getinfo" not in output
+
+
 def test_service_and_client_filters():
     found = replay_json("pacemaker", "--service", "cpg", "--client", "pacemaker-attrd")
     assert {(each["program"], each["service"]) for each in found} == {("pacemaker-attrd", "cpg")}
 
 
-def test_slow_filter_hides_fast_calls():
-    assert not replay_lines("quorumtool", "--slow", "60")
+def test_slow_filter_hides_fast_calls(tmp_path):
+    path = record_calls(
+        tmp_path / "file", [0.1, 0.5, 0.4, 1], response=votequorum.GETINFO_RESPONSE.encode(**RESPONSE)
+    )
+    arguments = ["trace", "--json", "--slow", "0.5", "--read", str(path)]
+    output = CliRunner().invoke(app, arguments, catch_exceptions=False).output
+    assert [json.loads(line)["seconds"] for line in output.splitlines()] == [0.5, 1]
 
 
 def test_summary_starts_with_most_frequent():
-    _, most_frequent, *_ = replay_lines("quorumtool", "--summary")
-    assert most_frequent.split() == ["0", "corosync-quorumtool", "cmap.get"]
+    result = CliRunner().invoke(app, ["trace", "--summary", "--read", str(DIRECTORY / "quorumtool.pcap.gz")])
+    _, most_frequent, *_ = result.output.splitlines()
+    gets = [each for each in replay_json("quorumtool") if each.get("call") == "get"]
+    assert most_frequent.split() == [str(len(gets)), "0", "corosync-quorumtool", "cmap.get"]
 
 
 def test_read_rejects_non_pcap_file(tmp_path):

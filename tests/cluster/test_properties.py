@@ -9,12 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.against_corosync.scenarios import configs
+from tests.cluster.support import response_to
 from votequorum_ipc.cluster import (
     Cluster,
     ClusterConfig,
     ConnectionClosed,
     DeviceConfig,
     GetInfo,
+    GetQuorate,
     Outputs,
     QdeviceMasterWins,
     QdevicePoll,
@@ -29,6 +31,7 @@ from votequorum_ipc.cluster import (
     TrackStart,
     TrackStop,
 )
+from votequorum_ipc.errors import CsErrorCode
 from votequorum_ipc.strategies.clusters import starts
 from votequorum_ipc.types import NodelistNotification, RingId, TrackFlags
 
@@ -176,5 +179,7 @@ def test_valid_config_forms_membership(config: ClusterConfig) -> None:
     first = config.nodeids[0]
     cluster.up(*config.nodeids)
     conn = cluster.connect(first, ServiceKind.QUORUM)
-    cluster.request(conn, TrackStart(TrackFlags.CHANGES))
+    assert response_to(cluster.request(conn, TrackStart(TrackFlags.CHANGES)), conn).error is CsErrorCode.OK
     assert cluster.node(first).members == tuple(sorted(config.nodeids))
+    # The response is held back for as long as quorum is being decided.
+    assert response_to(cluster.request(conn, GetQuorate()), conn).value is cluster.node(first).quorate

@@ -79,7 +79,8 @@ def test_register_after_unregister() -> None:
 
 def test_setvotes_with_two_node() -> None:
     cluster = cluster_of(2, two_node=True)
-    assert error(cluster, 1, SetVotes(2, 1)) is CsErrorCode.OK
+    assert error(cluster, 1, SetVotes(2, 2)) is CsErrorCode.OK
+    assert (info(cluster, 1, of=2).node_votes, info(cluster, 1).total_votes) == (2, 3)
 
 
 def test_disconnect_keeps_other_responses() -> None:

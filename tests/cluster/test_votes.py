@@ -138,6 +138,14 @@ def test_wait_for_all_ends_when_all_rejoin() -> None:
     assert quorate(cluster) == {1, 2, 3}
 
 
+def test_wait_for_all_joining_quorate_nodes() -> None:
+    """A node that joins a quorate partition need not wait for the missing nodes."""
+    cluster = cluster_of(5, wait_for_all=True)
+    cluster.kill(4, 5)
+    cluster.up(4)
+    assert quorate(cluster) == {1, 2, 3, 4}
+
+
 def test_cancel_wait_for_all() -> None:
     """Canceling on one node affects the whole partition."""
     cluster = Cluster(ClusterConfig.of(3, wait_for_all=True))
@@ -262,9 +270,9 @@ def test_tie_breaker_needs_half_of_votes() -> None:
 
 
 def test_tie_breaker_at_cold_start() -> None:
-    """Half of the nodes are not quorate if they start alone."""
+    """Half of the nodes are not quorate if they start alone, even with the lowest node among them."""
     cluster = Cluster(ClusterConfig.of(4, auto_tie_breaker=TieBreaker.LOWEST))
-    cluster.up(2, 3)
+    cluster.up(1, 2)
     assert quorate(cluster) == set()
 
 

@@ -57,8 +57,21 @@ async def loses_its_node(cluster: SimulatedCluster) -> None:
 
 
 async def is_cancelled(cluster: SimulatedCluster) -> None:
-    with trio.move_on_after(0):
-        await Votequorum.initialize(address=cluster.address(1))
+    """Cancel `initialize` one scheduler step later each time, until it completes."""
+    handles = []
+
+    async def initialize() -> None:
+        handles.append(await Votequorum.initialize(address=cluster.address(1)))
+
+    steps = 0
+    while not handles:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(initialize)
+            for _ in range(steps):
+                await trio.lowlevel.checkpoint()
+            nursery.cancel_scope.cancel()
+        steps += 1
+    await handles[0].finalize()
 
 
 ENDS: list[Callable[[SimulatedCluster], Awaitable[None]]] = [

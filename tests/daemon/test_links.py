@@ -167,20 +167,20 @@ async def test_set_and_clear_statistics(cluster: SimulatedCluster) -> None:
 
 
 async def test_invalid_arguments_are_rejected(cluster: SimulatedCluster) -> None:
-    wrongs: list[Callable[[], None]] = [
-        lambda: cluster.link(1, 9, connected=False),
-        lambda: cluster.link(1, 1, connected=False),
-        lambda: cluster.link(1, 2, 2, connected=False),
-        lambda: cluster.link(1, 2, latency=-1),
-        lambda: cluster.link(1, 2, loss=1.1),
-        lambda: cluster.set_statistic(1, "stats.srp.no_such", 1),
-        lambda: cluster.set_statistic(1, "stats.ipcs.global.active", 1),
-        lambda: cluster.set_statistic(1, "stats.srp.mcast_retx", -1),
-        lambda: cluster.set_statistic(1, "stats.srp.mtt_rx_token", 1 << 32),
-    ]
-    for wrong in wrongs:
-        with pytest.raises(ValueError, match=r"\w"):
-            wrong()
+    calls: dict[str, Callable[[], None]] = {
+        "no such node: 9": lambda: cluster.link(1, 9, connected=False),
+        "node 1 twice": lambda: cluster.link(1, 1, connected=False),
+        "no link 2": lambda: cluster.link(1, 2, 2, connected=False),
+        "latency must be": lambda: cluster.link(1, 2, latency=-1),
+        "loss must be": lambda: cluster.link(1, 2, loss=1.1),
+        "no_such' is not a settable": lambda: cluster.set_statistic(1, "stats.srp.no_such", 1),
+        "active' is not a settable": lambda: cluster.set_statistic(1, "stats.ipcs.global.active", 1),
+        "UINT64: -1": lambda: cluster.set_statistic(1, "stats.srp.mcast_retx", -1),
+        "UINT32: 4294967296": lambda: cluster.set_statistic(1, "stats.srp.mtt_rx_token", 1 << 32),
+    }
+    for message, call in calls.items():
+        with pytest.raises(ValueError, match=message):
+            call()
     assert cluster.model.partitions() == [(1, 2, 3)]
 
 

@@ -191,7 +191,7 @@ async def test_invalid_requests_are_rejected(server: Server) -> None:
             assert await connection.request(request) == refusal
 
 
-async def test_event_bursts_wait_for_ring_space(echo: Echo) -> None:
+async def test_event_bursts_wait_for_ring_space() -> None:
     class Flood(Echo):
         name = "flood"
 
@@ -242,7 +242,7 @@ async def test_connection_limit(server: Server, echo: Echo) -> None:
         (Credentials(1, 8, 7), False),
     ],
 )
-def test_access_rule_matches_corosync(credentials: Credentials, allowed: bool) -> None:
+def test_access_rule_allows_root_and_listed(credentials: Credentials, allowed: bool) -> None:
     assert AccessRule(frozenset([7]), frozenset([8])).allows(credentials) is allowed
 
 

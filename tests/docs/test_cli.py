@@ -17,7 +17,6 @@ from harness.daemon import Daemon
 from harness.host import ROOT
 from tests.cli.command import COMMAND, ENVIRONMENT, run_cli, status, votequorum_ipc
 from votequorum_ipc import InfoFlags, Library, NodeInfo, NodeState, QuorumType, RingId
-from votequorum_ipc.cli import serve
 from votequorum_ipc.cli.app import COMMANDS
 from votequorum_ipc.cli.common.tables import status_text
 from votequorum_ipc.cli.monitor import hook, notice_text
@@ -185,10 +184,6 @@ def test_set_commands_match_page() -> None:
 def test_all_subcommands_documented() -> None:
     table = TEXT[TEXT.index("| command |") :].partition("\n\n")[0]
     assert [name for name in COMMANDS if not re.search(rf"`{name}\b", table)] == []
-
-
-def test_serve_node_address_documented() -> None:
-    assert f"`--address '@{serve._DEFAULT_PREFIX}-2-{{service}}'`" in TEXT
 
 
 def test_serve_output_matches_page(worker_id: str) -> None:

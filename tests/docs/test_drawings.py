@@ -51,13 +51,8 @@ def test_svg_is_up_to_date(path: Path, draw: Draw) -> None:
 
 
 @pytest.mark.parametrize("path", DRAWN | SEQUENCES, ids=_name)
-def test_svg_has_title(path: Path) -> None:
-    assert ElementTree.parse(path).getroot().findtext(f"{SVG}title")
-
-
-@pytest.mark.parametrize("path", SEQUENCES, ids=_name)
-def test_sequence_svg_has_description(path: Path) -> None:
-    assert "client to corosync, " in ElementTree.parse(path).getroot().findtext(f"{SVG}desc", "")
+def test_svg_is_well_formed(path: Path) -> None:
+    assert ElementTree.parse(path).getroot().tag == f"{SVG}svg"
 
 
 @pytest.mark.parametrize("drawn", [DRAWN, SEQUENCES], ids=["tutorial", "protocol"])

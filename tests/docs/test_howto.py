@@ -21,6 +21,7 @@ from harness.config import Config
 from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually
 from tests.samples import run_pytest
+from votequorum_ipc import blocking
 
 HOWTO = ROOT / "docs" / "howto"
 ENVIRONMENT = {
@@ -60,8 +61,24 @@ class Served(NamedTuple):
     """A simulated cluster that listens on corosync's default addresses."""
 
     host: Host
-    words: IO[str]
-    """The standard input of `serve`. Write to it to control the cluster."""
+    console: IO[str]
+    """The standard input of `serve`."""
+
+    @contextlib.contextmanager
+    def split(self, argument: str) -> Iterator[None]:
+        """Partition the cluster. On exit, heal it and wait, because the next test shares the cluster."""
+        print("split", argument, file=self.console, flush=True)
+        try:
+            yield
+        finally:
+            print("heal", file=self.console, flush=True)
+            eventually(self.is_healthy)
+
+    def is_healthy(self) -> bool:
+        """Return whether all three nodes have formed a quorate membership."""
+        with self.host.namespace():
+            status = blocking.cluster_status(timeout=DEADLINE)
+        return status.quorate and not status.being_decided and len(status.members) == 3
 
 
 @pytest.fixture(scope="module")
@@ -76,7 +93,9 @@ def served(real_corosync: None, tmp_path_factory: pytest.TempPathFactory) -> Ite
                 assert serve.stdin
                 assert serve.stdout
                 assert "serving" in serve.stdout.readline()
-                yield Served(host, serve.stdin)
+                cluster = Served(host, serve.stdin)
+                eventually(cluster.is_healthy)
+                yield cluster
             finally:
                 serve.kill()
                 serve.wait()
@@ -106,22 +125,18 @@ def test_watch_example_without_corosync(host: Host) -> None:
 def test_watch_example_stops_without_quorum(served: Served) -> None:
     with running(served.host, block("watch-in-asyncio")) as output:
         assert [output.readline().strip() for _ in range(2)] == ["working", "working"]
-        print("split 1:2", file=served.words, flush=True)
-        try:
+        with served.split("1:2"):
             assert any("stops: no quorum" in line for line in output)
-        finally:
-            print("heal", file=served.words, flush=True)
 
 
 def test_watch_example_reports_quorum_loss(served: Served) -> None:
     *_, program = re.findall(r"```python\n(.*?)```", (HOWTO / "watch-in-asyncio.md").read_text(), re.DOTALL)
     with running(served.host, program) as output:
-        assert output.readline() == "QUORATE [1, 2, 3]\n"
-        print("split 1:1", file=served.words, flush=True)
-        try:
-            assert any(line == "NOT_QUORATE [1]\n" for line in output)
-        finally:
-            print("heal", file=served.words, flush=True)
+        # If this machine stalls for longer than the watcher's timeout, UNKNOWN is the correct output.
+        known = (line for line in output if not line.startswith("UNKNOWN"))
+        assert next(known) == "QUORATE [1, 2, 3]\n"
+        with served.split("1:1"):
+            assert "NOT_QUORATE [1]\n" in known
 
 
 def test_script_without_corosync_exits_1(host: Host) -> None:
@@ -147,11 +162,8 @@ def test_polling_main_loop(served: Served) -> None:
     *_, program = re.findall(r"```python\n(.*?)```", (HOWTO / "check-in-a-script.md").read_text(), re.DOTALL)
     with running(served.host, program) as output:
         assert "working\n" in output
-        print("split 1:1", file=served.words, flush=True)
-        try:
+        with served.split("1:1"):
             assert any(line.startswith("waiting: 1 of 4 votes is present") for line in output)
-        finally:
-            print("heal", file=served.words, flush=True)
 
 
 def test_shell_script_without_corosync(host: Host) -> None:

@@ -35,6 +35,7 @@ BLOCKS = re.findall(r"```python\n(.*?)```", TEXT + REFERENCE, re.DOTALL)
 ROWS = [
     tuple(map(int, row)) for row in re.findall(r"^\| (\d) \| (\d) \| (\d) \| (\d) \|", TEXT, re.MULTILINE)
 ]
+assert len(ROWS) == 4, "the pattern no longer matches the table of votes"
 
 
 QUIET: dict[str, Any] = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
@@ -205,10 +206,6 @@ async def test_vote_table_matches_simulator(nodes: int, device: int, expected: i
             assert (info.total_votes, info.quorum) == (nodes, (expected + 2) // 2)
         assert quorum == (expected + 2) // 2
         assert 1 + device >= quorum or nodes // 2 + device >= quorum
-
-
-def test_vote_table_has_four_rows() -> None:
-    assert len(ROWS) == 4
 
 
 def test_corosync_accepts_example_conf(start_daemon: StartDaemon) -> None:

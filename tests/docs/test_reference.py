@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import importlib
 import re
 from pathlib import Path
@@ -81,13 +82,16 @@ def test_documented_python_names_exist() -> None:
 
 
 @pytest.mark.parametrize(
-    "c_name", sorted(name for name in NAMES if name.startswith(("VOTEQUORUM_INFO", "CS_")))
+    ("prefix", "flags"),
+    [
+        ("VOTEQUORUM_INFO_", types.InfoFlags),
+        ("CS_TRACK_", types.TrackFlags),
+        ("CS_DISPATCH_", types.DispatchFlags),
+    ],
 )
-def test_constant_names_match_c(c_name: str) -> None:
-    [text] = [text for cell, text in ROWS if f"`{c_name}`" in cell]
-    found = re.match(r"`(\w+\.\w+)`", text)
-    if found:
-        assert c_name.endswith(f"_{found[1].split('.')[1]}")
+def test_constant_names_match_c(prefix: str, flags: type[enum.Enum]) -> None:
+    listed = {cell: text.split(",")[0] for cell, text in ROWS if cell.startswith(f"`{prefix}")}
+    assert listed == {f"`{prefix}{name}`": f"`{flags.__name__}.{name}`" for name in flags.__members__}
 
 
 def test_error_table_matches_classes() -> None:

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import click
 import pytest
 
 from harness.host import ROOT
@@ -19,7 +20,7 @@ from votequorum_ipc.cli.app import COMMANDS
 pytest.importorskip("sphinx")
 sys.path.insert(0, str(ROOT / "docs" / "_site"))
 try:
-    from command_pages import command_pages, write_command_pages
+    from command_pages import _render, command_pages
 finally:
     sys.path.pop(0)
 
@@ -70,10 +71,13 @@ def test_subcommands_have_pages() -> None:
     assert ("qdevice", "run") in pages
 
 
-def test_status_page_lists_options() -> None:
-    write_command_pages(for_man=False)
-    page = (ROOT / "docs" / "commands" / "votequorum-ipc-status.md").read_text()
-    assert all(f"{option}`\n: " in page for option in ("--json", "--timeout SECONDS", "--address ADDRESS"))
+@pytest.mark.parametrize("page", command_pages(), ids=MAN_PAGES)
+def test_page_lists_every_option(page) -> None:
+    text = _render(page, command_pages(), for_man=False)
+    terms = " ".join(re.findall(r"^`(-.*)`\n: ", text, re.MULTILINE))
+    options = [each for each in page.command.params if isinstance(each, click.Option) and not each.hidden]
+    names = {"--help", *(name for option in options for name in option.opts)}
+    assert names - set(re.findall(r"--?[\w-]+", terms)) == set()
 
 
 @pytest.fixture(scope="module")

@@ -85,10 +85,10 @@ async def test_t_key_cycles_time_span(three_nodes: SimulatedClusterProxy) -> Non
 async def test_quit_keys_exit(key: str) -> None:
     app = LiveApp(None, timeout=1)
     async with app.run_test() as pilot:
+        assert app.return_code is None
         await pilot.press(key)
         await pilot.pause()
-        assert app._exit
-    assert app.return_code == 0
+        assert app.return_code == 0
 
 
 @in_asyncio
@@ -261,17 +261,36 @@ async def test_no_provider_shows_unknown() -> None:
             await app.until(QuorumState.UNKNOWN, "without a quorum provider")
 
 
-def test_frozen_corosync_shows_unknown(shm_daemon: Daemon) -> None:
-    @in_asyncio
-    async def see() -> None:
-        async with running_app(None, patience=0.5) as app:
-            rows = await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")
-            assert any("does not survive the loss of node1" in row for row in rows)
-            with shm_daemon.frozen():
-                await app.until(QuorumState.UNKNOWN, "did not respond within 0.5 s")
-            await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")
+@contextlib.asynccontextmanager
+async def skipping_ahead(seconds: float) -> AsyncIterator[None]:
+    """Keep advancing the event loop's clock by `seconds`, so that timeouts expire without waiting."""
+    loop = asyncio.get_running_loop()
+    real_time = loop.time
+    offset = 0.0
+    loop.time = lambda: real_time() + offset
 
-    see()
+    async def skip() -> None:
+        nonlocal offset
+        while True:
+            await asyncio.sleep(0.05)
+            offset += seconds
+
+    async with asyncio.TaskGroup() as tasks:
+        skipper = tasks.create_task(skip())
+        yield
+        skipper.cancel()
+
+
+@in_asyncio
+async def test_frozen_corosync_shows_unknown(shm_daemon: Daemon) -> None:
+    """The timeout can only expire while the daemon is frozen, however busy the machine is."""
+    async with running_app(None, patience=1000) as app:
+        rows = await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")
+        assert any("does not survive the loss of node1" in row for row in rows)
+        with shm_daemon.frozen():
+            async with skipping_ahead(1000):
+                await app.until(QuorumState.UNKNOWN, "did not respond within 1000 s")
+        await app.until(QuorumState.QUORATE, "1 of 1, 1 needed")
 
 
 # --- the demonstration ---

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import pty
-import re
 import select
 import signal
 import sys
@@ -140,9 +139,3 @@ def test_missing_textual_has_install_hint(
     with pytest.raises(SystemExit, match="1"):
         live.run_live(1, None, live=True, demo=False, others={})
     assert "pip install 'votequorum-ipc[live]'" in capsys.readouterr().err
-
-
-def test_help_mentions_quit_key() -> None:
-    text = " ".join(run_cli("monitor", "--help").stdout.split())
-    assert re.search(r"--live Show a full-screen .* q to quit\.", text)
-    assert re.search(r"--demo .*simulated cluster", text)

@@ -107,6 +107,14 @@ async def test_timeout_escalates_to_sigkill(
     assert not alive(int((tmp_path / "pid").read_text()))
 
 
+async def test_timeout_kills_other_process_groups(mock_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+    text = f"timeout 1000 sh -c 'echo $$ > {tmp_path}/child; exec sleep 1000'; true"
+    await time_out(
+        Command(text, timeout=DEADLINE, shell=True), mock_clock, lambda: text_of(tmp_path / "child")
+    )
+    await eventually_async(lambda: not alive(int((tmp_path / "child").read_text())))
+
+
 async def test_cancel_kills_other_process_groups(tmp_path: Path) -> None:
     text = f"timeout 60 sh -c 'echo $$ > {tmp_path}/child; exec sleep 60'; true"
     command = Command(text, timeout=60, shell=True)
@@ -144,10 +152,27 @@ async def test_stale_success_is_rechecked(mock_clock: trio.testing.MockClock, tm
     assert outcome.detail == "exit status 1"
 
 
-async def test_timeout_capped_by_vote_deadline() -> None:
-    """A command gets at most half of the remaining time."""
-    outcome = await Command("sleep 1000", timeout=1000).run(view(0.2))
-    assert outcome.detail == "timed out and was killed"
+@pytest.mark.parametrize(("elapsed", "in_time"), [(4_500, True), (5_500, False)])
+async def test_timeout_capped_by_vote_deadline(
+    mock_clock: trio.testing.MockClock, tmp_path: Path, elapsed: float, in_time: bool
+) -> None:
+    """A command gets half of the remaining time."""
+
+    async def advance_clock() -> None:
+        await eventually_async((tmp_path / "started").exists)
+        mock_clock.jump(elapsed)
+        if not in_time:
+            await trio.sleep(DEADLINE)
+        (tmp_path / "finish").touch()
+
+    text = f"cd {shlex.quote(str(tmp_path))}; touch started; until [ -e finish ]; do sleep 0.01; done"
+    mock_clock.rate = 1
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(advance_clock)
+        outcome = await Command(text, timeout=20_000, shell=True).run(view(10_000))
+        nursery.cancel_scope.cancel()
+    assert outcome.succeeded is in_time
+    assert in_time or outcome.detail == "timed out and was killed"
 
 
 async def test_unkillable_command_not_restarted(

@@ -9,7 +9,8 @@ from functools import partial
 import pytest
 
 from harness.backends import TASKS, all_backends, fail_after, task_group
-from harness.waiting import DEADLINE
+from harness.waiting import DEADLINE, eventually_async
+from tests.process.support import alive
 from votequorum_ipc import Access, Votequorum
 from votequorum_ipc._runtime.backend import sleep
 from votequorum_ipc.qdevice import Command, Commands, Lease, QuorumDevice, run_qdevice
@@ -47,7 +48,8 @@ async def test_device_votes_until_cancelled(vote, pair):
 async def test_commands_vote_and_cancel(pair, tmp_path):
     started = tmp_path / "started"
     commands = Commands([Command("true", timeout=5), Command(f"touch {started}", timeout=5)])
-    hanging = Commands([Command("sleep 1000", timeout=1000)])
+    pid = tmp_path / "pid"
+    hanging = Commands([Command(f"echo $$ > {pid}; exec sleep 1000", timeout=1000, shell=True)])
     async with task_group() as group:
         group.start(partial(run_qdevice, "device", commands, address=pair.address()))
         await until_flag(pair, CAST)
@@ -56,28 +58,35 @@ async def test_commands_vote_and_cancel(pair, tmp_path):
     async with task_group() as group:
         group.start(partial(run_qdevice, "device", hanging, address=pair.address()))
         await until_flag(pair, REGISTERED)
+        await eventually_async(lambda: pid.exists() and pid.read_text())
         group.cancel()
+    assert not alive(int(pid.read_text()))
     await until_flag(pair, REGISTERED, is_set=False)
 
 
 @in_each_loop
 async def test_ring_change_restarts_callback(pair):
-    asked = []
+    started, cancelled = [], []
 
     async def vote(view):
-        asked.append(view.members)
+        started.append(view.members)
         if len(view.members) == 2:
-            await sleep(DEADLINE)
+            try:
+                await sleep(DEADLINE)
+            except BaseException:  # Each event loop has its own exception for a cancellation.
+                cancelled.append(view.members)
+                raise
         return True
 
     async with task_group() as group:
         group.start(partial(run_qdevice, "device", vote, address=pair.address()))
-        await until_flag(pair, REGISTERED)
+        await eventually_async(lambda: started)
         pair.partition({1}, {2})
         await until_flag(pair, CAST)
+        assert (1, 2) in cancelled
         group.cancel()
     pair.heal()
-    assert asked[-1] == (1,)
+    assert (started[0], started[-1]) == ((1, 2), (1,))
 
 
 @in_each_loop

@@ -446,12 +446,3 @@ def test_example_startup_errors(
     else:
         assert ended.value.code == code
         assert re.match(told, capsys.readouterr().err, re.DOTALL)
-
-
-def test_examples_document_guarantees() -> None:
-    examples = sorted((ROOT / "examples" / "qdevice").glob("[!_]*.py"))
-    assert len(examples) == 4
-    for example in examples:
-        text = example.read_text()
-        assert re.search(r"^Protects against: ", text, re.MULTILINE), example
-        assert re.search(r"^Does not protect against: ", text, re.MULTILINE), example

@@ -108,6 +108,16 @@ def test_removed_directory_is_tolerated(tmp_path: Path) -> None:
             path.unlink()
         (tmp_path / "lost").rmdir()
         record_ballot(BALLOT)
+        assert read_record(tmp_path / "lost", "device", None) is None
+
+
+def test_full_disk_keeps_last_record(tmp_path: Path) -> None:
+    with open_recorder(tmp_path, "device", None) as record_ballot:
+        record_ballot(BALLOT)
+        [lock] = tmp_path.glob("*.lock")
+        lock.with_suffix(".new").symlink_to("/dev/full")
+        record_ballot(Ballot(None, "not recorded"))
+        assert read_record(tmp_path, "device", None) == BALLOT
 
 
 json_values: Any = st.recursive(

@@ -150,6 +150,7 @@ async def test_callback_skips_interval_on_new_ring(autojump_clock) -> None:
     hour = 3600
     device = DeviceConfig(votes=1, timeout=3 * hour * 1000)
     async with simulated_cluster(nodes=2, device=device) as cluster, trio.open_nursery() as nursery:
+        started = trio.current_time()
         running = DeviceRunner(nursery)
         await running.start(cluster, yes, interval=hour)
         before = await running.until(True)
@@ -157,6 +158,7 @@ async def test_callback_skips_interval_on_new_ring(autojump_clock) -> None:
         await eventually_async(lambda: len(running.ballots) > 1)
         after = await running.until(True)
         assert after.ring_id != before.ring_id
+        assert trio.current_time() - started < hour
         nursery.cancel_scope.cancel()
 
 

@@ -11,9 +11,9 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import click
 import pytest
 import trio
-from click.testing import CliRunner
 
 from harness.waiting import DEADLINE
 from votequorum_ipc.cli.app import app
@@ -130,6 +130,9 @@ def test_unit_file_settings() -> None:
     assert Path(words[0]).name == "votequorum-ipc"
     arguments = [word for word in words[1:] if not word.startswith("$")]
     # The `--exec` options come from the environment file, so we supply one. All other options must be valid.
-    result = CliRunner().invoke(app, [*arguments, "--exec", "true", "--help"])
-    assert result.exit_code == 0, result.output
+    assert arguments[:2] == ["qdevice", "run"]
+    context = click.Context(app)
+    command = app.get_command(context, "qdevice").get_command(context, "run")
+    parsed = command.make_context("run", [*arguments[2:], "--exec", "true"])
+    assert parsed.params["name"] == "%i"
     assert unit["Unit"]["After"] == "corosync.service"

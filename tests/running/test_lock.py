@@ -265,6 +265,25 @@ def test_decode_tolerates_invalid_messages(message: Message, changed: dict[str, 
         assert heard is None or heard.terms.quiet_period < math.inf
 
 
+@pytest.mark.parametrize(
+    "changed",
+    [
+        {"says": "nonsense"},
+        {"ring": [1]},
+        {"sent": -1},
+        {"sent": "soon"},
+        {"terms": [1]},
+        {"terms": [1, 1, math.inf]},
+        {"terms": [1, math.nan, 1]},
+    ],
+    ids=str,
+)
+def test_decode_rejects_invalid_field(changed: dict[str, object]) -> None:
+    valid = encode(Message(next(iter(MessageKind)), "id", RingId(1, 4), 0, Terms(1, 1, 1)))
+    assert decode(valid) is not None
+    assert decode(json.dumps(json.loads(valid) | changed).encode()) is None
+
+
 def _info(flags: InfoFlags = NONE, expected: int = 3, device: int = 0) -> NodeInfo:
     return NodeInfo(1, NodeState.MEMBER, 1, expected, expected, 1, expected // 2 + 1, flags, device, "")
 

@@ -18,6 +18,7 @@ import pytest
 from harness import leftovers
 from harness.host import ROOT
 from harness.waiting import eventually
+from votequorum_ipc import TrackFlags
 from votequorum_ipc.blocking import Quorum, Votequorum
 from votequorum_ipc.cluster import Cluster
 from votequorum_ipc.errors import CsError, Library
@@ -77,13 +78,13 @@ def test_changes_apply_before_returning(open_cluster: Open) -> None:
 
 
 def test_partition_delivers_events() -> None:
+    """The events have already arrived when `partition` returns."""
     with simulated_cluster_in_thread(nodes=3) as cluster, connected(cluster, 1) as votequorum:
-        votequorum.trackstart(timeout=30)
-        events = votequorum.events(timeout=30)
-        before = [next(events) for _ in range(2)]
+        votequorum.trackstart(flags=TrackFlags.CHANGES_ONLY, timeout=30)
         cluster.partition({1}, {2, 3})
-        after = [next(events) for _ in range(2)]
-        assert [type(event) for event in before] == [type(event) for event in after]
+        nodelist, quorum = votequorum.next_event_nowait(), votequorum.next_event_nowait()
+    assert nodelist.members == (1,)
+    assert not quorum.quorate
 
 
 def test_reload_updates_config() -> None:
