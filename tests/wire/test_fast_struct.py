@@ -212,7 +212,7 @@ def test_fast_struct_matches_struct(sample, data):
 
 @st.composite
 def trailing_lists(draw):
-    """A single field and a counted one, which `RunAndList` decodes if the first is plain."""
+    """A single field and a counted one, which `RunAndList` handles if the first is plain."""
     first, last = single(draw, "first"), counted(draw, "last")
     return Sample(first.fields + last.fields, first.reference + last.reference, first.values | last.values)
 

@@ -148,10 +148,12 @@ class PlainRun(Copyable, c.Construct):  # type: ignore[misc]
 
 
 class RunAndList:
-    """A `PlainRun` followed by the field that it counts. Most events have this form."""
+    """A `PlainRun` followed by the field that it counts. Most events and `mcast` have this form."""
 
-    def __init__(self, run: PlainRun, items: CountedField) -> None:
+    def __init__(self, run: PlainRun, name: str, items: CountedField) -> None:
         assert items.count_field is not None
+        self._name = name
+        self._count_name = items.count_field
         self._run = run
         self._items = items
         self._count_index = run.names.index(items.count_field)
@@ -168,6 +170,15 @@ class RunAndList:
             return None
         values.append(self._items.unpack(data[start:], as_tuples=True))
         return values
+
+    def pack(self, fields: Mapping[str, Any]) -> tuple[bytes, bytes] | None:
+        """Encode the run and the list, or return None if a value is invalid. The count is filled in."""
+        try:
+            value = fields[self._name]
+            count = self._items.count_items(value, "")
+            return self._run.pack({**fields, self._count_name: count}), self._items._pack(value, "")
+        except (*RUN_ERRORS, ValueError):
+            return None
 
 
 def parse_fields(fields: Iterable[c.Construct], stream: IO[bytes], context: Context, path: str) -> None:

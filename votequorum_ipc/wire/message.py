@@ -135,7 +135,7 @@ class MessageStruct(FastStruct):
                 items = unnamed(last)
                 others = [name for name in run.names if name != items.count_field]
                 if len(others) == len(run.names) - 1 and [*others, last.name] == self.value_names:
-                    self._run_and_list = RunAndList(run, items)
+                    self._run_and_list = RunAndList(run, last.name, items)
 
     # --- construct's interface ---
 
@@ -182,6 +182,13 @@ class MessageStruct(FastStruct):
 
     def build_bytes(self, values: Mapping[str, Any], path: str) -> bytes:
         """Build a message, and return its bytes."""
+        if self._run_and_list is not None and len(values) == len(self.value_names):
+            parts = self._run_and_list.pack(values)
+            if parts is not None:
+                run, items = parts
+                header = ID_AND_SIZE.pack(self._id, _HEADER_SIZE + len(run) + len(items))
+                return header + run + items
+            # The general path reports which field is wrong.
         data, _ = self._build_message(values, None, path)
         return data
 
