@@ -32,7 +32,7 @@ from votequorum_ipc import (
     TryAgain,
 )
 from votequorum_ipc.cfg import Cfg
-from votequorum_ipc.daemon.service import status
+from votequorum_ipc.daemon.service import Route, status
 from votequorum_ipc.daemon.services.cfg import CfgService
 from votequorum_ipc.testing import simulated_cluster
 from votequorum_ipc.types import ShutdownFlags, ShutdownNotification
@@ -251,14 +251,37 @@ async def test_a_shutdown_without_an_answer_is_called_off_and_a_second_one_is_re
 
 
 async def test_after_trackstop_no_client_is_asked(start_daemon: StartDaemon) -> None:
-    if installation.version() <= (3, 1, 2):
-        pytest.skip("corosync 3.1.1 and 3.1.2 do not answer trackstop")
+    if installation.version() < (3, 1, 1):
+        pytest.skip("tracking shutdowns requires corosync 3.1.1")
     node = start_daemon(Config())
     async with await connected(node) as cfg, await connected(node) as tracking:
         await tracking.trackstart()
         await tracking.trackstop()
         await cfg.try_shutdown()
         await eventually_async(lambda: not node.alive)
+
+
+@pytest.mark.parametrize("transport", ["shm", "socket"])
+@pytest.mark.parametrize("responds", [False, True])
+async def test_trackstop_response_is_optional(monkeypatch, transport, responds):
+    """corosync 3.1.1 and 3.1.2 don't respond. Later calls must still get their own responses."""
+    if not responds:
+        silent = Route(wire.TRACKSTOP, lambda *_: None)
+        monkeypatch.setitem(CfgService.routes, wire.TRACKSTOP.id, silent)
+    with trio.fail_after(DEADLINE):
+        async with (
+            simulated_cluster(1, transport=transport) as cluster,
+            Cfg.initialize(address=cluster.address(1)) as cfg,
+        ):
+            await cfg.trackstop()
+            async with trio.open_nursery() as nursery:
+                for _ in range(200):
+                    nursery.start_soon(cfg.trackstop)
+                await trio.lowlevel.checkpoint()
+                await trio.lowlevel.checkpoint()
+                nursery.cancel_scope.cancel()
+            await cfg.trackstop()
+            assert (await cfg.node_status_get(1)).nodeid == await cfg.local_get() == 1
 
 
 async def test_an_immediate_shutdown_does_not_ask(start_daemon: StartDaemon) -> None:

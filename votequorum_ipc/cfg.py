@@ -32,6 +32,7 @@ from .ipc.connecting import connecting
 from .types import LinkStatus, NodeStatus, RingStatus, ShutdownFlags, ShutdownNotification, TrackFlags
 from .wire import cfg as wire
 from .wire.call import Call
+from .wire.header import message_id
 from .wire.text import encode_text
 
 SERVICE: Final = "cfg"
@@ -343,11 +344,23 @@ class Cfg(Handle[ShutdownNotification]):
     async def trackstop(self) -> None:
         """Unsubscribe from shutdown requests (corosync_cfg_trackstop).
 
-        If a shutdown request is pending, this counts as agreeing to it. corosync 3.1.1 and 3.1.2 never
-        respond to this call, so with those versions, finalize the handle instead.
+        If a shutdown request is pending, this counts as agreeing to it. Requires corosync 3.1.1 or later.
         """
         await self._probe.reject_version_2(_TRACKING_REQUIREMENT)
-        await self._call(Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE))
+        call = Call(wire.TRACKSTOP, wire.TRACKSTOP_RESPONSE)
+        # corosync 3.1.1 and 3.1.2 carry out this request but never respond, and we can't query the version.
+        raw = await self._connection._request_optional(
+            call.data,
+            wire.LOCAL_GET.encode(),
+            _is_local_get_response,
+            response_size=wire.LOCAL_GET_RESPONSE.least_size,
+        )
+        if raw is not None:
+            self._decoded(call, raw)
+
+
+def _is_local_get_response(raw: bytes) -> bool:
+    return message_id(raw) == wire.LOCAL_GET_RESPONSE.id
 
 
 def _node_addresses(response: wire.GetNodeAddrsResponse) -> list[IPAddress]:

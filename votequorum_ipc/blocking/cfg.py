@@ -175,7 +175,6 @@ class Cfg(Handle[ShutdownNotification]):
     def trackstop(self, *, timeout: float | None = None) -> None:
         """Unsubscribe from shutdown requests (corosync_cfg_trackstop).
 
-        If a shutdown request is pending, this counts as agreeing to it. corosync 3.1.1 and 3.1.2 never
-        respond to this call, so with those versions, finalize the handle instead.
+        If a shutdown request is pending, this counts as agreeing to it. Requires corosync 3.1.1 or later.
         """
         self._run(self._handle.trackstop(), timeout)

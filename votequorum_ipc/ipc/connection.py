@@ -189,6 +189,29 @@ class Connection:
             calls[0].follow_up = None  # break the reference cycle
         return [call.response for call in calls]
 
+    async def _request_optional(
+        self, message: bytes, probe: bytes, is_probe_response: Callable[[bytes], bool], *, response_size: int
+    ) -> bytes | None:
+        """Send a request to which the daemon may not respond, and return its response or None.
+
+        We also send `probe`, to which the daemon always responds. If that response arrives first, the daemon
+        has skipped the other one.
+        """
+        await self._check_connected()
+        call = self._new_call(message, response_size)
+        call.is_skipped_by = is_probe_response
+        probe_call = self._new_call(probe, response_size)
+        probe_call.wanted = False
+        try:
+            self._waiting.send([call, probe_call])
+            await self._waiting.wait(call)
+        except BaseException:
+            self._abandon([call])
+            raise
+        if call.error is not None:
+            raise call.error
+        return call.response or None
+
     async def send(self, message: bytes, *, refuse_if_paused: bool = False) -> None:
         """Send a message that doesn't get a response, and return once it is sent.
 

@@ -2,12 +2,13 @@
 
 Requests are sent in order. We don't wait for a response before sending the next request, provided that the
 transport has space for all of the responses. Responses carry no request id, so each response belongs to the
-oldest unanswered call. There are three special cases:
+oldest unanswered call. There are four special cases:
 
 - If a call is `deferred`, the daemon may have to wait for other nodes before it can respond. We send nothing
   else until the response arrives.
 - If a call's `cost` is 0, its request doesn't get a response. The call is complete as soon as the request is
   sent.
+- If a call has `is_skipped_by`, its request may or may not get a response. We can tell by the next response.
 - If a call is not `wanted`, it was cancelled or was sent by `post`. We pass the response to the call's `undo`
   function if it has one, and otherwise discard the response.
 
@@ -71,6 +72,7 @@ class PendingCall(Waiter):
         "deferred",
         "error",
         "follow_up",
+        "is_skipped_by",
         "message",
         "refuse_if_paused",
         "response",
@@ -93,6 +95,8 @@ class PendingCall(Waiter):
         self.follow_up: Callable[[bytes], PendingCall | None] | None = None
         """A callback that takes the response and may return another call, which is sent before any queued
         calls."""
+        self.is_skipped_by: Callable[[bytes], bool] | None = None
+        """Returns whether a response belongs to the next call. If so, this call's `response` stays empty."""
         self.refuse_if_paused = False
         """Whether to also fail with `TryAgain` if the flow control level is `FLOW_CONTROL_PAUSED`."""
         self.response = b""
@@ -397,6 +401,11 @@ class Exchange:
         if not self._unanswered:
             raise MessageError("the daemon sent a response, but no request was pending", field="response")
         call = self._unanswered[0]
+        if response and call.is_skipped_by is not None and call.is_skipped_by(response):
+            self._transport.expect_no_answer()
+            self._deliver(b"")
+            self._deliver(response)
+            return
         call.response = response
         call.ready = True
         self._unanswered.popleft()
