@@ -12,7 +12,17 @@ import trio
 from harness.backends import all_backends, fail_after, settled
 from harness.waiting import DEADLINE
 from tests.test_cpg import ECHO, WHOLE, member, running
-from votequorum_ipc import BadHandle, Cpg, CpgMessage, CpgReason, FailedOperation, InvalidParam, NotExist
+from votequorum_ipc import (
+    BadHandle,
+    Cpg,
+    CpgMessage,
+    CpgReason,
+    FailedOperation,
+    InvalidParam,
+    Library,
+    NotExist,
+    Timeout,
+)
 from votequorum_ipc._echoes import Echoes
 from votequorum_ipc.daemon.services.cpg import CpgService
 from votequorum_ipc.ipc import MAX_UNREAD_EVENT_BYTES
@@ -246,3 +256,116 @@ async def test_user_string_group():
         (address,) = await cpg.membership_get(UserString("group"))
         assert address.node_id == address.nodeid == 1
         await cpg.leave()
+
+
+@pytest.mark.parametrize("leave", [False, True])
+async def test_finalize_with_stopped_clock(leave):
+    """A test may end while the simulator is holding messages back, and nothing advances its clock."""
+    with fail_after(DEADLINE):
+        async with (
+            simulated_cluster(2, detection_delay=True) as cluster,
+            Cpg.initialize(address=cluster.address(1)) as sender,
+            Cpg.initialize(address=cluster.address(1)) as receiver,
+        ):
+            sender._pid = 4242  # A process can only join a group once.
+            await sender.join("group")
+            await sender.mcast(b"delivered")
+            await next_message(sender)
+            await receiver.join("group")
+            await receiver.next_event()
+            cluster.kill(2)
+            await sender.mcast(b"held")
+            if leave:
+                await sender.leave()
+            await sender.finalize()
+            assert receiver.next_event_nowait() is None
+            cluster.settle()
+            assert await next_message(receiver) == b"held"
+
+
+@pytest.fixture
+def held(monkeypatch):
+    """Make the simulator acknowledge requests but deliver no messages, as corosync does without a token."""
+    deliveries = []
+    deliver = CpgService._deliver
+
+    def hold(self, client, output):
+        if isinstance(output, CpgMessage):
+            deliveries.append(lambda: deliver(self, client, output))
+        else:
+            deliver(self, client, output)
+
+    monkeypatch.setattr(CpgService, "_deliver", hold)
+    return deliveries
+
+
+async def test_block_outlasts_token_loss(held, mock_clock):
+    """With default timeouts, corosync takes eight seconds to notice that a node has failed."""
+
+    async def deliver_late():
+        while len(held) < 2:  # The message and the marker.
+            await settled()
+        await settled()
+        mock_clock.jump(70)
+        await settled()
+        for delivery in held:
+            delivery()
+
+    async with (
+        simulated_cluster(1) as cluster,
+        trio.open_nursery() as nursery,
+        Cpg.initialize(address=cluster.address(1)) as cpg,
+    ):
+        await cpg.join("group")
+        await cpg.mcast(b"late")
+        nursery.start_soon(deliver_late)
+
+
+async def test_block_gives_up_on_delivery(held, monkeypatch):
+    monkeypatch.setattr("votequorum_ipc.cpg._DELIVERY_TIMEOUT", 0.01)
+    async with simulated_cluster(1) as cluster:
+        with pytest.raises(Timeout, match=r"last message .* delivered nothing"):  # noqa: PT012
+            async with Cpg.initialize(address=cluster.address(1)) as cpg:
+                await cpg.join("group")
+                await cpg.mcast(b"never")
+
+
+async def test_exception_skips_the_wait(held):
+    """We couldn't report a loss anyway, and Ctrl-C must not wait for the cluster."""
+    async with simulated_cluster(1) as cluster:
+        with pytest.raises(KeyError):  # noqa: PT012
+            async with Cpg.initialize(address=cluster.address(1)) as cpg:
+                await cpg.join("group")
+                await cpg.mcast(b"accepted")
+                raise KeyError
+        assert len(held) == 1  # The message, but no marker.
+
+
+@pytest.mark.parametrize("size", [1, 10_000])
+async def test_events_read_from_connection(size):
+    """The handle must not wait for events that the program has taken from `Cpg.connection`."""
+    async with simulated_member() as cpg:
+        await cpg.connection.next_event()
+        await cpg.mcast(bytes(size))
+        assert wire.DELIVER_CALLBACK.decode(await cpg.connection.next_event()).message == bytes(size)
+
+
+@pytest.mark.parametrize("message", [b"kept", b"lost"])
+async def test_death_noticed_but_not_reported(dropping, message):
+    """Reading an earlier event can notice the disconnect without raising an error."""
+    async with simulated_cluster(1) as cluster:
+        cpg = await Cpg.initialize(address=cluster.address(1))
+        await cpg.join("group")
+        await cpg.mcast(message)
+        await cpg.local_get()
+        cluster.kill(1)
+        with fail_after(DEADLINE):
+            while not cpg.connection.has_failed:
+                await trio.lowlevel.checkpoint()
+                cpg.connection.queued_events()
+        assert (await cpg.next_event()).joined
+        if message == b"kept":
+            await cpg.finalize()
+        else:
+            with pytest.raises(Library, match="the last message may have been lost"):
+                await cpg.finalize()

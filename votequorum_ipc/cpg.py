@@ -72,7 +72,11 @@ _INITIAL_DELAY: Final = 0.001
 _MAX_DELAY: Final = 0.05
 
 _CLOSE_TIMEOUT: Final = 5.0
-"""How long to wait for a daemon that makes no progress at the end of a `with` block, in seconds."""
+"""How long to wait for a response at the end of a `with` block, in seconds."""
+
+_DELIVERY_TIMEOUT: Final = 120.0
+"""How long to wait for an event at the end of a `with` block, in seconds. If a node fails, corosync delivers
+nothing until its token and consensus timeouts have expired. That takes 66 s if `totem.token` is 30 s."""
 
 _MARKER_DELAY: Final = 0.25
 """How long `finalize` waits for pending messages before it checks whether they were dropped, in seconds."""
@@ -104,7 +108,8 @@ class Cpg(Handle[CpgEvent]):
     the handle has been finalized, and `MessageError` if a response is malformed.
 
     At the end of an `async with` block, the handle waits until its messages have been delivered, like
-    `finalize`. If the daemon delivers nothing for five seconds during that wait, it raises `Timeout`.
+    `finalize`. It raises `Timeout` if the daemon doesn't respond for five seconds, or delivers nothing for
+    two minutes. If the block raised an exception, the handle only waits until the daemon has read them.
     """
 
     member: CpgAddress | None = None
@@ -130,11 +135,13 @@ class Cpg(Handle[CpgEvent]):
         self._has_left = False
         self._sending_fragments = False
         self._close_timeout = INFINITY
+        self._delivery_timeout = INFINITY
         self._echoes = Echoes()
         """Tracks the unfragmented messages. corosync acknowledges fragments, so they need no tracking."""
         self._has_flow_control = False
         self._early_bytes = 0
         self._partial_messages: dict[CpgAddress, bytearray] = {}
+        connection._on_raw_event = self._observe
 
     @classmethod
     @connecting
@@ -191,37 +198,40 @@ class Cpg(Handle[CpgEvent]):
         await super().finalize()
 
     async def _flush(self) -> None:
-        if self._connection.has_failed:
+        if self._connection._is_known_unusable():
             return
         try:
             await self._wait_for_delivery()
             with move_on_after(self._close_timeout):
                 await self._retry(self._call, Call(wire.FINALIZE, wire.FINALIZE_RESPONSE))
-        except Timeout:
-            raise
         except CsError as error:
+            with contextlib.suppress(CsError):
+                self._discard_queued_events()
             if self._echoes.pending:
+                if isinstance(error, Timeout):
+                    raise
                 raise Library(f"{self._describe_pending()}: {error}") from error
         if self._echoes.take_loss():
             raise FailedOperation(_DROPPED)
 
     async def __aexit__(self, *exc_info: object) -> None:
+        if self._finalized:
+            return
         self._close_timeout = _CLOSE_TIMEOUT
-        try:
-            await super().__aexit__(*exc_info)
-        except (FailedOperation, Library, Timeout):
-            # Do not replace an exception that is already propagating.
-            if not exc_info or exc_info[0] is None:
-                raise
+        self._delivery_timeout = _DELIVERY_TIMEOUT
+        if exc_info and exc_info[0] is not None:
+            # We can't report a loss without replacing this exception, so don't wait for our messages.
+            self._echoes = Echoes()
+        await self.finalize()
 
     async def _wait_for_delivery(self) -> None:
         """Wait until each pending message has either come back or is known to have been dropped."""
         with move_on_after(_MARKER_DELAY):
             await self._discard_events_while_pending()
-        if self._echoes.pending and not self._has_left:
+        if self._echoes.pending:
             # corosync rejects the marker if a leave request has reached it. The `CpgConfchg` that reports the
             # leave then serves the same purpose.
-            with self._close_timeout_scope(), contextlib.suppress(NotExist):
+            with self._fail_after(self._close_timeout, "did not respond"), contextlib.suppress(NotExist):
                 await self._retry(self._send_marker)
         await self._discard_events_while_pending()
 
@@ -238,25 +248,21 @@ class Cpg(Handle[CpgEvent]):
     async def _discard_events_while_pending(self) -> None:
         """Discard events for as long as messages are pending."""
         while self._echoes.pending:
-            with self._close_timeout_scope():
+            with self._fail_after(self._delivery_timeout, "delivered nothing"):
                 await self._connection.wait_for_news()
             self._discard_queued_events()
 
     def _discard_queued_events(self) -> None:
-        """Decode the events that have arrived, to see which messages have come back, and discard them."""
         for _ in range(self._connection.queued_events()):
-            raw = self._connection.next_event_nowait()
-            with contextlib.suppress(MessageError):
-                if raw is not None and message_id(raw) in self._decoders:
-                    self._decoders[message_id(raw)](raw)
+            self._connection.next_event_nowait()  # This calls `_observe`.
 
     @contextlib.contextmanager
-    def _close_timeout_scope(self) -> Iterator[None]:
-        with move_on_after(self._close_timeout) as scope:
+    def _fail_after(self, seconds: float, problem: str) -> Iterator[None]:
+        with move_on_after(seconds) as scope:
             yield
         if scope.cancelled_caught:
             raise Timeout(
-                f"{self._describe_pending()}: corosync delivered nothing for {self._close_timeout:g} s; "
+                f"{self._describe_pending()}: corosync {problem} for {seconds:g} s; "
                 "call finalize() to wait longer"
             )
 
@@ -490,6 +496,13 @@ class Cpg(Handle[CpgEvent]):
                 await sleep(backoff.pause())
 
     # --- events ---
+
+    def _observe(self, raw: bytes) -> None:
+        """Update our state from an event that was taken directly from the connection."""
+        with contextlib.suppress(MessageError):
+            decode = self._decoders.get(message_id(raw))
+            if decode is not None:
+                decode(raw)
 
     def _deliver(self, event: wire.DeliverCallback) -> CpgMessage:
         sender = _sender(event)

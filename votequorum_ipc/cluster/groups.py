@@ -13,9 +13,10 @@ Source: exec/cpg.c of corosync 3.1.7.
 from __future__ import annotations
 
 import bisect
+import collections
 import enum
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from ..errors import CsErrorCode
@@ -55,6 +56,8 @@ class _Client:
     """The number of group changes delivered to the client."""
     change_count_at_first_fragment: int = 0
     """The value of `change_count` when the client last began sending a fragmented message."""
+    in_flight: collections.deque[bytes] = field(default_factory=collections.deque)
+    """The client's unfragmented messages that have not come back to it yet."""
 
     @property
     def is_in_group(self) -> bool:
@@ -119,10 +122,25 @@ class ProcessGroups:
         return CsErrorCode.OK
 
     def _mcast(self, conn: Conn, request: CpgMcast) -> CsErrorCode | None:
-        error = self._send_message(self._clients[conn], request)
-        if request.type is None:
-            return None  # Only fragments get a response.
-        return error
+        client = self._clients[conn]
+        if request.type == _FIRST_FRAGMENT and not request.message:
+            self._return_in_flight(conn, client)
+        error = self._send_message(client, request)
+        if request.type is not None:
+            return error
+        if error is CsErrorCode.OK:
+            client.in_flight.append(request.message)
+        return None  # Only fragments get a response.
+
+    def _return_in_flight(self, conn: Conn, client: _Client) -> None:
+        """Deliver a client's messages early, to that client only.
+
+        `Cpg.finalize` sends an empty first fragment while it waits for its messages, and discards them when
+        they arrive. Unless a test advances the virtual clock, that wait would never end.
+        """
+        sender = CpgAddress(self._nodeid, client.pid)
+        while client.in_flight:
+            self._effects.send(conn, CpgMessage(client.group, sender, client.in_flight.popleft()))
 
     def _send_message(self, client: _Client, request: CpgMcast) -> CsErrorCode:
         if request.type == _FIRST_FRAGMENT:
@@ -152,6 +170,10 @@ class ProcessGroups:
         self._notify_changes([process], reason)
 
     def _proc_mcast(self, sender: int, group: str, pid: int, mcast: CpgMcast) -> None:
+        if sender == self._nodeid and mcast.type is None:
+            for client in self._clients.values():
+                if client.in_flight and (client.group, client.pid) == (group, pid):
+                    client.in_flight.popleft()
         if not any(process.nodeid == sender and process.group == group for process in self.processes):
             return
         address = CpgAddress(sender, pid)

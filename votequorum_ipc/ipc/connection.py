@@ -54,6 +54,8 @@ class Connection:
         self._exchange = self._waiting.exchange
         self._events = self._exchange.events
         self._lifetime = Lifetime(resources, self._waiting, backend)
+        self._on_raw_event: Callable[[bytes], None] | None = None
+        """Lets a handle see the events that its program takes from the connection instead."""
         self._lifetime.register()
 
     @property
@@ -65,6 +67,10 @@ class Connection:
     def has_failed(self) -> bool:
         """Whether an earlier operation found the connection broken or closed. Does no I/O."""
         return self._exchange.error is not None
+
+    def _is_known_unusable(self) -> bool:
+        """Return whether the connection is closed or forked, or a call has reported that it is broken."""
+        return self._exchange.error_is_reported or not self._lifetime.is_accessible()
 
     # --- requests ---
 
@@ -299,6 +305,8 @@ class Connection:
         event = self.peek_event()
         if event is not None:
             self._events.remove_oldest()
+            if self._on_raw_event is not None:
+                self._on_raw_event(event)
         return event
 
     def peek_event(self) -> bytes | None:

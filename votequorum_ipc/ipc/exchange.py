@@ -114,6 +114,8 @@ class Exchange:
         self.events = EventQueue()
         self.error: CsError | None = None
         """The error that made the connection unusable. Read-only."""
+        self.error_is_reported = False
+        """Whether a call has failed with `error`. Read-only."""
         self._unsent: collections.OrderedDict[PendingCall, None] = collections.OrderedDict()
         """The send queue. It is an ordered set, so that cancelling thousands of calls stays fast."""
         self._unanswered: collections.deque[PendingCall] = collections.deque()
@@ -161,7 +163,7 @@ class Exchange:
             return False
         self._guarded(self._send_immediately, call)
         if self.error is not None and not call.ready:
-            call.error = copy.copy(self.error)
+            call.error = self.report_error()
             call.ready = True
         return call.ready or bool(self._unanswered)
 
@@ -241,6 +243,12 @@ class Exchange:
                 call.undo = call.rollback
                 self._pending_undos += 1
 
+    def report_error(self) -> CsError:
+        """Return a copy of `error`, for a call to raise."""
+        assert self.error is not None
+        self.error_is_reported = True
+        return copy.copy(self.error)
+
     def disable(self, error: CsError) -> None:
         """Never touch the transport again. Unlike `fail`, this doesn't wake any waiters."""
         self.error = error
@@ -265,7 +273,7 @@ class Exchange:
     def _fail(self, error: CsError) -> None:
         self.error = error
         for call in (*self._unanswered, *self._unsent):
-            call.error = copy.copy(error)
+            call.error = self.report_error() if call.wanted else error
             self._finish(call)
         self._unanswered.clear()
         self._unsent.clear()

@@ -14,7 +14,6 @@ closes its connections a few milliseconds before it exits, and we must know whet
 from __future__ import annotations
 
 import atexit
-import copy
 import enum
 import os
 import sys
@@ -123,7 +122,7 @@ class Lifetime:
         """Like `check_open`, but also raise the original error if the connection was lost."""
         self.check_open()
         if self._exchange.error is not None:
-            raise copy.copy(self._exchange.error)
+            raise self._exchange.report_error()
 
     def _forked_error(self) -> BadHandle:
         return BadHandle(
