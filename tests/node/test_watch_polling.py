@@ -88,8 +88,10 @@ async def test_poller_sees_hang(autojump_clock, cluster, watcher, timeout):
 
 @short_timeouts
 async def test_poller_sees_partition(autojump_clock, cluster, watcher, timeout):
+    poller = Poller(watcher, timeout)
+    assert await poller.next_view(within=1) is None
     cluster.partition({1}, {2, 3})
-    view = await Poller(watcher, timeout).next_view(within=1.1 * INTERVAL)
+    view = await poller.next_view(within=1.1 * INTERVAL)
     assert QuorumChanged(False) in view.changes
 
 
@@ -135,11 +137,20 @@ async def test_slow_daemon_is_not_unknown(autojump_clock, cluster, watcher, monk
     assert (view.quorate, len(view.members)) == (True, 2)
 
 
+async def test_one_cancel_keeps_views_fresh(autojump_clock, cluster, watcher):
+    cluster.partition({1}, {2, 3})
+    with trio.move_on_after(0):
+        await anext(watcher)
+    cluster.heal()
+    assert (await anext(watcher)).quorate
+
+
 async def test_old_left_over_is_not_quorate(autojump_clock, cluster, watcher):
     """The cancelled call leaves a QUORATE view, but corosync hangs before the next call."""
     cluster.kill(3)
-    with trio.move_on_after(0):
-        await anext(watcher)
+    for _ in range(2):
+        with trio.move_on_after(0):
+            await anext(watcher)
     cluster.pause(1)
     await trio.sleep(10)
     view = await anext(watcher)

@@ -51,12 +51,16 @@ class Watching:
         )
 
     async def run(self) -> None:
+        may_cancel = True
         while True:
-            if not self.world.resting.is_set() and self.chance.random() < self.program.cancels:
+            last = self.last
+            if may_cancel and not self.world.resting.is_set() and self.chance.random() < self.program.cancels:
                 with cancelled_after(self.chance.randint(1, STEPS)):
                     await self.ask()
             else:
                 await self.ask()
+            # After two cancellations in a row, a view may predate its call. `callers` checks such programs.
+            may_cancel = self.program.kind is not Kind.FOLLOW or self.last is not last
             await self.world.pause(self.program, self.claims.judged, self.chance)
 
     async def ask(self) -> None:

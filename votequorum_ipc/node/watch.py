@@ -68,8 +68,8 @@ class _Iteration:
         """The task that most recently requested the next view."""
         self._seen = seen
         """The last view that the task has seen, if any."""
-        self.was_cancelled = False
-        """Whether a call has been cancelled since the task's last view."""
+        self.cancellations = 0
+        """How many calls have been cancelled since the task's last view."""
         self._changes: collections.deque[Change] = collections.deque()
         self._dropped = 0
 
@@ -97,7 +97,7 @@ class _Iteration:
         if len(self._changes) != len(latest.changes) or self._dropped != latest.dropped:
             view = replace(latest, changes=tuple(self._changes), dropped=self._dropped)
         self._seen = latest
-        self.was_cancelled = False
+        self.cancellations = 0
         self._changes.clear()
         self._dropped = 0
         return view
@@ -114,7 +114,8 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     A daemon failure is reported as a view with the state UNKNOWN, not as an exception. Cancelling a call
     doesn't lose any changes or affect other callers, and doesn't restart any timeout. A loop that waits for
     the next view with a short timeout therefore detects the same failures as `async for`. If a query is due
-    when such a call is cancelled, the query gets 50 ms to complete, and the next call returns its view.
+    when such a call is cancelled, the query gets 50 ms to complete. After two or more cancelled calls in a
+    row, the next call returns that query's view instead of querying again.
     """
 
     def __init__(
@@ -229,15 +230,17 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
             if self._iterating:
                 raise Busy("another task is already iterating over this watcher; use current() instead")
             iteration = self._continue_iteration(task)
-            view = self._take_left_over()
-            if view is not None:
-                return view
+            # A fresh query is better than an earlier call's view, unless the caller never waits for one.
+            if iteration.cancellations > 1:
+                view = self._take_left_over()
+                if view is not None:
+                    return view
             try:
                 return await self._wait_for_update(iteration)
             except (Exception, GeneratorExit, KeyboardInterrupt, SystemExit):
                 raise
             except BaseException:  # Each backend has its own exception for a cancellation.
-                iteration.was_cancelled = True
+                iteration.cancellations += 1
                 await self._complete_query(iteration)
                 raise
 
@@ -277,7 +280,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
         """Return the update that a cancelled call didn't get to return, if it is still safe to report."""
         iteration = self._iteration
         view = self._last
-        if iteration is None or view is None or not iteration.was_cancelled or not iteration.has_update(view):
+        if iteration is None or view is None or not iteration.cancellations or not iteration.has_update(view):
             return None
         if view.quorate and (self._changes or not self._poller.is_up_to_date()):
             return None
@@ -310,7 +313,7 @@ class QuorumWatcher(AsyncIterator[QuorumView], AbstractAsyncContextManager["Quor
     def _relied_on_ring(self) -> RingId | None:
         """Return the ring of the iterating task's last view, if that was QUORATE and the task is waiting."""
         iteration = self._iteration
-        if iteration is not None and (self._iterating or iteration.was_cancelled):
+        if iteration is not None and (self._iterating or iteration.cancellations):
             return iteration.quorate_ring
         return None
 
