@@ -85,6 +85,7 @@ def test_only_consistent_mismatch_disagrees(
 def test_vqsim_failure_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    monkeypatch.setattr("votequorum_ipc.cli.check.counterexamples._IDLE_TIMES", (0.01,))
     program = tmp_path / "corosync-vqsim"
     program.write_text("#!/bin/sh\necho the reason\n")
     program.chmod(0o755)

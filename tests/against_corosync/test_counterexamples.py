@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 
 import pytest
@@ -58,7 +58,7 @@ CASES = {
 
 
 @dataclass
-class Stage:
+class Replay:
     """A real cluster on which we replay a counterexample."""
 
     real: Cluster
@@ -84,16 +84,16 @@ class Stage:
                 for nodeid in nodeids:
                     self._vote(nodeid)
         eventually(
-            lambda: self._is_as_told(step),
+            lambda: self._is_as_predicted(step),
             otherwise=lambda: f"{step.text}: quorate should be {set(step.quorate)}; {self.real.describe()}",
         )
 
-    def _is_as_told(self, step: StoryStep) -> bool:
+    def _is_as_predicted(self, step: StoryStep) -> bool:
         if not isinstance(step.event, Votes):
-            for nodeid in (nodeid for side in step.sides for nodeid in side.voted_for):
-                # A node waits until the device polls with the new ring id.
-                with suppress(CsError):
-                    self._vote(nodeid)
+            # A status query blocks until the device has polled with the new ring id, or has timed out.
+            for side in step.sides:
+                if not all(self._vote_in(side.members, nodeid) for nodeid in side.voted_for):
+                    return False
         statuses = self.real.statuses()
         for side in step.sides:
             # Until they notice a split, all nodes are still quorate in the old membership.
@@ -118,6 +118,17 @@ class Stage:
         status = self.real[nodeid].status()
         return status and status.info["highest_expected"]
 
+    def _vote_in(self, members: tuple[int, ...], nodeid: int) -> bool:
+        """Cast a node's device vote if its latest ring has these members. Return whether that succeeded."""
+        *_, latest = re.findall(r"Sync members\[\d+\]: ([\d ]+)", self.real[nodeid].log_text())
+        if tuple(map(int, latest.split())) != members:
+            return False
+        try:
+            self._vote(nodeid)
+        except CsError:
+            return False
+        return True
+
     def _vote(self, nodeid: int) -> None:
         if nodeid not in self.handles:
             with self.real[nodeid].namespace():
@@ -140,12 +151,12 @@ def case(request: pytest.FixtureRequest) -> Case:
 
 
 @pytest.fixture
-def stage(case: Case, start_cluster: StartCluster) -> Iterator[Stage]:
+def replay(case: Case, start_cluster: StartCluster) -> Iterator[Replay]:
     device = Device(votes=case.device_votes) if case.device else None
     nodes = tuple(Node(nodeid) for nodeid in case.config.nodeids)
     real = start_cluster(Config(nodes=nodes, quorum=case.quorum, device=device))
     with ExitStack() as stack:
-        yield Stage(real, stack)
+        yield Replay(real, stack)
 
 
 def moves(before: StoryStep, after: StoryStep) -> bool:
@@ -155,18 +166,18 @@ def moves(before: StoryStep, after: StoryStep) -> bool:
     return split and any(sum(bool(side & group) for side in old) > 1 for group in new)
 
 
-def test_split_brain_reproduces(case: Case, stage: Stage) -> None:
+def test_split_brain_reproduces(case: Case, replay: Replay) -> None:
     report = check(case.config, device=case.device, bounds=Bounds(faults=case.faults))
     (verdict,) = [one for one in report.verdicts if one.name == "split brain"]
     first, *steps = collapse_starts(verdict.stories[0])
     # corosync chooses the message order in a ring, and whether a moving node is briefly isolated.
-    stage.sides_only = depends_on_message_order(case.config, verdict.stories[0]) or any(
+    replay.sides_only = depends_on_message_order(case.config, verdict.stories[0]) or any(
         map(moves, (first, *steps), steps)
     )
     if not first.sides:
-        stage.real.discard()
-        stage.real.partition(*((nodeid,) for nodeid in case.config.nodeids))
+        replay.real.discard()
+        replay.real.partition(*((nodeid,) for nodeid in case.config.nodeids))
     for step in steps:
-        stage.follow(step)
-    statuses = stage.real.statuses().values()
+        replay.follow(step)
+    statuses = replay.real.statuses().values()
     assert len({status.members for status in statuses if status and status.quorate}) == 2

@@ -688,9 +688,9 @@ async def test_cast_vote_must_be_uint32(single: Daemon, number: int) -> None:
                 await handle.qdevice_poll("device", number, RingId(1, 1))
 
 
-async def test_default_timeout_matches_corosync(
-    start_daemon: StartDaemon,
-) -> None:
+@pytest.mark.thorough
+async def test_default_timeout_matches_corosync(start_daemon: StartDaemon) -> None:
+    """Repeat `test_silent_device_vote_expires` with the default, which `test_schedule` checks."""
     node = start_daemon(Config(nodes=(Node(1),), device=Device(model="votequorum-ipc", votes=1)))
     with voting(node) as process:
         before, after = casts(process, 1)

@@ -20,6 +20,7 @@ from harness.config import PATIENT_TOTEM, Config, Device, Node
 from harness.daemon import Daemon
 from harness.host import Host
 from harness.waiting import DEADLINE
+from tests.against_corosync.heartbeats import FastHeartbeats
 from tests.against_corosync.simulator import as_model, served
 from tests.conftest import StartCluster, StartDaemon
 from tests.daemon.events import delivered
@@ -211,7 +212,7 @@ async def test_three_nodes_match_corosync(
 ) -> None:
     nodes = (Node(1), Node(2), Node(3, votes=2))
     # With plain UDP, the nodes may join one at a time, which changes their expected votes.
-    real = start_cluster(Config(nodes=nodes, device=device, knet=True, totem=PATIENT_TOTEM))
+    real = start_cluster(FastHeartbeats(nodes=nodes, device=device, knet=True, totem=PATIENT_TOTEM))
     async with served(as_model(real[1].config), "shm") as simulation:
         theirs = [await subject_of(node) for node in real]
         ours = [await Subject.of(simulation.address(nodeid)) for nodeid in (1, 2, 3)]

@@ -6,7 +6,6 @@ import json
 import re
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
@@ -18,6 +17,7 @@ from harness.config import PLAIN_TOTEM, Config, Node
 from harness.daemon import Daemon
 from harness.faulty_cable import CUT, SOUND, Faults, FaultyCable
 from harness.waiting import eventually
+from tests.against_corosync.heartbeats import FastHeartbeats
 from tests.conftest import StartCluster, StartDaemon
 from tests.exporter.scraping import Scrape, parsed, value
 from votequorum_ipc import ClusterStatus, Cmap, QuorumType, RingId
@@ -28,7 +28,7 @@ from votequorum_ipc.types import ConfiguredNode, Link, LinkStatistics, LinkStatu
 
 from .command import ENVIRONMENT, Line, Monitor, status, votequorum_ipc
 
-PAIR = Config(nodes=(Node(1, second_link=True), Node(2, second_link=True)), totem={"token": 5000})
+PAIR = FastHeartbeats(nodes=(Node(1, second_link=True), Node(2, second_link=True)), totem={"token": 5000})
 
 
 def links(daemon: Daemon, *expected: bool) -> tuple[int, list[Line]]:
@@ -191,8 +191,8 @@ async def test_invalid_statistics_are_unknown(lie: float | str | bytes) -> None:
         async def get_all(self, keys: Sequence[str]) -> dict[str, float | str | bytes]:
             return dict.fromkeys(keys, lie)
 
-    second_link_events, (counted,) = await read_statistics(cast(Cmap, Lying()), [link(2, True)])
-    assert (second_link_events, counted.statistics) == (Statistics(None, ()), None)
+    totem, (counted,) = await read_statistics(cast(Cmap, Lying()), [link(2, True)])
+    assert (totem, counted.statistics) == (Statistics(None, ()), None)
 
 
 def test_unnamed_node_is_shown_by_id() -> None:
@@ -255,8 +255,8 @@ def test_status_and_monitor_show_links(start_cluster: StartCluster, tmp_path: Pa
 
 # --- bad links ---
 
-UNEQUAL = replace(
-    PAIR,
+UNEQUAL = Config(
+    nodes=PAIR.nodes,
     totem={
         "token": 5000,
         "interface": [("linknumber", 1), ("knet_ping_interval", 200), ("knet_ping_timeout", 2500)],

@@ -11,6 +11,8 @@ from pathlib import Path
 
 from harness.host import ROOT, Host
 from harness.waiting import eventually
+from votequorum_ipc.blocking import Cmap
+from votequorum_ipc.types import ValueType
 
 
 def test_lock_example_runs_on_one_node(real_corosync: None, tmp_path: Path) -> None:
@@ -22,6 +24,10 @@ def test_lock_example_runs_on_one_node(real_corosync: None, tmp_path: Path) -> N
     with contextlib.closing(Host(tmp_path)) as host:
         host.start([*ours, "serve"], served)
         eventually(lambda: served.exists() and "node 3" in served.read_text())
+        # The wait for the lock is mostly derived from the token timeout.
+        for address in re.findall(r"'(@\S+)'", loop):
+            with host.namespace(), Cmap.initialize(address=address) as cmap:
+                cmap.set("totem.token", 300, ValueType.UINT32)
         shell = host.start(["bash", "-c", script], printed)
         try:
             eventually(lambda: printed.exists() and "works\n" in printed.read_text(), within=60)

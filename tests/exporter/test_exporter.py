@@ -26,6 +26,7 @@ from prometheus_client import generate_latest
 
 from harness.config import Config, Node
 from harness.waiting import DEADLINE, eventually
+from tests.against_corosync.heartbeats import FastHeartbeats
 from tests.cli.command import NOBODY, as_nobody, run_cli, start
 from tests.conftest import StartCluster, StartDaemon
 from votequorum_ipc import CsError, RingId, TryAgain
@@ -193,7 +194,7 @@ def test_link_metrics_and_frozen_daemon(
 ) -> None:
     """A frozen daemon makes quorum unknown, and a failed link counts as a ring error."""
     nodes = (Node(1, second_link=True), Node(2, second_link=True))
-    pair = start_cluster(Config(nodes=nodes, totem={"token": 20000}, quorum={"two_node": 1}))
+    pair = start_cluster(FastHeartbeats(nodes=nodes, totem={"token": 20000}, quorum={"two_node": 1}))
     node = pair[1]
 
     def ask(url: str) -> Scrape:
