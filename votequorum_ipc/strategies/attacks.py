@@ -27,7 +27,7 @@ from .messages import AlmostValid, Frame, almost_valid, arbitrary, layout_indexe
 from .messages import describe as describe
 from .mutations import Lie
 from .printing import Encoded
-from .requests import check_known_values, requests_of
+from .requests import check_known_values, requests_of, setup_requests
 from .rings import HEADER_WORDS
 from .services import Services, is_built_in, resolve_services
 from .steps import (
@@ -194,7 +194,8 @@ def _sequences(
             (1, st.builds(Close, st.just(1))),
             (1, _sends(resized | garbage, damage=False)),
         )
-        middles = intact_steps(list(by_layout.values()), layout_indexes(pairs), others, max_steps)
+        setup = setup_requests(services[0], avoided) if len(services) == 1 else []
+        middles = intact_steps(list(by_layout.values()), layout_indexes(pairs), setup, others, max_steps)
 
     starts: st.SearchStrategy[tuple[Step, ...]] = st.tuples(connects)
     if conversations:

@@ -28,9 +28,7 @@ from .plausible import NoPlausibleValue, plausible_fields
 from .services import is_built_in
 from .values import RANGES, field_strategies, fields_with, named_fields
 
-_MAX_FAULTS: Final = 12
-
-_MAX_FIELD_WEIGHT: Final = 4
+_MAX_FIELD_WEIGHT: Final = 6
 
 _CS_ERRORS: Final = [
     *[int(CsErrorCode.TRY_AGAIN)] * 20,
@@ -57,8 +55,8 @@ _REPETITIONS: Final = [1] * 30 + [2, 2, 3, 3, 3, 4, 5, 9, 17, 17, 33, 65, 129]
 _ERROR_REPETITIONS: Final = [1] * 6 + [2, 3, 5, 10, None, None, None]
 
 _DISCONNECTS: Final = weighted(
-    (16, st.just(Act.ANSWER_LAST)),
-    (16, st.just(Act.ANSWER_AND_CLOSE)),
+    (32, st.just(Act.ANSWER_LAST)),
+    (32, st.just(Act.ANSWER_AND_CLOSE)),
     # libqb takes two seconds to notice this one, and then reports the same error.
     (1, st.just(Act.CLOSE)),
 )
@@ -91,11 +89,11 @@ def fault_lists(
     errors = st.sampled_from(_ERROR_REPETITIONS if recorded else [1])
 
     kinds: list[tuple[int, Weighted]] = [
-        (56, [(target.weight, target.changed()) for target in triggers if target.weight]),
-        (22, _additional_events(targets, triggers)),
-        (9, [(1, target.failed(errors)) for target in responses]),
-        (4, [(1, target.faults(_DISCONNECTS)) for target in responses]),
-        (2, [(1, _handshake_faults(service)) for service in services]),
+        (59, [(target.weight, target.changed()) for target in triggers if target.weight]),
+        (24, _additional_events(targets, triggers)),
+        (7, [(1, target.failed(errors)) for target in responses]),
+        (3, [(1, target.faults(_DISCONNECTS)) for target in responses]),
+        (1, [(1, _handshake_faults(service)) for service in services]),
         (
             6,
             [(1, target.faults(st.sampled_from(_HAPPENINGS))) for target in responses if target.is_simulated],
@@ -103,7 +101,8 @@ def fault_lists(
         (1, [(1, target.faults(_DELAYS)) for target in responses]),
     ]
     faults = weighted(*[(weight, weighted(*choices)) for weight, choices in kinds if choices])
-    return as_tuples(shrinkable_lists(faults, 1, _MAX_FAULTS))
+    # Many faults try more combinations, but one of them can hide the effect of another.
+    return as_tuples(weighted((1, shrinkable_lists(faults, 1, 6)), (1, shrinkable_lists(faults, 6, 16))))
 
 
 class _Target:
@@ -126,7 +125,10 @@ class _Target:
         self.changes: st.SearchStrategy[Changes] = st.just({})
         if choices:
             self.weight = min(len(choices), _MAX_FIELD_WEIGHT) + 2
-            self.changes = _merged(weighted(*choices), st.sampled_from(range(1, min(len(choices), 4) + 1)))
+            if layout is cmap.GET_RESPONSE:
+                # Each key is like a field of its own.
+                self.weight = min(len(originals) + 6, 4 * _MAX_FIELD_WEIGHT)
+            self.changes = _combined(choices)
 
     def faults(
         self, effects: st.SearchStrategy[Any], times: st.SearchStrategy[int | None] | None = None
@@ -184,11 +186,20 @@ def _handshake_faults(service: ServiceMessages) -> st.SearchStrategy[Fault]:
     return _faults(st.just(service.name), st.just(CONNECTION), effects, st.sampled_from([0, 0, 0, 1]))
 
 
-@st.composite
-def _merged(draw: st.DrawFn, changes: st.SearchStrategy[Changes], counts: st.SearchStrategy[int]) -> Changes:
+def _combined(choices: Weighted) -> st.SearchStrategy[Changes]:
+    """Generate changes to one field, to a few, or to most fields of a message."""
+    single = weighted(*choices)
+    if len(choices) == 1:
+        return single
+    few = shrinkable_lists(single, 1, 4)
+    most = shrinkable_lists(single, min(len(choices), 12), min(2 * len(choices), 16))
+    return weighted((3, single), (2, few.map(_merged)), (2, most.map(_merged)))
+
+
+def _merged(changes: list[Changes]) -> Changes:
     merged: Changes = {}
-    for _ in range(draw(counts)):
-        merged |= draw(changes)
+    for each in changes:
+        merged |= each
     return merged
 
 
@@ -203,7 +214,7 @@ def _single_changes(
     special = safe_changes(layout)
     if layout is cmap.GET_RESPONSE and originals:
         usual = [cmap_values("type", "value", fields.get("type", 0)) for fields in originals]
-        return [(1, st.one_of(usual))] * _MAX_FIELD_WEIGHT
+        return [(1, st.one_of(usual))]
     choices: Weighted = [(4, strategy) for strategy in special.values()]
 
     fixed = {"error", "id"}.union(*special)
@@ -228,14 +239,26 @@ def _change(key: Any, values: st.SearchStrategy[Any]) -> st.SearchStrategy[Chang
 def _variations(field: c.Construct, originals: list[Any]) -> st.SearchStrategy[Any] | None:
     """Generate values that are close to the healthy ones."""
     originals = originals[:: len(originals) // 8 + 1]
-    if not originals:
-        return None
     if isinstance(field, c.FormatField) and field.fmtstr[-1] in RANGES:
         minimum, maximum = RANGES[field.fmtstr[-1]]
         nearby = []
-        for value in originals:
-            nearby += [0, 0, value - 1, value + 1, 2 * value, value ^ 2, value ^ 4, value ^ 8, value | 0xFF]
+        for value in originals or [1, 3]:
+            nearby += [
+                0,
+                0,
+                0,
+                0,
+                value - 1,
+                value + 1,
+                2 * value,
+                value ^ 2,
+                value ^ 4,
+                value ^ 8,
+                value | 0xFF,
+            ]
         return st.sampled_from(sorted(value for value in nearby if minimum <= value <= maximum))
+    if not originals:
+        return None
     if isinstance(field, MarName):
         return _similar_names(st.sampled_from(originals), field.LONGEST)
     if isinstance(field, CharArray):

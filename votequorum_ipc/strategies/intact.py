@@ -17,13 +17,13 @@ CONNECTION_NUMBERS: Final = st.sampled_from([0, 0, 0, 1])
 RARELY: Final = st.sampled_from([False, False, False, True])
 
 # Starting the server costs as much as dozens of requests, so an attack should have that many.
-_MIN_MOVES: Final = 10
-_MAX_MOVES: Final = 40
+_MIN_MOVES: Final = 20
+_MAX_MOVES: Final = 60
 
 _MAX_FAVORITES: Final = 5
 _MAX_CLIENTS: Final = 33
 
-_burst_sizes = st.sampled_from([1] * 500 + [2] * 12 + [3] * 8 + [4, 5, 5, 9, 9, 17, 17, 33, 33, 65, 129, 257])
+_burst_sizes = st.sampled_from([1] * 700 + [2] * 12 + [3] * 8 + [4, 5, 5, 9, 9, 17, 17, 33, 33, 65, 129, 257])
 _field_positions = st.sampled_from(range(4))
 
 
@@ -45,6 +45,7 @@ def intact_steps(
     draw: st.DrawFn,
     requests: list[st.SearchStrategy[Request]],
     indexes: list[int],
+    setup: list[Request],
     others: st.SearchStrategy[Step],
     max_steps: int,
 ) -> list[Step]:
@@ -53,19 +54,23 @@ def intact_steps(
     Args:
         requests: A strategy for each type of request.
         indexes: Indexes into `requests`, repeated according to their weight.
+        setup: Requests from which to choose the first steps.
         others: Steps to mix in occasionally.
         max_steps: The maximum number of steps.
     """
     # Some bugs need the same few requests several times, or need another request to stay away. So each attack
     # has its own favorites, as in "swarm testing".
-    any_index = st.sampled_from(indexes)
-    favorites = st.sampled_from(draw(st.lists(any_index, min_size=1, max_size=_MAX_FAVORITES)))
-    bursts = _bursts(requests, weighted((1, any_index), (2, favorites)))
-    moves: st.SearchStrategy[_Burst | Step] = weighted((8, bursts), (1, others))
+    favorites = draw(st.lists(st.sampled_from(indexes), min_size=1, max_size=_MAX_FAVORITES))
+    repeated = favorites * (2 * len(indexes) // len(favorites))
+    bursts = _bursts(requests, st.sampled_from(indexes + repeated))
+    moves: st.SearchStrategy[_Burst | Step] = weighted((11, bursts), (1, others))
+
+    lists = shrinkable_lists(moves, min(max_steps // 2, _MIN_MOVES), min(max_steps, _MAX_MOVES))
+    opening: list[_Burst | Step] = [_Burst(request, 0) for request in setup if draw(st.booleans())]
 
     steps: list[Step] = []
     names: dict[object, str] = {}
-    for move in draw(shrinkable_lists(moves, min(max_steps // 2, _MIN_MOVES), min(max_steps, _MAX_MOVES))):
+    for move in opening[: max_steps // 2] + draw(lists):
         if isinstance(move, _Burst):
             steps += _expanded(replace(move, request=move.request.after(names)))
         else:

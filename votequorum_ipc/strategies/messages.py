@@ -21,7 +21,7 @@ from ..wire import SERVICES, Kind, Layout, ServiceMessages, message_id, service_
 from ..wire.fields import MarName
 from ..wire.layout import REQUEST_HEADER
 from ..wire.parts import pieces
-from .boundaries import integers_between
+from .boundaries import integers_between, lengths
 from .mutations import Lie, Site, mutation_sites
 from .printing import Printed
 from .services import Service, Services, is_built_in, resolve_services, select_names
@@ -273,6 +273,10 @@ def _almost_valid(draw: st.DrawFn, frames: st.SearchStrategy[Frame]) -> AlmostVa
     site = draw(st.sampled_from(sites[kind]))
     original = data[site.start : site.start + site.size]
     value = draw(replacements(kind, site.size, site.format))
+    if kind is Lie.COUNT and site.format and draw(st.booleans()):
+        # A count that is only somewhat too large passes a check against the limit.
+        [count] = struct.unpack(site.format, original)
+        value = min(count + 1 + draw(lengths(MAX_ITEMS)), RANGES[site.format[-1]][1])
     if _pack(site, value) == original:
         value = _different(value)
     return AlmostValid(frame, kind, site.name, value)

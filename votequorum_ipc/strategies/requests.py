@@ -7,7 +7,8 @@ value or a mutation. A request can also repeat the names in earlier requests, or
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -17,11 +18,22 @@ from hypothesis import strategies as st
 from ..errors import CsError
 from ..wire import Kind, Layout, ServiceMessages, cmap
 from ..wire.fields import CharArray, MarName, fixed_size
+from ..wire.parts import pieces
+from .boundaries import lengths
 from .c_libraries import cmap_values
 from .combinators import weighted
 from .messages import AlmostValid, Frame, almost_valid, as_frames, frames_of
-from .plausible import VARIANTS, NoPlausibleValue, plausible_value
-from .values import RANGES, field_strategies, fields_with, named_fields, numbered, with_matching_counts
+from .mutations import Lie
+from .plausible import VARIANTS, NoPlausibleValue, plausible_fields, plausible_value
+from .values import (
+    RANGES,
+    field_strategies,
+    fields_with,
+    is_registered,
+    named_fields,
+    numbered,
+    with_matching_counts,
+)
 
 _NAME_VARIANTS: Final = [0] * 8 + [1, 1, 2, 3]
 """Most requests use the same name, because a lookup must usually succeed to reach more code."""
@@ -108,17 +120,36 @@ def requests_of(service: ServiceMessages, layout: Layout) -> st.SearchStrategy[R
         frames = as_frames(service, layout, fields)
         inherited = tuple(name for name in names if name != changed)
         reuse = tuple(name for name in handles if name != changed)
-        return _requests(
-            weighted((3, frames), (1, almost_valid(frames))),
-            st.sampled_from([(), (), inherited]),
-            st.sampled_from([(), reuse, reuse]),
-        )
+        messages: list[tuple[int, st.SearchStrategy[Frame | AlmostValid]]]
+        messages = [(5, frames), (2, almost_valid(frames))]
+        if changed is not None and not isinstance(declared[changed], c.FormatField):
+            messages.append((2, _truncated(frames, changed)))
+        return _requests(weighted(*messages), _sometimes(inherited, 1), _sometimes(reuse, 2))
 
     return weighted(
-        (12, requests(None)),
-        (7, weighted(*[(_structure(declared[name]), requests(name)) for name in extreme])),
+        (10, requests(None)),
+        (8, weighted(*[(_structure(declared[name]), requests(name)) for name in extreme])),
         (1, st.builds(Request, arbitrary | almost_valid(arbitrary))),
     )
+
+
+def setup_requests(service: ServiceMessages, avoided: Collection[Layout]) -> list[Request]:
+    """Return a plausible request of each type, in an order that leaves the server with much state.
+
+    A request that creates something is usually declared before the one that destroys it, so we go backwards.
+    """
+    requests = []
+    for layout in reversed(service.layouts):
+        if layout.kind is not Kind.REQUEST or layout in avoided or is_registered(layout):
+            continue
+        with contextlib.suppress(NoPlausibleValue, CsError):
+            declared = named_fields(layout).items()
+            known = {name: plausible_value(field, 0) for name, field in declared if _is_name(field)}
+            known |= {name: values[0] for name, values in service.fuzz_hints.known_values.items()}
+            fields = plausible_fields(layout, known)
+            layout.encode(**fields)
+            requests.append(Request(Frame(service, str(layout), fields)))  # type: ignore[arg-type]
+    return requests
 
 
 def check_known_values(service: ServiceMessages) -> None:
@@ -139,6 +170,22 @@ def _requests(
     reuse: st.SearchStrategy[tuple[str, ...]],
 ) -> Request:
     return Request(draw(messages), draw(inherited), draw(reuse))
+
+
+def _sometimes(names: tuple[str, ...], times_in_three: int) -> st.SearchStrategy[tuple[str, ...]]:
+    if not names:
+        return st.just(())
+    return st.sampled_from([()] * (3 - times_in_three) + [names] * times_in_three)
+
+
+@st.composite
+def _truncated(draw: st.DrawFn, frames: st.SearchStrategy[Frame], name: str) -> Frame | AlmostValid:
+    """End a message inside a string or list, so that a server that trusts the content reads past the end."""
+    frame = draw(frames)
+    for piece in pieces(frame.layout.construct, frame.data):
+        if piece.name.partition("[")[0] == name and piece.used > 1:
+            return AlmostValid(frame, Lie.LENGTH, "length", piece.start + draw(lengths(piece.used - 1)))
+    return frame
 
 
 def _known_values(service: ServiceMessages, layout: Layout) -> dict[str, st.SearchStrategy[Any]]:

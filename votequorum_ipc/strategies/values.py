@@ -193,7 +193,8 @@ def integers(code: str) -> st.SearchStrategy[int]:
     return integers_between(*RANGES[code])
 
 
-def named_fields(layout: Layout) -> dict[str, c.Construct]:
+@functools.cache
+def named_fields(layout: Layout) -> Mapping[str, c.Construct]:
     """Return the type of each field that a layout's `encode` takes."""
     declared = {field.name: unnamed(field) for field in layout.construct.subcons if field.name}
     return {name: declared[name] for name in layout.fields}
