@@ -29,6 +29,9 @@ from votequorum_ipc.strategies import (
 from votequorum_ipc.strategies.cases import AlmostValid, Connect, Frame, Reply, Send, ServerScript
 from votequorum_ipc.strategies.mutations import mutation_sites
 
+# `first` doesn't shrink, and an attack can have hundreds of steps.
+pytestmark = pytest.mark.filterwarnings("ignore:Generating overly large repr")
+
 few = settings(max_examples=8, phases=[Phase.generate], deadline=None, derandomize=True)
 
 shop = wire.ServiceMessages("shop")

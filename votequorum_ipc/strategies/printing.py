@@ -48,6 +48,10 @@ class Encoded(bytes):
         encoded.message = message
         return encoded
 
+    def __repr__(self) -> str:
+        # Messages are mostly zeros, and hypothesis warns if the repr of a long attack is too large.
+        return _run_length_repr(self[:])
+
     def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
         printer.text("bytes(")
         printer.pretty(self.message)
