@@ -305,8 +305,10 @@ class WatchClaims(StatusClaims):
     ) -> None:
         world = self.world
         if fresh or self._life is None:
-            if gathered:
+            # A cancelled call may have read the first state, and these changes are relative to that one.
+            if gathered and not self.program.cancels:
                 self.violate(f"changes before the first state: {gathered}")
+            gathered = []
             self._life = world.lives[self.node]
             if view.status is None:  # without a provider
                 facts = self._life.facts_since(question)
