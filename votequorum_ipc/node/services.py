@@ -34,6 +34,7 @@ from ..errors import (
 )
 from ..handle import Handle
 from ..ipc import Address, sibling
+from ..ipc.attempts import Attempts
 from ..retry import Backoff
 
 HandleT = TypeVar("HandleT", bound=Handle[Any])
@@ -154,6 +155,7 @@ class Reconnecting(Generic[T]):
         self._close = close
         self._timeouts = tuple(limits)
         self._on_lost = lost
+        self._attempts = Attempts()
         self._closed = False
 
     async def call(self, function: Callable[[T], Awaitable[ResultT]]) -> ResultT:
@@ -197,8 +199,11 @@ class Reconnecting(Generic[T]):
     async def _open(self) -> T:
         self._backoff.check()
         try:
-            connection = await self._connect()
+            with self._attempts.attempt():
+                connection = await self._connect()
         except CsError as error:
+            if self._closed:
+                raise BadHandle("the connection is closed") from None
             self._backoff.failed(error)
             raise
         if self._closed:
@@ -223,4 +228,5 @@ class Reconnecting(Generic[T]):
     async def aclose(self) -> None:
         """Close the connection for good. Pending calls raise `BadHandle`."""
         self._closed = True
+        self._attempts.abort()
         await self.drop(self.current)

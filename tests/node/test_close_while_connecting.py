@@ -1,0 +1,35 @@
+"""Closing a watcher ends a call that is still connecting to a hung daemon."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from harness.backends import TASKS, all_backends, settled, task_group
+from harness.waiting import DEADLINE, eventually
+from tests.support import nothing_left
+from votequorum_ipc import BadHandle, blocking, watch_quorum
+from votequorum_ipc._runtime.backend import BLOCKING_RUNS, move_on_after
+
+
+@all_backends(without={"blocking": TASKS})
+async def test_aclose_ends_connecting_call(shm_daemon):
+    async def call():
+        with pytest.raises(BadHandle):
+            await watcher.current()
+
+    watcher = watch_quorum(patience=None)
+    with nothing_left(), shm_daemon.frozen(), move_on_after(DEADLINE) as scope:
+        async with task_group() as group:
+            group.start(call)
+            await settled()
+            await watcher.aclose()
+    assert not scope.cancelled_caught
+
+
+def test_close_ends_connecting_thread(shm_daemon):
+    watcher = blocking.watch_quorum(patience=None)
+    with nothing_left(), shm_daemon.frozen(), ThreadPoolExecutor(1) as pool:
+        call = pool.submit(watcher.current, timeout=DEADLINE)
+        eventually(lambda: BLOCKING_RUNS and all(run.is_waiting for run in list(BLOCKING_RUNS.values())))
+        watcher.close()
+        assert isinstance(call.exception(), BadHandle)
