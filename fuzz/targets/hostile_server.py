@@ -28,7 +28,7 @@ import trio.testing
 from fuzz.target import Target
 from votequorum_ipc import CsError, DispatchFlags, Quorum, TrackFlags, Votequorum
 from votequorum_ipc.fuzzing.server import ScriptedServer
-from votequorum_ipc.ipc import exchange
+from votequorum_ipc.ipc import exchange, lingering
 from votequorum_ipc.strategies.handshakes import ServerScript, server_scripts
 
 DEADLINE: Final = 1.0
@@ -111,6 +111,8 @@ async def _run_client(case: ServerScript, service: str) -> list[str]:
             with trio.move_on_after(DEADLINE):
                 await trio.testing.wait_all_tasks_blocked()
             nursery.cancel_scope.cancel()
+    # The socket of an unanswered registration stays open until the server is gone.
+    lingering.release_finished()
     assert ours.fileno() == -1, "the client has not closed its socket"
     return client.outcomes
 

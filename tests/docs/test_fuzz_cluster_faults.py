@@ -81,12 +81,12 @@ def test_oracle_ignores_stale_quorum():
 
 def test_asyncio_example_detects_a_wrong_yes():
     schedule = (Happening("kill", (3,)), Happening("partition", ((1,),)))
-    load(ORACLE + ASYNCIO)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
+    load(ASYNCIO)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
     careless = ASYNCIO.replace("return bool(view.state)", "return bool(view.members)")
     with pytest.raises(AssertionError):
-        load(ORACLE + careless)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
+        load(careless)["test_writes_need_quorum"].hypothesis.inner_test(schedule)
 
 
 @pytest.mark.thorough
 def test_asyncio_example_passes():
-    load(ORACLE + seeded(ASYNCIO))["test_writes_need_quorum"]()
+    load(seeded(ASYNCIO))["test_writes_need_quorum"]()
