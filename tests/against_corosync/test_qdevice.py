@@ -139,15 +139,17 @@ async def first_quorate(nodes: dict[int, Watch], *among: int) -> int:
 
 
 @pytest.mark.parametrize(
-    "name",
+    ("name", "signals"),
     [
-        "the guide",
-        pytest.param("lease_file.py", marks=pytest.mark.thorough),
-        pytest.param("redis_lease.py", marks=pytest.mark.thorough),
+        pytest.param("the guide", [signal.SIGKILL], id="the guide-once"),
+        *(
+            pytest.param(name, [signal.SIGTERM, signal.SIGKILL], id=name, marks=pytest.mark.thorough)
+            for name in ("the guide", "lease_file.py", "redis_lease.py")
+        ),
     ],
 )
 async def test_lease_failover_has_no_split_brain(
-    start_cluster: StartCluster, tmp_path: Path, name: str
+    start_cluster: StartCluster, tmp_path: Path, name: str, signals: list[signal.Signals]
 ) -> None:
     """The lease holder's program is killed during a partition."""
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=device(3.0)))
@@ -177,7 +179,7 @@ async def test_lease_failover_has_no_split_brain(
             quorate = [await nodes[node].settled(node) for node in nodes]
             assert not all(quorate)
             holder = await first_quorate(nodes, 1, 2)
-            for number in (signal.SIGTERM, signal.SIGKILL):
+            for number in signals:
                 programs[holder].send_signal(number)
                 other = await first_quorate(nodes, 3 - holder)
                 # By now, the killed program's vote has expired.

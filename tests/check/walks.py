@@ -50,7 +50,7 @@ def any_groups(chance: random.Random, nodeids: Iterable[int]) -> Groups:
     return [group for group in groups if group]
 
 
-def must_not_be_two(groups: Collection[Collection[int]], quorate: set[int], story: list[str]) -> None:
+def assert_no_split_brain(groups: Collection[Collection[int]], quorate: set[int], story: list[str]) -> None:
     """Raise `SplitBrainError` if nodes in two groups are quorate."""
     if sum(bool(quorate.intersection(group)) for group in groups) > 1:
         raise SplitBrainError("\n".join([*story[-12:], f"{groups}: {sorted(quorate)} are quorate"]))
@@ -75,7 +75,7 @@ def walk_in_model(config: ClusterConfig, steps: int, seed: int | str) -> None:
         step()
         story.append(name)
         quorate = {one for one, node in cluster.nodes.items() if node.quorate}
-        must_not_be_two(cluster.partitions(), quorate, story)
+        assert_no_split_brain(cluster.partitions(), quorate, story)
 
 
 def walk_in_vqsim(config: ClusterConfig, steps: int, seed: int | str) -> None:
@@ -94,7 +94,7 @@ def walk_in_vqsim(config: ClusterConfig, steps: int, seed: int | str) -> None:
             # vqsim's nodes report their quorum state once before they hear from the other nodes, and again
             # afterwards. Wait for the second report.
             any(vqsim.read_until(lambda: not _two(vqsim)) for _ in range(_MAX_RECHECKS))
-            must_not_be_two(_sides(vqsim), _quorate(vqsim), story)
+            assert_no_split_brain(_sides(vqsim), _quorate(vqsim), story)
 
 
 def _two(vqsim: Vqsim) -> bool:

@@ -310,7 +310,7 @@ def test_stdout_write_error_is_one_line(shm_daemon: Daemon, words: list[str]) ->
 
 
 @pytest.fixture
-def polish() -> Iterator[str]:
+def non_ascii_cluster() -> Iterator[str]:
     """Yield the address of a cluster in which one node name is non-ASCII and another is invalid UTF-8."""
     names = ("łódź", "bad\udcff")
     nodes = tuple(NodeConfig(number, 1, name) for number, name in enumerate(names, 1))
@@ -318,18 +318,18 @@ def polish() -> Iterator[str]:
         yield cluster.address(1)
 
 
-def test_closed_streams_and_latin_1_output(polish: str) -> None:
+def test_closed_streams_and_latin_1_output(non_ascii_cluster: str) -> None:
     """Neither closed standard streams nor the output encoding change the exit status."""
     for redirected in (">&-", "2>&-", "<&- >&- 2>&-"):
-        argv = ["sh", "-c", f'"$@" {redirected}', "sh", *COMMAND, "status", "--address", polish]
+        argv = ["sh", "-c", f'"$@" {redirected}', "sh", *COMMAND, "status", "--address", non_ascii_cluster]
         assert subprocess.run(argv, env=ENVIRONMENT, timeout=DEADLINE, check=False).returncode == 0
     latin = {**ENVIRONMENT, "PYTHONIOENCODING": "iso-8859-1"}
-    argv = [*COMMAND, "status", "--address", polish]
+    argv = [*COMMAND, "status", "--address", non_ascii_cluster]
     assert b"\\u0142\xf3d\\u017a" in subprocess.run(argv, env=latin, capture_output=True, check=True).stdout
 
 
-def test_json_escapes_surrogates(polish: str) -> None:
-    members = json.loads(run_cli("status", "--json", "--address", polish).stdout)["members"]
+def test_json_escapes_surrogates(non_ascii_cluster: str) -> None:
+    members = json.loads(run_cli("status", "--json", "--address", non_ascii_cluster).stdout)["members"]
     assert [member["name"] for member in members] == ["łódź", r"bad\udcff"]
     for name in ("\\", "\\ud800", "\U0001f600", "\n\udcff\\\udcff"):
         assert json.loads(json_text([name])) == [name.encode("utf-8", "backslashreplace").decode()]

@@ -71,14 +71,14 @@ def test_partial_partition_is_reported(
     for _ in range(5):
         cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3)), knet=True))
         block_traffic(cluster, 1, 3)
-        told = results_while_undecided(cluster)
-        if told:
+        results = results_while_undecided(cluster)
+        if results:
             break
         for node in cluster:
             node.kill()
-    assert told, "node 1 lost quorum in every attempt"
-    assert {command: result.returncode for command, result in told.items()} == UNDECIDED_EXIT_CODES
-    metrics = dict(line.rsplit(" ", 1) for line in told["exporter --once"].stdout.splitlines())
+    assert results, "node 1 lost quorum in every attempt"
+    assert {command: result.returncode for command, result in results.items()} == UNDECIDED_EXIT_CODES
+    metrics = dict(line.rsplit(" ", 1) for line in results["exporter --once"].stdout.splitlines())
     assert float(metrics["ha_cluster_corosync_last_decision"]) == 1
     assert "ha_cluster_corosync_quorate" not in metrics
     pair = re.compile("node[13] .*it has no connection to .*node[13]")
@@ -110,19 +110,19 @@ def test_status_waits_for_device_vote(
                 return result
             return None
 
-        hasty = eventually(alone, otherwise="status shows node 1 alone")
-        assert (hasty.returncode, '"quorate": null' in hasty.stdout) == (1, True)
-        assert '"quorate_before": true' in hasty.stdout
+        result = eventually(alone, otherwise="status shows node 1 alone")
+        assert (result.returncode, '"quorate": null' in result.stdout) == (1, True)
+        assert '"quorate_before": true' in result.stdout
         with cluster[1].namespace(), CQuorum() as newer:
             assert newer.getquorate() == (CS_OK, 1)  # a new connection gets the previous decision
         assert "device has not voted" in votequorum_ipc(cluster[1], "health").stdout
 
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-        with start("status", "--json", **pipes, host=cluster[1].host) as patient:
-            assert patient.stdout
-            assert patient.stderr
-            assert "device has not voted" in patient.stderr.readline()
+        with start("status", "--json", **pipes, host=cluster[1].host) as waiting:
+            assert waiting.stdout
+            assert waiting.stderr
+            assert "device has not voted" in waiting.stderr.readline()
             now = eventually(lambda: status(cluster[1], "--timeout", "2").get("ring_id"))
             assert votequorum.qdevice_poll(b"dev", 1, (now["nodeid"], now["seq"])) == CS_OK
-            assert f'"quorate": {quorate}' in patient.stdout.read()
-            assert patient.wait(DEADLINE) == code
+            assert f'"quorate": {quorate}' in waiting.stdout.read()
+            assert waiting.wait(DEADLINE) == code

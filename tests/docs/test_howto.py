@@ -20,6 +20,7 @@ from harness import leftovers
 from harness.config import Config
 from harness.host import ROOT, Host
 from harness.waiting import DEADLINE, eventually
+from tests.cli.command import on_host
 from tests.samples import run_pytest
 from votequorum_ipc import blocking
 
@@ -201,11 +202,9 @@ def test_device_example_without_corosync(host: Host, tmp_path: Path) -> None:
 def test_device_status_shows_vote_reason(served: Served, tmp_path: Path) -> None:
     program = block("write-a-device").replace("sys.argv[1]", repr(str(tmp_path)))
     with running(served.host, program):
-        eventually(
-            lambda: "node 1 holds the lease" in run(served.host, "votequorum-ipc", "qdevice", "status").stdout
-        )
+        eventually(lambda: "node 1 holds the lease" in on_host(served.host, "qdevice", "status").stdout)
     # The vote of a killed device would change the results of other tests that share this cluster.
-    assert run(served.host, "votequorum-ipc", "qdevice", "unregister").returncode == 0
+    assert on_host(served.host, "qdevice", "unregister").returncode == 0
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 from votequorum_ipc.running.rules import HEARTBEAT, Contender, Terms
 from votequorum_ipc.types import RingId
 
-from .defects import DEFECTS, quorum_does_not_matter
+from .defects import DEFECTS, quorum_ignored
 from .histories import SCENARIOS, Outcome, ScenarioContext, World, history
 
 FIRST_SEED = 3_000_000
@@ -53,7 +53,7 @@ def test_injected_defect_is_detected(rule: str) -> None:
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_one_holder_after_failed_fencing(nodes: int, stops_immediately: bool) -> None:
     """With `--fenced`, both partitions run the command if fencing fails. One stops when they merge."""
-    with quorum_does_not_matter():
+    with quorum_ignored():
         for seed in range(FIRST_SEED, FIRST_SEED + 5):
             world = World(seed, nodes)
             world.stops_immediately = stops_immediately

@@ -211,7 +211,8 @@ def test_proxy_has_all_cluster_methods() -> None:
     ours = {name for name in dir(SimulatedClusterProxy) if not name.startswith("_")}
     theirs = {name for name in dir(SimulatedCluster) if not name.startswith("_")}
     only_in_its_loop = {"aclose", "close", "connect", "connect_quorum", "happened", "keep_time", "settled"}
-    assert theirs - only_in_its_loop == ours
+    instance_attributes = {"model"}
+    assert (theirs - only_in_its_loop) | instance_attributes == ours
 
 
 class TimeLimit(Exception):

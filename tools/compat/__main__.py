@@ -15,7 +15,7 @@ from pathlib import Path
 
 from . import clone, results, site_packages
 from .cells import CELLS, Cell, Mode, named
-from .chroot import ROOT, CannotMake, Chroot, export
+from .chroot import ROOT, Chroot, SetupError, export
 from .machine import Machine, last_report
 from .results import Outcome, Versions
 
@@ -73,7 +73,7 @@ class Matrix:
         print(f"{cell.name}: {cell.title} ({cell.mode.value})", flush=True)
         try:
             outcome = self._run(cell, log)
-        except (CannotMake, OSError, subprocess.CalledProcessError) as error:
+        except (SetupError, OSError, subprocess.CalledProcessError) as error:
             outcome = Outcome(cell, problem=str(error))
         seconds = time.monotonic() - started
         outcome = replace(outcome, seconds=seconds, commit=commit)
@@ -252,7 +252,7 @@ def _versions(
     )
     lines = run(["sh", "-c", script]).stdout.splitlines()
     if len(lines) != 3:
-        raise CannotMake("corosync, libqb or Python is missing or does not run")
+        raise SetupError("corosync, libqb or Python is missing or does not run")
     return Versions(_corosync_version(lines[0]), lines[1].split("-")[0], lines[2])
 
 

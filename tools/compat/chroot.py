@@ -62,17 +62,17 @@ def packages(cell: Cell) -> list[str]:
     return sorted({*PACKAGES, *listed})
 
 
-class CannotMake(Exception):
+class SetupError(Exception):
     """A test environment could not be set up on this machine."""
 
 
 def mirror() -> str:
-    """Return the Debian mirror that the host's apt uses, or raise `CannotMake` if there is none."""
+    """Return the Debian mirror that the host's apt uses, or raise `SetupError` if there is none."""
     for file in sorted([_SOURCES / "sources.list", *(_SOURCES / "sources.list.d").glob("*")]):
         found = _MIRROR.search(file.read_text()) if file.is_file() else None
         if found:
             return found[1]
-    raise CannotMake("no Debian mirror found in apt's sources; is this a Debian system?")
+    raise SetupError("no Debian mirror found in apt's sources; is this a Debian system?")
 
 
 class Chroot:
@@ -85,7 +85,7 @@ class Chroot:
     def make(self, log: Path) -> None:
         """Create the chroot, unless an earlier run has created it with the same packages.
 
-        Raises `CannotMake` on failure.
+        Raises `SetupError` on failure.
         """
         wanted = ",".join(packages(self.cell))
         mark = self.path / _COMPLETE
@@ -93,7 +93,7 @@ class Chroot:
             return
         for program in ("mmdebstrap", "unshare", "pivot_root"):
             if not shutil.which(program):
-                raise CannotMake(f"{program} is not installed")
+                raise SetupError(f"{program} is not installed")
         self._register_emulator()
         if self.path.exists():
             shutil.rmtree(self.path)
@@ -106,7 +106,7 @@ class Chroot:
         with log.open("ab") as output:
             done = subprocess.run(command, stdout=output, stderr=subprocess.STDOUT, check=False)
         if done.returncode:
-            raise CannotMake(f"mmdebstrap failed: see {log}")
+            raise SetupError(f"mmdebstrap failed: see {log}")
         # Some releases' corosync packages rely on the init script to create this directory.
         (self.path / "var/lib/corosync").mkdir(exist_ok=True)
         # This file is normally written by the Debian installer, so no package provides it.
@@ -119,7 +119,7 @@ class Chroot:
             return
         entry = Path("/usr/lib/binfmt.d") / f"{name}.conf"
         if not entry.exists():
-            raise CannotMake(f"qemu-user-static, which provides {name}, is not installed")
+            raise SetupError(f"qemu-user-static, which provides {name}, is not installed")
         if not (_BINFMT / "register").exists():
             subprocess.run(["mount", "-t", "binfmt_misc", "binfmt_misc", str(_BINFMT)], check=True)
         (_BINFMT / "register").write_text(entry.read_text())
@@ -143,7 +143,7 @@ class Chroot:
         (self.path / there).mkdir(parents=True, exist_ok=True)
         source = shutil.which(program)
         if not source:
-            raise CannotMake(f"{program} is not installed")
+            raise SetupError(f"{program} is not installed")
         listed = subprocess.run(["ldd", source], capture_output=True, text=True, check=True).stdout
         libraries = [Path(word) for word in listed.split() if word.startswith("/")]
         for file in (Path(source), *libraries):

@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 from .cells import Cell, User
-from .chroot import CannotMake
+from .chroot import SetupError
 
 _SYSTEM_PATH = "/usr/local/bin:/usr/bin:/bin"
 
@@ -33,7 +33,7 @@ def find_python(cell: Cell, directory: Path, log: Path) -> str:
     prefix = directory / f"conda-{cell.conda_python}"
     if not prefix.exists():
         if not shutil.which("micromamba"):
-            raise CannotMake("micromamba is not installed")
+            raise SetupError("micromamba is not installed")
         command = ["micromamba", "create", "--yes", "--always-copy", "--prefix", str(prefix)]
         _run([*command, "--channel", "conda-forge", f"python={cell.conda_python}"], directory, log)
     return str(prefix / "bin" / "python3")

@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from .cells import Cell
-from .chroot import CannotMake, mirror, mount_below
+from .chroot import SetupError, mirror, mount_below
 
 _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 _APT = """
@@ -79,11 +79,11 @@ class Machine:
         """Download and unpack Debian's latest kernel, unless it is cached.
 
         Raises:
-            CannotMake: If a required program is missing, or the kernel cannot be downloaded.
+            SetupError: If a required program is missing, or the kernel cannot be downloaded.
         """
         for program in (_EMULATORS[self._cell.arch][0], "cpio"):
             if not shutil.which(program):
-                raise CannotMake(f"{program} is not installed")
+                raise SetupError(f"{program} is not installed")
         if self._images():
             return
         shutil.rmtree(self._kernel, ignore_errors=True)
@@ -95,12 +95,12 @@ class Machine:
         self._apt("apt-get", "update")
         depends = self._apt("apt-cache", "depends", self._cell.kernel)
         if not (newest := re.search(r"Depends: (linux-image-\S+)", depends)):
-            raise CannotMake(f"package {self._cell.kernel} not found in {self._cell.suite}")
+            raise SetupError(f"package {self._cell.kernel} not found in {self._cell.suite}")
         self._apt("apt-get", "download", newest[1])
         for package in self._kernel.glob("*.deb"):
             subprocess.run(["dpkg-deb", "--extract", str(package), str(self._kernel)], check=True)
         if not self._images():
-            raise CannotMake(f"{newest[1]} contains no kernel image")
+            raise SetupError(f"{newest[1]} contains no kernel image")
 
     def command(
         self, argv: Sequence[str], binds: Mapping[Path, str], environment: Mapping[str, str], report: Path
@@ -141,7 +141,7 @@ class Machine:
             check=False,
         )
         if result.returncode:
-            raise CannotMake(f"{shlex.join(command)}: {result.stderr.strip()}")
+            raise SetupError(f"{shlex.join(command)}: {result.stderr.strip()}")
         return result.stdout
 
 

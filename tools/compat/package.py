@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from .cells import Cell, Mode
-from .chroot import ROOT, CannotMake, Chroot, export
+from .chroot import ROOT, Chroot, SetupError, export
 
 SUITE = "trixie"
 """Debian 13: the first release whose trio is new enough."""
@@ -78,7 +78,7 @@ class Builder:
         """Build the packages, run lintian, and return the .deb files.
 
         Raises:
-            CannotMake: If the build or lintian fails.
+            SetupError: If the build or lintian fails.
         """
         control = (ROOT / "debian/control").read_text()
         required = ["debhelper", "dh-python", *_TOOLS]
@@ -94,7 +94,7 @@ class Builder:
         """Install the packages, run the smoke test, and return its output.
 
         Raises:
-            CannotMake: If the installation or the test fails.
+            SetupError: If the installation or the test fails.
         """
         ours = {package.name.split("_")[0] for package in packages}
         required = {"man-db", "systemd"}
@@ -126,7 +126,7 @@ class Builder:
             log.seek(start)
             output = log.read()
         if result.returncode:
-            raise CannotMake(f"{problem}; see {self._log}:\n{output}")
+            raise SetupError(f"{problem}; see {self._log}:\n{output}")
         return output
 
 
@@ -140,7 +140,7 @@ def main() -> None:
     try:
         packages = builder.build()
         print(builder.install(packages), end="")
-    except (CannotMake, OSError, subprocess.CalledProcessError) as error:
+    except (SetupError, OSError, subprocess.CalledProcessError) as error:
         sys.exit(str(error))
     arguments.out.mkdir(parents=True, exist_ok=True)
     for package in packages:

@@ -15,7 +15,7 @@ import tomllib
 from collections.abc import Sequence
 from pathlib import Path
 
-from .chroot import ROOT, CannotMake
+from .chroot import ROOT, SetupError
 
 _SCRIPT = """#!/usr/bin/env python3
 import sys
@@ -56,7 +56,7 @@ def install(directory: Path, python: str, arch: str) -> list[str]:
 
     Return the names of the packages that were left out because they have no wheel.
 
-    Raises `CannotMake` if pip fails.
+    Raises `SetupError` if pip fails.
     """
     if directory.exists():
         shutil.rmtree(directory)
@@ -68,10 +68,10 @@ def install(directory: Path, python: str, arch: str) -> list[str]:
         shutil.rmtree(directory, ignore_errors=True)
         kept = [need for need in requirements if name_of(need) not in left_out]
         if problem := _pip(target, kept):
-            raise CannotMake(f"pip cannot install for Python {python}: {problem}")
+            raise SetupError(f"pip cannot install for Python {python}: {problem}")
     # We only install our own package for its entry points. The tests import the code from the checkout.
     if problem := _run([f"--target={directory}", "--no-deps", str(ROOT)]):
-        raise CannotMake(f"pip cannot build the package: {problem}")
+        raise SetupError(f"pip cannot build the package: {problem}")
     write_commands(ROOT / "pyproject.toml", directory / "bin")
     return left_out
 

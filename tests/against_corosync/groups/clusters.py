@@ -23,7 +23,7 @@ from .history import GROUP, Connected
 CS_DISPATCH_ONE = 1  # corotypes.h
 
 
-class Ours:
+class PythonMember:
     """A member that uses our client."""
 
     def __init__(self, cpg: Cpg) -> None:
@@ -40,14 +40,14 @@ class Ours:
 
 
 @contextlib.asynccontextmanager
-async def ours(cpg: Cpg) -> AsyncIterator[Ours]:
+async def ours(cpg: Cpg) -> AsyncIterator[PythonMember]:
     """A member of the group, to the end of the block."""
     async with cpg:
         await cpg.join(GROUP)
-        yield Ours(cpg)
+        yield PythonMember(cpg)
 
 
-class InC:
+class CMember:
     """A member that uses the C library."""
 
     def __init__(self, c: CCpg) -> None:
@@ -90,7 +90,7 @@ class Real:
         else:
             with c:
                 assert c.join(GROUP.encode()) == CS_OK
-                yield InC(c)
+                yield CMember(c)
 
     def cut(self, alone: int) -> None:
         self._cluster.isolate(alone)

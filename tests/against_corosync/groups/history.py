@@ -61,7 +61,7 @@ class World(Protocol):
         """Start it again."""
 
     async def pass_time(self) -> None:
-        """Let what is under way arrive, if that takes no real time."""
+        """Deliver the messages in flight, if that takes no real time."""
 
     async def meet(self) -> None:
         """Wait until all nodes are in one ring."""
