@@ -60,12 +60,12 @@ def tracked() -> set[str]:
     return {name for name in listed.stdout.decode().split("\0") if (ROOT / name).is_file()}
 
 
-def test_no_file_is_empty_by_mistake(tracked: set[str]) -> None:
+def test_no_empty_tracked_files(tracked: set[str]) -> None:
     empty = {Path(name).name for name in tracked if not (ROOT / name).stat().st_size}
     assert empty <= {"__init__.py", "py.typed"}
 
 
-def test_the_sdist_has_every_file_of_the_checkout(archives: Path, tracked: set[str]) -> None:
+def test_sdist_has_all_tracked_files(archives: Path, tracked: set[str]) -> None:
     with tarfile.open(next(archives.glob("*.tar.gz"))) as sdist:
         packed = {name.partition("/")[2] for name in sdist.getnames()}
     assert tracked - packed == {name for name in tracked if name.startswith(UNREPORTED)}
@@ -113,7 +113,7 @@ def test_fuzzer_runs_from_sdist(archives: Path, tmp_path: Path) -> None:
     assert done.stdout == f"{tmp_path}/fuzz/targets/corosync.py []\n", done.stderr
 
 
-def test_the_sdist_has_no_stray_files(tmp_path: Path) -> None:
+def test_sdist_omits_stray_files(tmp_path: Path) -> None:
     for name in ("pyproject.toml", "hatch_build.py", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path)
     for name in ("votequorum_ipc/__init__.py", "my-env/lib/module.py", "notes.txt"):
@@ -127,7 +127,7 @@ def test_the_sdist_has_no_stray_files(tmp_path: Path) -> None:
     assert not {"my-env/lib/module.py", "notes.txt"} & packed
 
 
-def test_the_wheel_has_the_package_and_no_tests(wheel: Path) -> None:
+def test_wheel_has_package_without_tests(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as packed:
         names = packed.namelist()
     tops = {name.split("/")[0] for name in names}
@@ -139,7 +139,7 @@ def test_the_wheel_has_the_package_and_no_tests(wheel: Path) -> None:
     assert modules <= set(names)
 
 
-def test_an_installed_command_runs_and_its_units_are_beside_it(wheel: Path, tmp_path: Path) -> None:
+def test_wheel_installs_command_and_units(wheel: Path, tmp_path: Path) -> None:
     """Install into a new virtual environment, as pipx does, but reuse this environment's dependencies."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(tmp_path)], check=True)
     python = tmp_path / "bin/python"
@@ -165,14 +165,14 @@ def test_an_installed_command_runs_and_its_units_are_beside_it(wheel: Path, tmp_
         assert (tmp_path / UNIT_DIRECTORY / name).read_bytes() == unit.read_bytes()
 
 
-def _needed(name: str, extra: str, found: set[str]) -> set[str]:
+def _requirements_of(name: str, extra: str, found: set[str]) -> set[str]:
     """Return a distribution and all of its transitive dependencies on this platform."""
     if name not in found:
         found.add(name)
         for text in importlib.metadata.requires(name) or ():
             one = Requirement(text)
             if one.marker is None or one.marker.evaluate({"extra": extra}):
-                _needed(canonicalize_name(one.name), "".join(one.extras) or extra, found)
+                _requirements_of(canonicalize_name(one.name), "".join(one.extras) or extra, found)
     return found
 
 
@@ -182,7 +182,7 @@ def one_file(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("pyz")
     with zipfile.ZipFile(wheel) as packed:
         packed.extractall(directory / "all")
-    for name in _needed("votequorum-ipc", "exporter", set()) - {"votequorum-ipc"}:
+    for name in _requirements_of("votequorum-ipc", "exporter", set()) - {"votequorum-ipc"}:
         for file in importlib.metadata.files(name) or ():
             if ".." not in file.parts and file.suffix != ".pyc":
                 target = directory / "all" / file
@@ -194,7 +194,7 @@ def one_file(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.thorough
-def test_one_file_runs_by_itself(one_file: Path) -> None:
+def test_zipapp_runs_standalone(one_file: Path) -> None:
     def run(*arguments: str) -> str:
         # With -I, only the standard library is imported from outside the archive.
         argv = [sys._base_executable, "-I", "-S", str(one_file), *arguments]  # type: ignore[attr-defined]
@@ -213,7 +213,7 @@ def test_one_file_runs_by_itself(one_file: Path) -> None:
 
 
 @pytest.mark.parametrize("unit", UNITS.values(), ids=UNITS)
-def test_a_unit_names_no_directory_so_that_every_kind_of_installation_works(unit: Path) -> None:
+def test_unit_execstart_has_no_directory(unit: Path) -> None:
     """systemd looks in /usr/local/bin, where pipx --global puts a command, and in /usr/bin."""
     starts = [line for line in unit.read_text().splitlines() if line.startswith("ExecStart=")]
     assert len(starts) == 1

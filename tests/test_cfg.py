@@ -47,9 +47,10 @@ async def connected(node: Daemon) -> Cfg:
 # --- links ---
 
 
-async def test_links_are_those_of_cfgtool_and_a_link_that_goes_down_is_reported(
+async def test_link_status_matches_cfgtool(
     start_cluster: StartCluster,
 ) -> None:
+    """The status also reports a link that goes down, while the node stays reachable."""
     nodes = (Node(1, second_link=True), Node(2, second_link=True))
     pair = start_cluster(Config(nodes=nodes, totem={"token": 5000}))
     async with await connected(pair[1]) as cfg:
@@ -81,7 +82,7 @@ async def test_links_are_those_of_cfgtool_and_a_link_that_goes_down_is_reported(
 
 
 @all_backends()
-async def test_the_text_for_a_nodes_own_links_is_that_of_cfgtool(knet_daemon: Daemon) -> None:
+async def test_ring_status_matches_cfgtool(knet_daemon: Daemon) -> None:
     printed = knet_daemon.run(["corosync-cfgtool", "-s"], check=True).stdout
     async with await Cfg.initialize() as cfg:
         [ring] = await cfg.ring_status_get()
@@ -108,7 +109,7 @@ class RawNode(Node):
 @pytest.mark.parametrize(
     "addresses", [["2001:db8::2", "192.0.2.2", "2001:db8:1::2"], ["192.0.2.2", "2001:db8::2", "198.51.100.2"]]
 )
-async def test_links_may_have_different_address_families(start_daemon, addresses):
+async def test_links_with_mixed_address_families(start_daemon, addresses):
     loopbacks = ["::1" if ":" in address else "127.0.0.1" for address in addresses]
     nodes = []
     for nodeid, own in enumerate([loopbacks, addresses], 1):
@@ -123,7 +124,8 @@ async def test_links_may_have_different_address_families(start_daemon, addresses
             assert len(await cfg.ring_status_get()) == 3
 
 
-async def test_ring_status_is_not_requested_where_it_would_crash_corosync(start_daemon):
+async def test_ring_status_refused_for_unnamed_node(start_daemon):
+    """The request would crash corosync, so it is not sent."""
     if installation.demands_encryption():
         pytest.skip("this corosync has no udpu transport")
     if installation.version() < (3, 1, 7):
@@ -138,7 +140,7 @@ async def test_ring_status_is_not_requested_where_it_would_crash_corosync(start_
 # --- configuration ---
 
 
-async def test_a_reload_reports_its_own_errors_only(start_daemon, monkeypatch):
+async def test_reload_ignores_stale_error_message(start_daemon, monkeypatch):
     if installation.version() >= (3, 1, 9):
         pytest.skip("this corosync deletes the key that the test sets in its place")
     with start_daemon(Config()).namespace():
@@ -155,7 +157,7 @@ async def test_a_reload_reports_its_own_errors_only(start_daemon, monkeypatch):
                 await cfg.reload_config()
 
 
-async def test_a_reload_reads_the_file_and_a_bad_file_is_refused(start_daemon: StartDaemon) -> None:
+async def test_reload_valid_and_invalid_config(start_daemon: StartDaemon) -> None:
     config = Config(nodes=(Node(1),), quorum={"expected_votes": 1})
     node = start_daemon(config)
     file = node.directory / "corosync.conf"
@@ -194,7 +196,7 @@ async def test_reload_error_before_3_1_0(monkeypatch):
 # --- ends ---
 
 
-async def test_tracking_clients_decide_on_a_shutdown(start_daemon: StartDaemon) -> None:
+async def test_tracking_client_can_veto_shutdown(start_daemon: StartDaemon) -> None:
     node = start_daemon(Config())
     asked: list[ShutdownNotification] = []
     async with await connected(node) as asking, await connected(node) as tracking:
@@ -221,9 +223,10 @@ async def test_tracking_clients_decide_on_a_shutdown(start_daemon: StartDaemon) 
     ]
 
 
-async def test_a_shutdown_without_an_answer_is_called_off_and_a_second_one_is_refused(
+async def test_shutdown_conflict_and_timeout(
     start_daemon: StartDaemon,
 ) -> None:
+    """A second concurrent shutdown is refused, and a shutdown without a reply is aborted."""
     node = start_daemon(Config())
     set_timeout = ["corosync-cmapctl", "-s", "cfg.shutdown_timeout", "u32"]
     # The first shutdown must still be pending when the second is requested.
@@ -250,7 +253,7 @@ async def test_a_shutdown_without_an_answer_is_called_off_and_a_second_one_is_re
     assert node.alive
 
 
-async def test_after_trackstop_no_client_is_asked(start_daemon: StartDaemon) -> None:
+async def test_shutdown_skips_client_after_trackstop(start_daemon: StartDaemon) -> None:
     if installation.version() < (3, 1, 1):
         pytest.skip("tracking shutdowns requires corosync 3.1.1")
     node = start_daemon(Config())
@@ -284,7 +287,7 @@ async def test_trackstop_response_is_optional(monkeypatch, transport, responds):
             assert (await cfg.node_status_get(1)).nodeid == await cfg.local_get() == 1
 
 
-async def test_an_immediate_shutdown_does_not_ask(start_daemon: StartDaemon) -> None:
+async def test_immediate_shutdown_skips_clients(start_daemon: StartDaemon) -> None:
     node = start_daemon(Config())
     async with await connected(node) as cfg, await connected(node) as tracking:
         await tracking.trackstart()
@@ -292,7 +295,7 @@ async def test_an_immediate_shutdown_does_not_ask(start_daemon: StartDaemon) -> 
         await eventually_async(lambda: not node.alive)
 
 
-async def test_a_member_is_killed_and_its_log_has_the_reason(start_cluster: StartCluster) -> None:
+async def test_kill_node_logs_reason(start_cluster: StartCluster) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2))))
     async with await connected(pair[1]) as cfg:
         with pytest.raises(NotExist, match="node 99 is not a member"):

@@ -39,7 +39,7 @@ VALUES: list[tuple[ValueType, Value, str]] = [
 """A type, an extreme value, and corosync-cmapctl's name for the type."""
 
 
-def shown(daemon: Daemon, *arguments: str) -> dict[str, tuple[str, str]]:
+def cmapctl_values(daemon: Daemon, *arguments: str) -> dict[str, tuple[str, str]]:
     """Each key that corosync-cmapctl prints, with its type and value."""
     printed = daemon.run(["corosync-cmapctl", *arguments], check=True).stdout
     return {key: (kind, value) for key, kind, value in re.findall(r"^(\S+) \((\w+)\) = (.*)$", printed, re.M)}
@@ -50,7 +50,7 @@ def shown(daemon: Daemon, *arguments: str) -> dict[str, tuple[str, str]]:
 
 @pytest.mark.parametrize(("kind", "value", "letters"), VALUES, ids=lambda value: str(value))
 @all_backends()
-async def test_each_type_is_written_as_corosync_reads_it(
+async def test_set_is_readable_by_c_clients(
     shm_daemon: Daemon, kind: ValueType, value: Value, letters: str
 ) -> None:
     async with await Cmap.initialize() as cmap:
@@ -58,7 +58,7 @@ async def test_each_type_is_written_as_corosync_reads_it(
         assert await cmap.get_typed("example.key") == TypedValue(kind, value)
         with CMap() as c:
             assert c.get("example.key") == (1, value)
-        printed, text = shown(shm_daemon, "example.key")["example.key"]
+        printed, text = cmapctl_values(shm_daemon, "example.key")["example.key"]
         assert printed == letters
         assert text == value if isinstance(value, str) else float(text) == float(value)
         await cmap.delete("example.key")
@@ -66,7 +66,7 @@ async def test_each_type_is_written_as_corosync_reads_it(
 
 @pytest.mark.parametrize(("kind", "value", "letters"), VALUES, ids=lambda value: str(value))
 @all_backends()
-async def test_each_type_is_read_as_corosync_writes_it(
+async def test_get_reads_values_set_by_cmapctl(
     shm_daemon: Daemon, kind: ValueType, value: Value, letters: str
 ) -> None:
     shm_daemon.run(["corosync-cmapctl", "-s", "--", "example.key", letters, str(value)], check=True)
@@ -77,7 +77,7 @@ async def test_each_type_is_read_as_corosync_writes_it(
 
 @pytest.mark.parametrize("size", [0, 1, 255, 256, 257, 16 << 10])
 @all_backends()
-async def test_bytes_of_every_length_come_back(shm_daemon: Daemon, size: int) -> None:
+async def test_binary_value_round_trip(shm_daemon: Daemon, size: int) -> None:
     value = bytes(range(256)) * (size // 256) + bytes(range(size % 256))
     async with await Cmap.initialize() as cmap:
         await cmap.set("example.key", value)
@@ -88,7 +88,7 @@ async def test_bytes_of_every_length_come_back(shm_daemon: Daemon, size: int) ->
 
 
 @pytest.mark.parametrize("kind", [None, ValueType.BINARY])
-async def test_any_buffer_is_stored_and_measured_in_bytes(shm_daemon, kind):
+async def test_set_measures_buffer_in_bytes(shm_daemon, kind):
     words = array.array("I", [1, 2, 3, 4])
     async with Cmap.initialize() as cmap:
         await cmap.set("example.key", words, kind)
@@ -98,13 +98,13 @@ async def test_any_buffer_is_stored_and_measured_in_bytes(shm_daemon, kind):
             await cmap.set("example.key", words * 1025, kind)
 
 
-async def test_a_float_out_of_range_is_rejected(shm_daemon):
+async def test_set_rejects_float_out_of_range(shm_daemon):
     async with Cmap.initialize() as cmap:
         with pytest.raises(InvalidParam, match=r"FLOAT"):
             await cmap.set("example.key", 1e40, ValueType.FLOAT)
 
 
-async def test_an_empty_value_is_not_reported_as_missing(shm_daemon):
+async def test_tracked_empty_value_is_not_none(shm_daemon):
     with fail_after(DEADLINE):
         async with Cmap.initialize() as cmap:
             await cmap.track_add("example.key", ALL)
@@ -117,7 +117,7 @@ async def test_an_empty_value_is_not_reported_as_missing(shm_daemon):
 
 
 @all_backends()
-async def test_integers_are_adjusted_and_wrap_as_in_c(shm_daemon: Daemon) -> None:
+async def test_inc_and_dec_wrap_around(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap:
         await cmap.set("example.key", 254, ValueType.UINT8)
         for step, value in ((cmap.inc, 255), (cmap.inc, 0), (cmap.dec, 255)):
@@ -133,7 +133,7 @@ async def test_integers_are_adjusted_and_wrap_as_in_c(shm_daemon: Daemon) -> Non
 
 
 @all_backends()
-async def test_a_refused_write_says_why(shm_daemon: Daemon) -> None:
+async def test_refused_write_error_messages(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap:
         for call in (
             cmap.set("totem.cluster_name", "another"),
@@ -155,10 +155,10 @@ async def test_a_refused_write_says_why(shm_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_the_statistics_are_those_of_cmapctl(knet_daemon: Daemon) -> None:
+async def test_stats_match_cmapctl(knet_daemon: Daemon) -> None:
     async with await Cmap.initialize(map="stats") as stats:
         keys = [key for key in await stats.keys() if not key.startswith("stats.ipcs.service")]
-        theirs = shown(knet_daemon, "-m", "stats")
+        theirs = cmapctl_values(knet_daemon, "-m", "stats")
         assert keys == [key for key in theirs if not key.startswith("stats.ipcs.service")]
         for key in keys:
             value = await stats.get_typed(key)
@@ -170,7 +170,8 @@ async def test_the_statistics_are_those_of_cmapctl(knet_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_the_two_maps_are_separate_and_the_statistics_can_only_be_cleared(shm_daemon: Daemon) -> None:
+async def test_stats_map_restrictions(shm_daemon: Daemon) -> None:
+    """The statistics map is separate from the main map, and can be cleared but not written."""
     async with await Cmap.initialize(map="stats") as stats:
         with pytest.raises(NotExist):
             await stats.get("quorum.provider")
@@ -192,7 +193,7 @@ async def test_the_two_maps_are_separate_and_the_statistics_can_only_be_cleared(
 
 
 @pytest.mark.parametrize("changes", [TrackType.MODIFY, TrackType.DELETE, ALL | TrackType.PREFIX])
-async def test_string_statistic_is_not_tracked(changes):
+async def test_stats_string_cannot_be_tracked(changes):
     """corosync would copy the string into 8 bytes. The name is only special in the statistics map."""
     async with simulated_cluster(1) as cluster:
         async with Cmap.initialize(map="stats", address=cluster.address(1)) as stats:
@@ -204,7 +205,7 @@ async def test_string_statistic_is_not_tracked(changes):
             await cmap.track_add(key, changes)
 
 
-async def test_only_procname_is_a_string(knet_daemon):
+async def test_stats_only_procname_is_string(knet_daemon):
     """`track_add` recognizes string statistics by their name."""
     async with Cmap.initialize(map="stats") as stats:
         strings = [key for key, value in (await stats.items()).items() if isinstance(value, str)]
@@ -226,7 +227,7 @@ async def test_user_string_key():
 
 
 @all_backends()
-async def test_a_prefix_is_followed_and_nothing_else(shm_daemon: Daemon) -> None:
+async def test_track_prefix_ignores_other_keys(shm_daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap:
         number = await cmap.track_add("example.", ALL | TrackType.PREFIX)
         for arguments in (
@@ -248,7 +249,7 @@ async def test_a_prefix_is_followed_and_nothing_else(shm_daemon: Daemon) -> None
 
 
 @all_backends()
-async def test_a_cancelled_track_add_leaves_no_tracker(shm_daemon: Daemon) -> None:
+async def test_cancelled_track_add_leaks_no_tracker(shm_daemon: Daemon) -> None:
     """We cancel while the daemon is stopped, so that its response arrives much later.
 
     Each leaked tracker would report the key once.
@@ -277,7 +278,7 @@ async def test_a_cancelled_track_add_leaves_no_tracker(shm_daemon: Daemon) -> No
 # --- iteration ---
 
 
-async def test_keys_that_never_end_are_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_keys_over_limit_raises(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cmap_module, "MAX_LISTED_KEYS", 5)
     async with (
         simulated_cluster(nodes=1) as cluster,
@@ -289,7 +290,7 @@ async def test_keys_that_never_end_are_an_error(monkeypatch: pytest.MonkeyPatch)
         assert len(await cmap.keys("quorum.provider")) == 1
 
 
-async def test_a_key_that_another_client_adds_does_not_disturb_an_iteration(start_daemon, monkeypatch):
+async def test_keys_survives_concurrent_insert(start_daemon, monkeypatch):
     with start_daemon(Config()).namespace():
         async with Cmap.initialize() as cmap, Cmap.initialize() as other:
             await cmap.set("example.1.name", "one")
@@ -303,7 +304,7 @@ async def test_a_key_that_another_client_adds_does_not_disturb_an_iteration(star
             assert await cmap.keys("example.1.") == ["example.1.name"]
 
 
-async def test_a_key_can_be_replaced_while_another_task_iterates(start_daemon):
+async def test_replace_key_during_iteration(start_daemon):
     node = start_daemon(Config())
     with node.namespace():
         async with Cmap.initialize() as cmap:
@@ -320,7 +321,7 @@ async def test_a_key_can_be_replaced_while_another_task_iterates(start_daemon):
 
 
 @all_backends()
-async def test_the_names_of_keys_are_complete_whatever_their_number(shm_daemon: Daemon) -> None:
+async def test_keys_at_batch_boundary(shm_daemon: Daemon) -> None:
     # Names are requested 32 at a time. Test the counts on either side of that boundary.
     for count in (31, 32, 33):
         names = [f"example.{number:03}" for number in range(count)]
@@ -334,7 +335,7 @@ async def test_the_names_of_keys_are_complete_whatever_their_number(shm_daemon: 
 
 
 @all_backends()
-async def test_several_keys_are_read_together_and_missing_ones_are_left_out(
+async def test_get_all_omits_missing_keys(
     shm_daemon: Daemon,
 ) -> None:
     async with await Cmap.initialize() as cmap:

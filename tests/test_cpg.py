@@ -88,7 +88,7 @@ def running(daemon: Daemon, program: str) -> Iterator[subprocess.Popen[bytes]]:
 
 
 @all_backends()
-async def test_a_member_sees_itself_join_send_and_leave(daemon: Daemon) -> None:
+async def test_own_join_mcast_and_leave_events(daemon: Daemon) -> None:
     with fail_after(DEADLINE):
         async with await Cpg.initialize(deliver_initial_totem_conf=True) as cpg:
             assert await cpg.local_get() == 1
@@ -106,7 +106,7 @@ async def test_a_member_sees_itself_join_send_and_leave(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_groups_and_members_are_those_that_cpgtool_prints(daemon: Daemon) -> None:
+async def test_groups_match_cpgtool(daemon: Daemon) -> None:
     names = ["ends with NUL\0", "\udcff not UTF-8", "x" * 128]
     async with contextlib.AsyncExitStack() as stack:
         for name in names:
@@ -130,7 +130,8 @@ async def test_groups_and_members_are_those_that_cpgtool_prints(daemon: Daemon) 
 
 
 @all_backends()
-async def test_more_groups_than_are_asked_for_at_once_are_listed_once(shm_daemon: Daemon) -> None:
+async def test_groups_spanning_several_batches(shm_daemon: Daemon) -> None:
+    """Each group is listed exactly once."""
     names = {f"group {number}" for number in range(40)}
     async with contextlib.AsyncExitStack() as stack:
         for name in names:
@@ -143,7 +144,7 @@ async def test_more_groups_than_are_asked_for_at_once_are_listed_once(shm_daemon
 
 
 @all_backends()
-async def test_mistakes_are_named(daemon: Daemon) -> None:
+async def test_misuse_raises_specific_errors(daemon: Daemon) -> None:
     async with await Cpg.initialize() as cpg:
         for call in (cpg.mcast(b"x"), cpg.leave()):
             with pytest.raises(NotExist):
@@ -176,7 +177,7 @@ with CCpg() as c:
 
 
 @all_backends()
-async def test_messages_of_every_length_go_to_and_come_from_a_member_in_c(daemon: Daemon) -> None:
+async def test_mcast_round_trip_with_libcpg(daemon: Daemon) -> None:
     async with member() as cpg:
         with running(daemon, ECHO):
             joined = await cpg.next_event()
@@ -191,7 +192,7 @@ async def test_messages_of_every_length_go_to_and_come_from_a_member_in_c(daemon
 
 
 @all_backends()
-async def test_a_long_message_is_dropped_whole_when_its_sender_leaves_in_the_middle(daemon: Daemon) -> None:
+async def test_fragments_dropped_when_sender_leaves(daemon: Daemon) -> None:
     async with member() as cpg:
         async with other_member() as other:
             assert isinstance(await cpg.next_event(), CpgConfchg)
@@ -206,7 +207,7 @@ async def test_a_long_message_is_dropped_whole_when_its_sender_leaves_in_the_mid
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(daemon: Daemon) -> None:
+async def test_fragmented_mcast_restarts_on_confchg(daemon: Daemon) -> None:
     message = random.Random(0).randbytes(5 * WHOLE)
     joins = 0
     async with member() as cpg, task_group() as group:
@@ -231,7 +232,7 @@ async def test_a_long_message_begins_again_when_the_group_changes_in_the_middle(
 
 
 @all_backends()
-async def test_mcast_waits_while_the_daemon_does_not_take_messages(daemon: Daemon) -> None:
+async def test_mcast_waits_for_frozen_daemon(daemon: Daemon) -> None:
     sent = 0
     async with member() as cpg:
         with daemon.frozen(), move_on_after(0.2):
@@ -246,7 +247,7 @@ async def test_mcast_waits_while_the_daemon_does_not_take_messages(daemon: Daemo
 
 
 @all_backends()
-async def test_messages_that_a_program_does_not_read_are_kept(daemon: Daemon) -> None:
+async def test_unread_messages_are_kept(daemon: Daemon) -> None:
     message = bytes(WHOLE)
     count = MAX_UNREAD_EVENT_BYTES // WHOLE * 2
     async with member() as cpg:
@@ -270,9 +271,10 @@ with Cpg.initialize() as cpg:
 
 
 @all_backends()
-async def test_messages_sent_just_before_the_end_are_not_lost_when_the_daemon_is_busy(
+async def test_mcast_before_close_is_delivered(
     daemon: Daemon,
 ) -> None:
+    """The message arrives even if the daemon is stalled when the sender starts to close."""
     async with member() as cpg:
         with running(daemon, SENDER) as process:
             assert isinstance(await cpg.next_event(), CpgConfchg)
@@ -288,7 +290,7 @@ async def test_messages_sent_just_before_the_end_are_not_lost_when_the_daemon_is
 
 
 @pytest.mark.parametrize("items", [4, WHOLE // 4 + 1])
-async def test_any_buffer_is_sent_and_measured_in_bytes(shm_daemon, items):
+async def test_mcast_measures_buffer_in_bytes(shm_daemon, items):
     words = array.array("I", range(items))
     async with member() as cpg:
         await cpg.mcast(words)
@@ -302,7 +304,7 @@ async def test_any_buffer_is_sent_and_measured_in_bytes(shm_daemon, items):
 # --- a message is delivered, or its sender gets an error ---
 
 
-async def test_mcast_waits_until_the_cluster_has_synchronized(start_daemon):
+async def test_mcast_waits_for_cluster_sync(start_daemon):
     with start_daemon(Config(device=Device())).namespace():
         async with member() as cpg, Votequorum.initialize() as vq, Cmap.initialize() as cmap:
             await vq.qdevice_register("disk")
@@ -325,7 +327,8 @@ async def test_mcast_waits_until_the_cluster_has_synchronized(start_daemon):
 
 
 @all_backends()
-async def test_leaving_the_block_reports_messages_that_the_daemon_has_not_read(socket_daemon, monkeypatch):
+async def test_close_reports_unconfirmed_messages(socket_daemon, monkeypatch):
+    """Leaving the block raises `Timeout` if the daemon has not read the last messages."""
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with contextlib.ExitStack() as stack, pytest.raises(Timeout, match="last 2 messages"):  # noqa: PT012
         async with Cpg.initialize() as cpg:
@@ -337,7 +340,7 @@ async def test_leaving_the_block_reports_messages_that_the_daemon_has_not_read(s
             await cpg.mcast(b"two")
 
 
-async def test_lost_messages_are_reported_once_when_the_daemon_dies(start_daemon):
+async def test_daemon_death_reports_loss_once(start_daemon):
     node = start_daemon(Config())
     with node.namespace():
         unaware, aware, failing = [await Cpg.initialize() for _ in range(3)]
@@ -360,7 +363,7 @@ async def test_lost_messages_are_reported_once_when_the_daemon_dies(start_daemon
             raise ZeroDivisionError
 
 
-async def test_a_message_cannot_be_queued_behind_leave(shm_daemon):
+async def test_mcast_rejected_during_leave(shm_daemon):
     async with member() as cpg, trio.open_nursery() as nursery:
         with shm_daemon.frozen():
             nursery.start_soon(cpg.leave)
@@ -372,7 +375,7 @@ async def test_a_message_cannot_be_queued_behind_leave(shm_daemon):
 # --- joining ---
 
 
-async def test_only_one_of_two_concurrent_joins_succeeds(shm_daemon):
+async def test_second_concurrent_join_fails(shm_daemon):
     async with Cpg.initialize() as cpg:
         async with trio.open_nursery() as nursery:
             with shm_daemon.frozen():
@@ -385,7 +388,8 @@ async def test_only_one_of_two_concurrent_joins_succeeds(shm_daemon):
 
 
 @all_backends()
-async def test_processes_with_the_same_id_in_two_containers_are_members_with_different_ones(daemon: Daemon):
+async def test_join_resolves_pid_collision(daemon: Daemon):
+    """Processes in two containers can have the same pid, but must be distinct members."""
     async with await connect("cpg") as elsewhere, Cpg.initialize() as cpg:
         join = wire.JOIN.encode(group_name="group", pid=ME.pid, flags=0)
         wire.JOIN_RESPONSE.decode(await elsewhere.request(join))
@@ -397,7 +401,7 @@ async def test_processes_with_the_same_id_in_two_containers_are_members_with_dif
 
 
 @contextlib.contextmanager
-def unanswered(cpg):
+def cancelled_before_response(cpg):
     """Let a join or leave be cancelled after the daemon has executed it, but before we see the response."""
     call = cpg._call
 
@@ -414,13 +418,13 @@ def unanswered(cpg):
 
 
 @all_backends()
-async def test_a_cancelled_call_to_join_or_leave_can_be_repeated(daemon: Daemon):
+async def test_cancelled_join_and_leave_are_retryable(daemon: Daemon):
     async with Cpg.initialize() as cpg:
-        with unanswered(cpg):
+        with cancelled_before_response(cpg):
             await cpg.join("group")
         await cpg.join("group")
         await cpg.mcast(b"joined")
-        with unanswered(cpg):
+        with cancelled_before_response(cpg):
             await cpg.leave()
         await cpg.leave()
         with pytest.raises(NotExist):
@@ -428,7 +432,7 @@ async def test_a_cancelled_call_to_join_or_leave_can_be_repeated(daemon: Daemon)
 
 
 @all_backends()
-async def test_a_handle_that_has_left_can_join_no_other_group(daemon: Daemon):
+async def test_join_after_leave_fails(daemon: Daemon):
     async with member() as cpg:
         await cpg.leave()
         with pytest.raises(Exist):
@@ -436,7 +440,7 @@ async def test_a_handle_that_has_left_can_join_no_other_group(daemon: Daemon):
 
 
 @all_backends()
-async def test_a_daemon_that_hangs_does_not_hold_up_the_end_of_a_block(daemon: Daemon, monkeypatch):
+async def test_close_does_not_wait_for_hung_daemon(daemon: Daemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with fail_after(DEADLINE), contextlib.ExitStack() as stack:
         async with Cpg.initialize():
@@ -444,7 +448,7 @@ async def test_a_daemon_that_hangs_does_not_hold_up_the_end_of_a_block(daemon: D
 
 
 @all_backends()
-async def test_unfinished_messages_of_many_senders_do_not_fill_the_memory(daemon: Daemon, monkeypatch):
+async def test_fragment_memory_is_bounded(daemon: Daemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg.MAX_UNFINISHED_SIZE", 10_000)
     fields = {"group_name": "group", "nodeid": 1, "msglen": 2000, "type": wire.PARTIAL_FIRST}
     async with Cpg.initialize() as cpg:

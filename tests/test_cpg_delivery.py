@@ -104,7 +104,7 @@ async def test_mcast_needs_membership(dropping):
 
 
 @all_backends()
-async def test_block_reports_drop(daemon, monkeypatch):
+async def test_async_with_reports_drop(daemon, monkeypatch):
     """The real daemon returns the marker, and a member that uses libcpg is not disturbed by it."""
 
     async def drop(*args, **kwargs):
@@ -133,7 +133,7 @@ async def test_sender_that_never_reads(shm_daemon):
 
 
 @pytest.mark.parametrize("is_sent", [False, True])
-async def test_cancelled_mcast_is_no_drop(monkeypatch, is_sent):
+async def test_cancelled_mcast_is_not_reported_lost(monkeypatch, is_sent):
     async with simulated_member() as cpg:
         send = cpg.connection.send
 

@@ -39,14 +39,14 @@ def common(real_corosync: None) -> ctypes.CDLL:
     return library
 
 
-def test_the_codes_are_those_of_the_c_header(corotypes: str) -> None:
+def test_codes_match_c_header(corotypes: str) -> None:
     found = {name: int(number) for name, number in re.findall(r"CS_ERR_(\w+)\s*=\s*(\d+)", corotypes)}
     found["OK"] = int(re.findall(r"CS_OK\s*=\s*(\d+)", corotypes)[0])
     assert {code.name: code.value for code in CsErrorCode} == found
 
 
 @pytest.mark.parametrize("code", FAILURES, ids=lambda code: code.name)
-def test_each_code_has_one_class_with_the_same_name(code: CsErrorCode) -> None:
+def test_one_exported_class_per_code(code: CsErrorCode) -> None:
     classes = [cls for cls in CsError.__subclasses__() if cls.__module__ == CsError.__module__]
     classes = [cls for cls in classes if cls.code is code]
     assert classes == [ERROR_CLASSES[code]]
@@ -55,7 +55,7 @@ def test_each_code_has_one_class_with_the_same_name(code: CsErrorCode) -> None:
 
 
 @pytest.mark.parametrize("code", FAILURES, ids=lambda code: code.name)
-def test_a_code_becomes_its_class_with_a_text(code: CsErrorCode) -> None:
+def test_error_from_code_class_and_message(code: CsErrorCode) -> None:
     error = error_from_code(int(code), "what to do")
     assert type(error) is ERROR_CLASSES[code]
     assert (error.code, str(error)) == (code, "what to do")
@@ -63,14 +63,14 @@ def test_a_code_becomes_its_class_with_a_text(code: CsErrorCode) -> None:
 
 
 @pytest.mark.parametrize("number", [0, 1, 29, 31, 99, 101, -1, 1 << 30])
-def test_a_number_that_reports_no_failure_is_a_message_error(number: int) -> None:
+def test_invalid_code_is_message_error(number: int) -> None:
     error = error_from_code(number)
     assert isinstance(error, MessageError)
     assert error.field == "error"
     assert str(number) in str(error)
 
 
-def test_an_application_can_derive_its_own_errors() -> None:
+def test_application_can_subclass_errors() -> None:
     class FencingFailed(CsError):
         pass
 
@@ -86,7 +86,7 @@ def test_an_application_can_derive_its_own_errors() -> None:
     assert type(error_from_code(CsErrorCode.TRY_AGAIN)) is votequorum_ipc.TryAgain
 
 
-def test_a_message_error_separates_the_field_from_the_message() -> None:
+def test_message_error_field_attribute() -> None:
     error = MessageError("too long", field="getinfo response.size")
     assert (error.field, str(error)) == ("getinfo response.size", "getinfo response.size: too long")
     assert not error.is_answer
@@ -95,11 +95,11 @@ def test_a_message_error_separates_the_field_from_the_message() -> None:
 
 
 @pytest.mark.parametrize("number", range(1, 140))
-def test_errno_is_converted_as_the_c_library_does(common: ctypes.CDLL, number: int) -> None:
+def test_errno_conversion_matches_c_library(common: ctypes.CDLL, number: int) -> None:
     assert error_from_errno(number).code == common.qb_to_cs_error(-number), errno.errorcode.get(number)
 
 
-def test_every_code_of_the_c_library_is_known_here(common: ctypes.CDLL) -> None:
+def test_codes_cover_cs_strerror(common: ctypes.CDLL) -> None:
     unknown = common.cs_strerror(-1)
     named = {number for number in range(1, 200) if common.cs_strerror(number) != unknown}
     assert named <= {int(code) for code in CsErrorCode}

@@ -66,7 +66,7 @@ def votes(*numbers: int) -> list[object]:
 
 
 @all_backends()
-async def test_dispatch_all_delivers_what_has_come_and_does_not_wait(
+async def test_dispatch_all_does_not_block(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked
@@ -78,7 +78,7 @@ async def test_dispatch_all_delivers_what_has_come_and_does_not_wait(
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_dispatch_one_delivers_one_and_waits_for_it(tracked: tuple[Votequorum, list[object]]) -> None:
+async def test_dispatch_one_waits_for_one_event(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, called = tracked
     async with task_group() as group:
         group.start(handle.dispatch, DispatchFlags.ONE)
@@ -91,7 +91,7 @@ async def test_dispatch_one_delivers_one_and_waits_for_it(tracked: tuple[Votequo
 
 
 @all_backends()
-async def test_dispatch_one_nonblocking_raises_try_again_without_an_event(
+async def test_dispatch_nonblocking_raises_try_again(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked
@@ -103,7 +103,7 @@ async def test_dispatch_one_nonblocking_raises_try_again_without_an_event(
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_dispatch_blocking_runs_until_the_handle_is_finalized(
+async def test_dispatch_blocking_runs_until_finalize(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked
@@ -116,7 +116,7 @@ async def test_dispatch_blocking_runs_until_the_handle_is_finalized(
 
 
 @all_backends()
-async def test_dispatch_takes_the_c_numbers_and_no_others(tracked: tuple[Votequorum, list[object]]) -> None:
+async def test_dispatch_validates_integer_flags(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     await handle.dispatch(2)  # type: ignore[arg-type]
     with pytest.raises(InvalidParam, match="DispatchFlags"):
@@ -124,7 +124,7 @@ async def test_dispatch_takes_the_c_numbers_and_no_others(tracked: tuple[Votequo
 
 
 @all_backends()
-async def test_a_callback_that_finalizes_ends_dispatch_with_a_bad_handle(daemon: Daemon) -> None:
+async def test_finalize_in_callback_raises_bad_handle(daemon: Daemon) -> None:
     async def finalize(_: NodelistNotification) -> None:
         await handle.finalize()
 
@@ -136,9 +136,11 @@ async def test_a_callback_that_finalizes_ends_dispatch_with_a_bad_handle(daemon:
 
 
 @all_backends()
-async def test_an_exception_from_a_callback_reaches_the_dispatcher_and_costs_one_event(
+async def test_callback_exception_propagates(
     daemon: Daemon,
 ) -> None:
+    """The exception reaches the caller of `dispatch`, and consumes only one event."""
+
     def fail(_: NodelistNotification) -> None:
         raise LookupError("from the callback")
 
@@ -150,7 +152,8 @@ async def test_an_exception_from_a_callback_reaches_the_dispatcher_and_costs_one
 
 
 @all_backends()
-async def test_an_event_without_a_callback_counts_and_is_dropped(daemon: Daemon) -> None:
+async def test_event_without_callback_is_dropped(daemon: Daemon) -> None:
+    """The dropped event still counts for `DispatchFlags.ONE`."""
     called: list[object] = []
     async with await Votequorum.initialize(quorum_notify=called.append) as handle:
         await handle.trackstart()
@@ -161,7 +164,7 @@ async def test_an_event_without_a_callback_counts_and_is_dropped(daemon: Daemon)
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_events_yields_events_in_order(tracked: tuple[Votequorum, list[object]]) -> None:
+async def test_events_are_yielded_in_order(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     received: list[object] = []
     async with task_group() as group:
@@ -179,7 +182,7 @@ async def test_events_yields_events_in_order(tracked: tuple[Votequorum, list[obj
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_finalize_wakes_tasks_that_wait_for_events(tracked: tuple[Votequorum, list[object]]) -> None:
+async def test_finalize_wakes_event_waiters(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     ended: list[str] = []
 
@@ -197,7 +200,7 @@ async def test_finalize_wakes_tasks_that_wait_for_events(tracked: tuple[Votequor
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_each_event_goes_to_one_of_several_consumers(tracked: tuple[Votequorum, list[object]]) -> None:
+async def test_each_event_reaches_one_consumer(tracked: tuple[Votequorum, list[object]]) -> None:
     handle, _ = tracked
     received: list[object] = []
 
@@ -215,7 +218,7 @@ async def test_each_event_goes_to_one_of_several_consumers(tracked: tuple[Votequ
 
 
 @all_backends()
-async def test_the_descriptor_is_readable_exactly_while_an_event_waits(
+async def test_fileno_readable_only_with_events(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked
@@ -234,7 +237,7 @@ async def test_the_descriptor_is_readable_exactly_while_an_event_waits(
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_the_descriptor_wakes_on_an_event_that_comes_later(
+async def test_fileno_wakes_on_later_event(
     tracked: tuple[Votequorum, list[object]],
 ) -> None:
     handle, called = tracked
@@ -252,7 +255,7 @@ async def test_the_descriptor_wakes_on_an_event_that_comes_later(
 
 
 @all_backends()
-async def test_the_context_is_the_one_that_the_program_gave(daemon: Daemon) -> None:
+async def test_context_is_preserved(daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         assert handle.context is None
         handle.context = marker = object()
@@ -261,7 +264,7 @@ async def test_the_context_is_the_one_that_the_program_gave(daemon: Daemon) -> N
 
 
 @all_backends()
-async def test_cmap_changes_come_as_events(daemon: Daemon) -> None:
+async def test_cmap_changes_arrive_as_events(daemon: Daemon) -> None:
     async with await Cmap.initialize() as cmap, await Votequorum.initialize() as votequorum:
         every = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE
         track = await cmap.track_add("runtime.votequorum.", every | TrackType.PREFIX)
@@ -280,7 +283,9 @@ async def test_cmap_changes_come_as_events(daemon: Daemon) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_dispatch_returns_if_the_handle_is_finalized_at_its_first_checkpoint(shm_daemon):
+async def test_dispatch_races_with_finalize(shm_daemon):
+    """`dispatch` returns normally if the handle is finalized at its first checkpoint."""
+
     async def dispatch():
         group.start(handle.finalize)
         results.append(await handle.dispatch())

@@ -16,23 +16,24 @@ ROOT = Path(votequorum_ipc.__file__).parent
 
 
 @pytest.mark.parametrize("package", [votequorum_ipc, types])
-def test_exported_names_are_ordinary_attributes(package):
+def test_exports_are_plain_attributes(package):
     assert set(package.__all__) <= set(vars(package))
 
 
 @pytest.mark.parametrize("client", [Votequorum, Quorum, Cmap, Cfg, Cpg])
-def test_the_type_hints_of_all_methods_can_be_resolved(client):
+def test_method_type_hints_resolve(client):
     for name, method in inspect.getmembers(client, callable):
         if not name.startswith("_"):
             assert "return" in typing.get_type_hints(method), name
 
 
-def test_the_type_hints_of_all_values_can_be_resolved():
+def test_value_type_hints_resolve():
     for name, value in inspect.getmembers(types, inspect.isclass):
         assert set(typing.get_type_hints(value)) >= set(inspect.get_annotations(value)), name
 
 
-def test_subpackages_are_attributes_and_trio_is_loaded_on_demand():
+def test_subpackages_load_trio_lazily():
+    """Subpackages are reachable as attributes without an explicit import."""
     program = (
         "import sys, votequorum_ipc as v\n"
         "v.blocking.Votequorum, v.ipc.connect, v.wire.votequorum\n"
@@ -43,7 +44,7 @@ def test_subpackages_are_attributes_and_trio_is_loaded_on_demand():
 
 
 @pytest.mark.thorough
-def test_static_analysis_finds_the_modules_with_former_names():
+def test_modulefinder_finds_compat_modules():
     finder = modulefinder.ModuleFinder(path=[str(ROOT.parent)])
     finder.import_hook("votequorum_ipc")
     found = {Path(module.__file__) for module in finder.modules.values() if module.__file__}
@@ -51,7 +52,7 @@ def test_static_analysis_finds_the_modules_with_former_names():
 
 
 @pytest.mark.thorough
-def test_mypy_rejects_a_misspelled_import(tmp_path):
+def test_mypy_rejects_misspelled_import(tmp_path):
     pytest.importorskip("mypy")
     program = (
         "from votequorum_ipc import Votequorm\n"

@@ -26,14 +26,14 @@ from votequorum_ipc.retry import Backoff
 
 
 @pytest.mark.parametrize("cls", [Votequorum, Quorum, Cmap, Cfg])
-def test_a_client_that_is_called_says_how_to_open_it(cls: type) -> None:
+def test_constructor_suggests_initialize(cls: type) -> None:
     with pytest.raises(TypeError, match=rf"with {cls.__name__}\.initialize\(\).*votequorum_ipc\.blocking"):
         cls()
     with pytest.raises(TypeError, match=r"cannot be instantiated directly"):
         cls(address="@votequorum")
 
 
-def test_a_connection_that_nobody_waited_for_says_what_is_missing() -> None:
+def test_missing_await_suggests_async_with() -> None:
     with contextlib.closing(Votequorum.initialize()) as connecting:
         with pytest.raises(AttributeError, match=r"no attribute .getinfo.; did you forget `async with`"):
             connecting.getinfo()
@@ -43,13 +43,13 @@ def test_a_connection_that_nobody_waited_for_says_what_is_missing() -> None:
 @pytest.mark.parametrize(
     "cls", [blocking.Votequorum, blocking.Quorum, blocking.Cmap, blocking.Cfg], ids=lambda cls: cls.__name__
 )
-def test_a_blocking_client_that_is_called_says_how_to_open_it(cls: type) -> None:
+def test_blocking_constructor_suggests_initialize(cls: type) -> None:
     with pytest.raises(TypeError, match=rf"with {cls.__name__}\.initialize\(\)"):
         cls()
 
 
 @all_backends()
-async def test_arguments_in_the_wrong_place_are_named(shm_daemon: Daemon) -> None:
+async def test_misplaced_arguments_are_reported(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with pytest.warns(UserWarning, match=r"trackstart\(flags=TrackFlags\.CHANGES\)"):
             await handle.trackstart(TrackFlags.CHANGES)
@@ -60,7 +60,7 @@ async def test_arguments_in_the_wrong_place_are_named(shm_daemon: Daemon) -> Non
 
 
 @all_backends()
-async def test_waiting_for_events_before_trackstart_warns_and_waits(shm_daemon: Daemon) -> None:
+async def test_events_before_trackstart_warns(shm_daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         with (
             pytest.warns(UserWarning, match="no events are sent before trackstart"),
@@ -72,7 +72,7 @@ async def test_waiting_for_events_before_trackstart_warns_and_waits(shm_daemon: 
         await anext(handle.events())
 
 
-def test_a_warning_points_to_the_line_of_a_blocking_program(simulated_corosync):
+def test_blocking_warning_points_to_caller(simulated_corosync):
     with (
         blocking.Votequorum.initialize() as vq,
         pytest.warns(UserWarning, match="no event") as warned,
@@ -83,7 +83,7 @@ def test_a_warning_points_to_the_line_of_a_blocking_program(simulated_corosync):
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_tasks_that_share_the_events_of_a_handle_are_warned_once(simulated_corosync):
+async def test_concurrent_iteration_warns_once(simulated_corosync):
     async def follow():
         async for _ in vq:
             pass
@@ -100,7 +100,7 @@ async def test_tasks_that_share_the_events_of_a_handle_are_warned_once(simulated
 
 
 @all_backends()
-async def test_a_callback_with_the_parameters_of_the_c_function_is_told_what_it_gets(simulated_corosync):
+async def test_c_style_callback_gets_hint(simulated_corosync):
     def quorum_changed(handle, context, quorate, node_list):
         pytest.fail("it cannot be called")
 
@@ -112,7 +112,7 @@ async def test_a_callback_with_the_parameters_of_the_c_function_is_told_what_it_
 
 
 @all_backends()
-async def test_a_deadline_given_in_seconds_is_explained(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_relative_deadline_suggests_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     async def busy() -> None:
         raise TryAgain("busy")
 

@@ -33,7 +33,7 @@ def requests_received(node, service_id):
     return [int(count) for count in re.findall(r"\.requests \(u64\) = (\d+)", printed.stdout)]
 
 
-async def test_only_requests_that_version_2_knows_are_sent(start_daemon):
+async def test_v2_daemon_gets_no_v3_requests(start_daemon):
     node = start_daemon(PosingAsVersion2())
     with node.namespace():
         with pytest.raises(NotSupported, match=r"model 1 requires corosync 3\.1\.0 .* is corosync 2\.x"):
@@ -62,9 +62,7 @@ async def test_only_requests_that_version_2_knows_are_sent(start_daemon):
             assert await cmap.get("totem.version") == 2
 
 
-async def test_the_reload_response_of_version_2_is_accepted_from_version_2_only(
-    start_daemon, shm_daemon, monkeypatch
-):
+async def test_v2_reload_response_needs_v2_daemon(start_daemon, shm_daemon, monkeypatch):
     async def respond_with_id_15(*args, **kwargs):
         return struct.pack("=i4xi4xi4x", 15, 24, 1)
 
@@ -78,13 +76,14 @@ async def test_the_reload_response_of_version_2_is_accepted_from_version_2_only(
             await cfg.reload_config()
 
 
-async def test_another_daemon_at_the_same_address_is_not_mistaken_for_ours(start_daemon, shm_daemon):
+async def test_version_check_ignores_other_daemon(start_daemon, shm_daemon):
+    """Another daemon at the same address is not mistaken for the connected one."""
     async with Cfg.initialize() as cfg:
         with start_daemon(PosingAsVersion2()).namespace():
             assert (await cfg.node_status_get(1)).nodeid == 1
 
 
-async def test_a_connected_socket_works_without_cmap(shm_daemon):
+async def test_connected_socket_works_without_cmap(shm_daemon):
     async with Quorum.initialize(address=shm_daemon.connect("quorum")) as quorum:
         assert await quorum.getquorate()
 
@@ -98,7 +97,8 @@ with simulated_cluster_in_thread(nodes=3) as cluster:
 """
 
 
-def test_the_version_check_needs_no_more_shared_memory_than_the_status_itself(host):
+def test_version_check_with_small_dev_shm(host):
+    """The check needs no more shared memory than `cluster_status` itself."""
     # This is enough for connections to quorum and votequorum, but not for a full-size one to cmap.
     script = 'mount -t tmpfs -o size=300k tmpfs /dev/shm && exec "$@"'
     done = host.run(["sh", "-c", script, "sh", sys.executable, "-c", SMALL_SHARED_MEMORY])

@@ -32,7 +32,7 @@ class Busy:
         return [later - earlier for earlier, later in zip(self.calls, self.calls[1:], strict=False)]
 
 
-async def test_pauses_double_up_to_a_limit_and_all_differ(
+async def test_backoff_doubles_with_cap_and_jitter(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     runs = []
@@ -47,7 +47,7 @@ async def test_pauses_double_up_to_a_limit_and_all_differ(
     assert len({round(pauses[-1], 6) for pauses in runs}) > 10
 
 
-async def test_at_the_deadline_the_last_refusal_is_raised(autojump_clock: trio.testing.MockClock) -> None:
+async def test_deadline_raises_last_error(autojump_clock: trio.testing.MockClock) -> None:
     busy = Busy(10**6)
     start = trio.current_time()
     with pytest.raises(TryAgain) as refused:
@@ -56,33 +56,33 @@ async def test_at_the_deadline_the_last_refusal_is_raised(autojump_clock: trio.t
     assert start + 30 - LONGEST_PAUSE <= trio.current_time() <= start + 30
 
 
-async def test_a_timeout_is_in_seconds_from_now(autojump_clock: trio.testing.MockClock) -> None:
+async def test_timeout_is_relative(autojump_clock: trio.testing.MockClock) -> None:
     start = trio.current_time()
     with pytest.raises(TryAgain):
         await retry(Busy(10**6), "", timeout=30)
     assert start + 30 - LONGEST_PAUSE <= trio.current_time() <= start + 30
 
 
-async def test_one_attempt_is_made_even_after_the_deadline() -> None:
+async def test_expired_deadline_allows_one_attempt() -> None:
     assert await retry(Busy(0), "answer", deadline=-1) == "answer"
     with pytest.raises(TryAgain, match="refused 1"):
         await retry(Busy(1), "", deadline=-1)
 
 
-async def test_other_errors_are_raised_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_other_errors_are_not_retried(autojump_clock: trio.testing.MockClock) -> None:
     busy = Busy(2, NotExist("no"))
     with pytest.raises(NotExist):
         await retry(busy, "", deadline=trio.current_time() + 30)
     assert len(busy.calls) == 3
 
 
-async def test_a_cancelled_retry_ends_in_its_pause(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cancel_during_backoff(autojump_clock: trio.testing.MockClock) -> None:
     with trio.move_on_after(5) as scope:
         await retry(Busy(10**6), "", deadline=float("inf"))
     assert scope.cancelled_caught
 
 
-async def test_a_call_to_a_busy_daemon_is_repeated_only_on_request(daemon: Daemon) -> None:
+async def test_flow_control_needs_explicit_retry(daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
         set_flow_control(daemon, 1)
         with pytest.raises(TryAgain):

@@ -36,7 +36,8 @@ def mortal(request: pytest.FixtureRequest, start_daemon: StartDaemon) -> Daemon:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_when_the_daemon_is_killed_every_waiting_task_gets_library(mortal: Daemon) -> None:
+async def test_daemon_kill_fails_all_waiters(mortal: Daemon) -> None:
+    """Every task gets `Library`, and the client removes the dead daemon's files."""
     with nothing_left():
         with mortal.namespace():
             handle = await Votequorum.initialize()
@@ -64,7 +65,7 @@ async def test_when_the_daemon_is_killed_every_waiting_task_gets_library(mortal:
 
 
 @all_backends()
-async def test_events_that_the_daemon_delivered_before_it_died_are_not_lost(mortal: Daemon) -> None:
+async def test_queued_events_survive_daemon_kill(mortal: Daemon) -> None:
     with mortal.namespace():
         handle = await Votequorum.initialize()
     async with handle:
@@ -77,7 +78,7 @@ async def test_events_that_the_daemon_delivered_before_it_died_are_not_lost(mort
 
 
 @all_backends()
-async def test_a_daemon_that_stops_cleanly_removes_its_files_itself(mortal: Daemon) -> None:
+async def test_clean_daemon_stop_leaves_no_files(mortal: Daemon) -> None:
     with mortal.namespace():
         handle = await Votequorum.initialize()
     async with handle:
@@ -89,7 +90,7 @@ async def test_a_daemon_that_stops_cleanly_removes_its_files_itself(mortal: Daem
 
 
 @all_backends()
-async def test_a_connection_to_a_hanging_daemon_leaves_the_same_as_the_c_library(
+async def test_hung_daemon_cleanup_matches_c_library(
     mortal: Daemon,
 ) -> None:
     """With shared memory, the files remain until the daemon removes them. With sockets, nothing remains."""
@@ -105,7 +106,7 @@ async def test_a_connection_to_a_hanging_daemon_leaves_the_same_as_the_c_library
 
 
 @pytest.mark.parametrize("backend_name", RUNNERS)
-def test_a_forgotten_connection_is_freed_even_if_its_warning_is_an_error(
+def test_leaked_handle_freed_if_warning_raises(
     mortal: Daemon, monkeypatch: pytest.MonkeyPatch, backend_name: str
 ) -> None:
     complaints: list[object] = []
@@ -124,7 +125,7 @@ def test_a_forgotten_connection_is_freed_even_if_its_warning_is_an_error(
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_finalize_ends_waiting_calls_and_events_with_a_bad_handle(mortal: Daemon) -> None:
+async def test_finalize_fails_waiters_with_bad_handle(mortal: Daemon) -> None:
     with nothing_left():
         with mortal.namespace():
             handle = await Votequorum.initialize()
@@ -144,7 +145,7 @@ async def test_finalize_ends_waiting_calls_and_events_with_a_bad_handle(mortal: 
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_a_cancelled_call_ends_as_cancelled_though_its_handle_is_finalized_first(
+async def test_cancellation_wins_over_finalize(
     mortal: Daemon,
 ) -> None:
     with mortal.namespace():
@@ -160,7 +161,8 @@ async def test_a_cancelled_call_ends_as_cancelled_though_its_handle_is_finalized
 
 
 @all_backends()
-async def test_leaving_the_block_after_finalize_is_fine_and_a_second_finalize_is_not(mortal: Daemon) -> None:
+async def test_second_finalize_raises(mortal: Daemon) -> None:
+    """Leaving the block after `finalize` is not an error."""
     with mortal.namespace():
         async with await Quorum.initialize() as handle:
             await handle.finalize()
@@ -170,7 +172,7 @@ async def test_leaving_the_block_after_finalize_is_fine_and_a_second_finalize_is
 
 
 @all_backends()
-async def test_a_forgotten_handle_warns_and_is_freed(mortal: Daemon) -> None:
+async def test_leaked_handle_warns_and_is_freed(mortal: Daemon) -> None:
     with nothing_left():
         with mortal.namespace():
             handle = await Votequorum.initialize()

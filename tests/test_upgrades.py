@@ -78,7 +78,7 @@ def upgraded(directory: Path, *arguments: str) -> Iterator[Program]:
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_program_goes_on_without_the_files_of_its_package(program: str, tmp_path: Path) -> None:
+def test_program_survives_upgrade(program: str, tmp_path: Path) -> None:
     before, after, without, with_quorum = PROGRAMS[program]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         address = cluster.address(1)
@@ -94,7 +94,7 @@ def test_a_program_goes_on_without_the_files_of_its_package(program: str, tmp_pa
                 program.says(without)
 
 
-def test_a_quorum_device_votes_again(tmp_path: Path) -> None:
+def test_qdevice_votes_after_upgrade(tmp_path: Path) -> None:
     device = ["-m", "votequorum_ipc", "qdevice", "run", "--name", "x", "--exec", "true"]
     with simulated_cluster_in_thread(nodes=3, device=DeviceConfig(votes=1)) as cluster:
         options = ["--address", cluster.address(1), "--state-dir", str(tmp_path)]
@@ -107,7 +107,7 @@ def test_a_quorum_device_votes_again(tmp_path: Path) -> None:
             program.says("votes: ")
 
 
-def test_the_exporter_has_metrics_again(tmp_path: Path) -> None:
+def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
     exporter = ["-m", "votequorum_ipc", "exporter", "--listen", "127.0.0.1:0"]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         cluster.kill(1)
@@ -120,7 +120,7 @@ def test_the_exporter_has_metrics_again(tmp_path: Path) -> None:
                 cluster.up(1)
 
 
-def test_a_supervisor_tells_the_other_nodes(tmp_path: Path) -> None:
+def test_supervisor_cleanup_after_upgrade(tmp_path: Path) -> None:
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         shorten_timeouts(cluster)

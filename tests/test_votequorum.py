@@ -191,7 +191,7 @@ def test_timeout_messages():
         assert "usable" not in str(raised.value)
 
 
-async def test_plain_with_names_blocking(simulated_address):
+async def test_plain_with_suggests_blocking_client(simulated_address):
     with pytest.raises(TypeError, match=r"votequorum_ipc\.blocking"), Votequorum.initialize():
         pass
     async with Votequorum.initialize(address=simulated_address) as vq:

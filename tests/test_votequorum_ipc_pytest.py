@@ -100,20 +100,20 @@ EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "embedded-daemon.
         pytest.param([SYNCHRONOUS, "\n".join(EXAMPLES[:2]), EXAMPLES[2]], (), id="no plugin"),
     ],
 )
-def test_the_fixtures_and_the_documented_examples_work_under_each_plugin_and_without_one(
-    tmp_path: Path, tests: list[str], options: tuple[str, ...]
-) -> None:
+def test_fixtures_work_with_each_runner(tmp_path: Path, tests: list[str], options: tuple[str, ...]) -> None:
+    """The documented examples run too, with pytest-trio and without any async plugin."""
     output = run(tmp_path, tests, *options)
     assert f"{len(tests)} passed" in output, output
 
 
-def test_under_asyncio_a_cluster_in_a_thread_works_and_the_fixture_for_trio_says_so(tmp_path: Path) -> None:
+def test_asyncio_needs_cluster_in_thread(tmp_path: Path) -> None:
+    """The trio fixture fails under asyncio, and its error message names the alternative."""
     output = run(tmp_path, [THREAD, OWN_LOOP], *PYTEST_ASYNCIO)
     assert "1 failed, 1 passed" in output, output
     assert "`with simulated_cluster_in_thread(...) as cluster`" in output
 
 
-def test_a_suite_that_does_not_use_the_plugin_imports_nothing_of_ours(tmp_path: Path) -> None:
+def test_unused_plugin_imports_nothing(tmp_path: Path) -> None:
     test = """
 import sys
 
@@ -123,13 +123,13 @@ def test_nothing():
     assert "1 passed" in run(tmp_path, [test])
 
 
-def test_the_module_is_shipped() -> None:
+def test_plugin_is_in_wheel() -> None:
     wheel = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]
     for module in PLUGIN.values():
         assert f"{module}.py" in wheel["only-include"]
 
 
-def test_options_and_a_configuration_exclude_each_other() -> None:
+def test_config_and_options_are_exclusive() -> None:
     import trio
 
     from votequorum_ipc.cluster import ClusterConfig

@@ -55,13 +55,13 @@ def vq(daemon: Daemon) -> Iterator[Votequorum]:
         assert handle.getinfo(1, timeout=30).node_id == 1
 
 
-def python(program: str, daemon: Daemon) -> str:
+def output_of(program: str, daemon: Daemon) -> str:
     """The output of a program that runs on the daemon's host."""
     command = daemon.host.command([sys.executable, "-W", "error", "-c", program])
     return subprocess.run(command, check=True, capture_output=True, text=True, cwd=ROOT).stdout
 
 
-def test_a_script_reads_quorum_without_importing_an_event_loop(daemon: Daemon) -> None:
+def test_script_imports_no_event_loop(daemon: Daemon) -> None:
     program = f"""{WATCH_IMPORTS}
 from votequorum_ipc.blocking import Cfg, Cmap, Quorum, Votequorum
 
@@ -71,10 +71,10 @@ with Cfg.initialize() as cfg:
     print(cfg.local_get())
 print({LOOPS_IMPORTED})
 """
-    assert python(program, daemon) == "1 True corosync_votequorum\n1\nset()\n"
+    assert output_of(program, daemon) == "1 True corosync_votequorum\n1\nset()\n"
 
 
-def test_events_come_from_an_iterator(vq: Votequorum) -> None:
+def test_events_iterator(vq: Votequorum) -> None:
     vq.trackstart(7)
     events = vq.events(timeout=30)
     assert [type(next(events)) for _ in range(2)] == [NodelistNotification, QuorumNotification]
@@ -85,7 +85,7 @@ def test_events_come_from_an_iterator(vq: Votequorum) -> None:
             break
 
 
-def test_an_iterator_without_events_times_out_and_can_go_on(vq: Votequorum) -> None:
+def test_events_iterator_resumes_after_timeout(vq: Votequorum) -> None:
     vq.trackstart(flags=TrackFlags.CHANGES_ONLY)
     events = vq.events(timeout=0.01)
     for _ in range(3):
@@ -96,14 +96,14 @@ def test_an_iterator_without_events_times_out_and_can_go_on(vq: Votequorum) -> N
     assert isinstance(next(events), NodelistNotification)
 
 
-def test_waiting_for_events_before_trackstart_warns_and_waits(daemon: Daemon) -> None:
+def test_events_before_trackstart_warns(daemon: Daemon) -> None:
     with Votequorum.initialize() as vq, Quorum.initialize() as quorum, Cmap.initialize() as cmap:
         for handle, call in ((vq, "trackstart"), (quorum, "trackstart"), (cmap, "track_add")):
             with pytest.warns(UserWarning, match=f"before {call}"), pytest.raises(Timeout):
                 next(handle.events(timeout=0.01))
 
 
-def test_callbacks_are_dispatched_and_may_make_calls(daemon: Daemon) -> None:
+def test_callback_may_call_handle(daemon: Daemon) -> None:
     called: list[Any] = []
 
     def nodelist(event: NodelistNotification) -> None:
@@ -120,9 +120,7 @@ def test_callbacks_are_dispatched_and_may_make_calls(daemon: Daemon) -> None:
             handle.dispatch(DispatchFlags.BLOCKING, timeout=0.01)
 
 
-def test_a_call_that_takes_too_long_times_out_and_leaves_the_handle_usable(
-    vq: Votequorum, daemon: Daemon
-) -> None:
+def test_handle_usable_after_timeout(vq: Votequorum, daemon: Daemon) -> None:
     for timeout in (0.0, 0.001, 0.02):
         with daemon.frozen(), pytest.raises(Timeout, match="still usable"):
             vq.getinfo(99, timeout=timeout)
@@ -131,13 +129,13 @@ def test_a_call_that_takes_too_long_times_out_and_leaves_the_handle_usable(
             vq.getinfo(99)
 
 
-def test_connecting_to_a_daemon_that_hangs_times_out_and_leaves_nothing(daemon: Daemon) -> None:
+def test_connect_timeout_leaks_nothing(daemon: Daemon) -> None:
     for initialize in (Votequorum.initialize, Quorum.initialize, Cmap.initialize, Cfg.initialize):
         with nothing_left(), daemon.frozen(), pytest.raises(Timeout):
             initialize(timeout=0.01)
 
 
-def test_threads_with_a_handle_each_do_not_disturb_one_another(daemon: Daemon) -> None:
+def test_one_handle_per_thread(daemon: Daemon) -> None:
     wrong: list[object] = []
 
     def ask() -> None:
@@ -155,7 +153,7 @@ def test_threads_with_a_handle_each_do_not_disturb_one_another(daemon: Daemon) -
     assert wrong == []
 
 
-def test_a_signal_handler_cannot_call_in_the_middle_of_a_call(vq: Votequorum, daemon: Daemon) -> None:
+def test_signal_handler_reentry_raises_busy(vq: Votequorum, daemon: Daemon) -> None:
     with (
         daemon.frozen(),
         signal_while_waiting(vq, vq.getinfo),
@@ -164,9 +162,10 @@ def test_a_signal_handler_cannot_call_in_the_middle_of_a_call(vq: Votequorum, da
         vq.getinfo(timeout=30)
 
 
-def test_a_signal_handler_may_call_on_its_own_handle_after_the_interrupted_calls_deadline(
+def test_signal_handler_call_has_own_deadline(
     vq: Votequorum,
 ) -> None:
+    """The handler uses another handle after the deadline of the interrupted call has passed."""
     answers: list[object] = []
 
     def call(*_: object) -> None:
@@ -185,7 +184,7 @@ def test_a_signal_handler_may_call_on_its_own_handle_after_the_interrupted_calls
     assert answers == [1]
 
 
-def test_a_call_in_a_callback_has_its_own_timeout_and_not_that_of_dispatch(daemon: Daemon) -> None:
+def test_callback_call_has_own_timeout(daemon: Daemon) -> None:
     answers: list[object] = []
 
     def nodelist(_: NodelistNotification) -> None:
@@ -202,7 +201,7 @@ def test_a_call_in_a_callback_has_its_own_timeout_and_not_that_of_dispatch(daemo
 
 
 @pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
-def test_a_callback_may_start_an_event_loop(daemon: Daemon, run: Callable[..., object]) -> None:
+def test_callback_may_start_event_loop(daemon: Daemon, run: Callable[..., object]) -> None:
     went_on = []
 
     async def react() -> None:
@@ -218,7 +217,7 @@ def test_a_callback_may_start_an_event_loop(daemon: Daemon, run: Callable[..., o
     assert went_on == [True]
 
 
-def test_the_descriptor_is_for_select(vq: Votequorum) -> None:
+def test_fileno_works_with_select(vq: Votequorum) -> None:
     assert select.select([vq], [], [], 0) == ([], [], [])
     vq.trackstart()
     readable, _, _ = select.select([vq], [], [], 30)
@@ -229,7 +228,7 @@ def test_the_descriptor_is_for_select(vq: Votequorum) -> None:
 
 
 @pytest.mark.parametrize("action", ["default", "error"])
-def test_a_handle_left_open_at_interpreter_exit_warns_and_is_freed(daemon: Daemon, action: str) -> None:
+def test_unclosed_handle_warns_at_exit(daemon: Daemon, action: str) -> None:
     program = """
 from votequorum_ipc.blocking import Quorum, Votequorum
 
@@ -245,7 +244,7 @@ handles[0].fileno()
     eventually(lambda: daemon.connections() == [])
 
 
-def test_cmap_changes_are_followed(daemon: Daemon) -> None:
+def test_cmap_tracking(daemon: Daemon) -> None:
     with Cmap.initialize() as cmap, Votequorum.initialize() as vq:
         track = cmap.track_add("runtime.votequorum.ev_barrier", TrackType.MODIFY)
         vq.setvotes(1, MANY_VOTES)
@@ -269,9 +268,7 @@ def public(cls: type) -> set[str]:
 
 
 @pytest.mark.parametrize(("theirs", "ours"), CLASSES)
-def test_a_blocking_class_has_the_names_and_parameters_of_the_asynchronous_one(
-    theirs: type, ours: type
-) -> None:
+def test_signatures_match_async_clients(theirs: type, ours: type) -> None:
     annotated = {name for name in getattr(theirs, "__annotations__", {}) if not name.startswith("_")}
     assert public(ours) == (public(theirs) | annotated | {"close"}) - ASYNCHRONOUS_ONLY
     for name in public(ours):
@@ -292,7 +289,7 @@ def test_a_blocking_class_has_the_names_and_parameters_of_the_asynchronous_one(
         assert getattr(ours, name).__doc__
 
 
-def test_the_blocking_clients_are_up_to_date_with_the_asynchronous_ones() -> None:
+def test_generated_clients_are_up_to_date() -> None:
     pytest.importorskip("ruff", reason="ruff, which formats the generated modules, is not installed")
     check = [sys.executable, "tools/blocking_source.py", "--check"]
     run = subprocess.run(check, capture_output=True, text=True, cwd=ROOT, check=False)
@@ -300,13 +297,13 @@ def test_the_blocking_clients_are_up_to_date_with_the_asynchronous_ones() -> Non
 
 
 @pytest.mark.parametrize(("theirs", "ours"), CLASSES)
-def test_a_blocking_client_is_an_ordinary_class_in_its_own_module(theirs: type, ours: type) -> None:
+def test_client_is_plain_class_in_own_module(theirs: type, ours: type) -> None:
     assert ours.__module__ == f"votequorum_ipc.blocking.{theirs.__name__.lower()}"
     assert inspect.getsource(ours).startswith(f"class {theirs.__name__}(")
     assert get_type_hints(ours.initialize)["return"] is ours
 
 
-def test_an_autospec_checks_arguments_and_works_in_a_with_block() -> None:
+def test_autospec_of_blocking_client() -> None:
     client = mock.create_autospec(Votequorum)
     with client.initialize(timeout=1) as vq:
         vq.getinfo()
@@ -317,7 +314,8 @@ def test_an_autospec_checks_arguments_and_works_in_a_with_block() -> None:
         instance.setvotes(1)
 
 
-async def test_an_autospec_of_an_async_client_works_as_the_manual_shows() -> None:
+async def test_autospec_of_async_client() -> None:
+    """This is the usage that the manual shows."""
     vq = mock.create_autospec(AsyncVotequorum, instance=True)
     vq.__aenter__.return_value = vq
     with mock.patch.object(AsyncVotequorum, "initialize", mock.Mock(return_value=vq)):
@@ -326,7 +324,7 @@ async def test_an_autospec_of_an_async_client_works_as_the_manual_shows() -> Non
     vq.getinfo.assert_awaited_once_with(2)
 
 
-def test_a_timeout_of_zero_returns_an_event_that_has_arrived(vq: Votequorum) -> None:
+def test_zero_timeout_returns_queued_event(vq: Votequorum) -> None:
     for take in (vq.next_event, lambda timeout: next(vq.events(timeout=timeout))):
         vq.trackstart(flags=TrackFlags.CURRENT)
         vq.getinfo()  # its response follows the events
@@ -339,7 +337,7 @@ def test_a_timeout_of_zero_returns_an_event_that_has_arrived(vq: Votequorum) -> 
     assert isinstance(vq.next_event_nowait(), QuorumNotification)
 
 
-def test_all_clients_share_one_handle_class() -> None:
+def test_clients_subclass_handle() -> None:
     assert all(issubclass(ours, Handle) for _, ours in CLASSES)
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         package.Nothing  # noqa: B018

@@ -39,7 +39,7 @@ def wait_for_sleepers(lock, count):
 
 
 @pytest.mark.parametrize("rounds", [60, pytest.param(3000, marks=pytest.mark.thorough)])
-def test_eight_threads_and_a_dispatch_thread_never_get_each_others_responses(daemon, pool, rounds):
+def test_threads_get_own_responses(daemon, pool, rounds):
     prefix = f"threads.{os.urandom(4).hex()}."
     seen = {f"{prefix}{thread}": [] for thread in range(THREADS)}
 
@@ -73,7 +73,7 @@ def test_eight_threads_and_a_dispatch_thread_never_get_each_others_responses(dae
     assert seen == {key: list(range(rounds)) for key in seen}
 
 
-def test_each_group_message_goes_to_exactly_one_of_the_receiving_threads(daemon, pool):
+def test_cpg_message_reaches_one_thread(daemon, pool):
     messages = [b"%d" % number for number in range(200)]
 
     def receive(count):
@@ -91,7 +91,8 @@ def test_each_group_message_goes_to_exactly_one_of_the_receiving_threads(daemon,
 
 
 @pytest.mark.parametrize("client", [Votequorum, Quorum, Cmap, Cfg, Cpg])
-def test_finalizing_makes_dispatch_return_and_other_waits_raise(daemon, pool, client):
+def test_finalize_wakes_waiting_threads(daemon, pool, client):
+    """`dispatch` returns, and `next_event` raises `BadHandle`."""
     with nothing_left():
         handle = pool.submit(client.initialize).result()
         dispatching = [pool.submit(handle.dispatch), pool.submit(handle.dispatch, DispatchFlags.ONE)]
@@ -102,7 +103,7 @@ def test_finalizing_makes_dispatch_return_and_other_waits_raise(daemon, pool, cl
         assert isinstance(waiting.exception(DEADLINE), BadHandle)
 
 
-def test_a_running_callback_delays_neither_calls_nor_finalize(daemon, pool):
+def test_running_callback_blocks_no_calls(daemon, pool):
     in_callback, may_return = threading.Event(), threading.Event()
 
     def notify(_):
@@ -119,14 +120,14 @@ def test_a_running_callback_delays_neither_calls_nor_finalize(daemon, pool):
     assert dispatching.result(DEADLINE) is None
 
 
-def test_a_callback_that_finalizes_makes_dispatch_raise(shm_daemon):
+def test_finalize_in_callback_raises_bad_handle(shm_daemon):
     vq = Votequorum.initialize(quorum_notify=lambda _: vq.finalize())
     vq.trackstart()
     with pytest.raises(BadHandle, match="by a callback"):
         vq.dispatch(timeout=DEADLINE)
 
 
-def test_a_timeout_covers_waiting_behind_another_threads_call(daemon, pool):
+def test_timeout_behind_other_threads_call(daemon, pool):
     with Votequorum.initialize() as vq:
         with daemon.frozen():
             slow = pool.submit(vq.getinfo)
@@ -136,7 +137,7 @@ def test_a_timeout_covers_waiting_behind_another_threads_call(daemon, pool):
         assert slow.result(DEADLINE).node_id == vq.getinfo().node_id == 1
 
 
-def test_a_timeout_covers_waiting_for_the_lock(shm_daemon, pool):
+def test_timeout_while_waiting_for_lock(shm_daemon, pool):
     with Votequorum.initialize() as vq:
         vq._lock.acquire()
         error = pool.submit(vq.getinfo, timeout=0.01).exception(DEADLINE)
@@ -146,7 +147,7 @@ def test_a_timeout_covers_waiting_for_the_lock(shm_daemon, pool):
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
-def test_a_child_forked_while_another_thread_holds_the_lock_gets_bad_handle(shm_daemon):
+def test_fork_with_lock_held_raises_bad_handle(shm_daemon):
     with Votequorum.initialize() as vq, ThreadPoolExecutor(1) as pool:
         pool.submit(vq._lock.acquire).result()
         pid = os.fork()
@@ -161,7 +162,7 @@ def test_a_child_forked_while_another_thread_holds_the_lock_gets_bad_handle(shm_
         assert os.waitpid(pid, 0)[1] == 0
 
 
-def test_the_backends_lock_admits_threads_in_arrival_order(pool):
+def test_backend_lock_is_fifo(pool):
     run_lock, order = RunLock(), []
 
     async def create():
@@ -189,7 +190,7 @@ def test_the_backends_lock_admits_threads_in_arrival_order(pool):
 
 
 @pytest.mark.parametrize("cause", ["event", "interrupt", "close"])
-def test_wait_for_any_notices_what_another_thread_does(pool, cause):
+def test_wait_for_any_woken_by_other_thread(pool, cause):
     lock = RunLock()
 
     async def create_event():
@@ -217,7 +218,7 @@ def test_wait_for_any_notices_what_another_thread_does(pool, cause):
 
 
 @pytest.mark.parametrize("failure", [None, PermissionError(errno.EPERM, "seccomp")])
-def test_threads_and_fileno_work_without_eventfd(shm_daemon, pool, monkeypatch, failure):
+def test_fallback_without_eventfd(shm_daemon, pool, monkeypatch, failure):
     if failure is None:
         monkeypatch.delattr(os, "eventfd", raising=False)
     else:
@@ -233,7 +234,8 @@ def test_threads_and_fileno_work_without_eventfd(shm_daemon, pool, monkeypatch, 
 
 
 @pytest.mark.parametrize("module", ["asyncio", "asyncio.events", "logging", "trio", "gevent.monkey"])
-def test_calls_work_while_another_thread_is_importing_a_module(shm_daemon, monkeypatch, module):
+def test_calls_with_partly_imported_module(shm_daemon, monkeypatch, module):
+    """Another thread may be in the middle of importing the module."""
     with monkeypatch.context() as patch:
         patch.setitem(sys.modules, module, types.ModuleType(module))
         with Quorum.initialize() as quorum:
@@ -290,7 +292,7 @@ print(results.count(True), len(events), cluster_status(timeout=60).quorate)
         pytest.param("eventlet", "before", marks=pytest.mark.thorough),
     ],
 )
-def test_greenlets_share_a_handle_after_monkey_patching(daemon, library, imported):
+def test_greenlets_share_handle(daemon, library, imported):
     if importlib.util.find_spec(library) is None:
         pytest.skip(f"{library} is not installed")
     command = daemon.host.command([sys.executable, "-W", "ignore", "-c", GREEN, library, imported])

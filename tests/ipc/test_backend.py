@@ -26,7 +26,7 @@ FOREVER = 10**6
 
 
 @all_backends(uvloop=True)
-async def test_a_scope_ends_its_block_and_no_other() -> None:
+async def test_scope_cancels_only_its_own_block() -> None:
     start = current_time()
     with move_on_after(FOREVER) as outer, move_on_after(0.01) as inner:
         await sleep(FOREVER)
@@ -45,7 +45,7 @@ async def test_a_scope_ends_its_block_and_no_other() -> None:
 
 
 @all_backends()
-async def test_waiting_for_an_event_can_time_out() -> None:
+async def test_event_wait_times_out() -> None:
     event = backend.current().event()
     with move_on_after(0.01) as scope:
         await event.wait()
@@ -53,7 +53,7 @@ async def test_waiting_for_an_event_can_time_out() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_scopes_that_expire_together_both_end() -> None:
+async def test_nested_scopes_expire_together() -> None:
     for _ in range(20):
         with move_on_after(0.001) as outer:
             with move_on_after(0.001):
@@ -64,7 +64,7 @@ async def test_scopes_that_expire_together_both_end() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_a_timeout_of_zero_ends_the_block_at_its_first_wait() -> None:
+async def test_zero_timeout_cancels_at_first_wait() -> None:
     reached = []
     with move_on_after(0) as scope:
         reached.append("the block")
@@ -74,7 +74,7 @@ async def test_a_timeout_of_zero_ends_the_block_at_its_first_wait() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_a_shield_delays_an_outer_deadline_but_none_inside() -> None:
+async def test_shield_defers_only_outer_deadline() -> None:
     done = []
 
     async def last_steps(name: str) -> None:
@@ -94,7 +94,7 @@ async def test_a_shield_delays_an_outer_deadline_but_none_inside() -> None:
 
 
 @all_backends(uvloop=True)
-async def test_a_shielded_function_raises_its_own_error() -> None:
+async def test_shield_propagates_exception() -> None:
     async def fail() -> None:
         await sleep(0.001)
         raise LookupError("mine")
@@ -103,7 +103,7 @@ async def test_a_shielded_function_raises_its_own_error() -> None:
         await shielded(FOREVER, fail)
 
 
-def test_the_end_of_asyncio_run_does_not_cut_short_a_shielded_function() -> None:
+def test_shield_survives_asyncio_run_shutdown() -> None:
     done = []
     is_ending = asyncio.Event()
 
@@ -123,7 +123,7 @@ def test_the_end_of_asyncio_run_does_not_cut_short_a_shielded_function() -> None
 
 
 @pytest.mark.parametrize("backend_name", ["asyncio", "uvloop"])
-def test_a_cancellation_from_outside_is_never_swallowed(backend_name: str) -> None:
+def test_external_cancel_is_not_swallowed(backend_name: str) -> None:
     passed = []
     was_cancelled = asyncio.Event()
 
@@ -170,7 +170,7 @@ def test_a_cancellation_from_outside_is_never_swallowed(backend_name: str) -> No
 
 
 @all_backends(uvloop=True)
-async def test_a_wait_may_be_longer_than_the_kernel_allows(server_thread: ServerThread) -> None:
+async def test_timeout_beyond_kernel_maximum(server_thread: ServerThread) -> None:
     async with await connect("held", address=server_thread.address) as connection:
         server_thread.soon(lambda: server_thread.service.clients[0].notify(bytes(24)))
         with move_on_after(100 * 86400):
@@ -185,7 +185,7 @@ def server_thread(request: pytest.FixtureRequest) -> Any:
 
 
 @all_backends(uvloop=True)
-async def test_waiting_for_any_of_several_connections_takes_no_event(server_thread: ServerThread) -> None:
+async def test_wait_for_any_consumes_no_event(server_thread: ServerThread) -> None:
     connections = [await connect("held", address=server_thread.address) for _ in range(3)]
     first, second, third = connections
     assert not await wait_for_any(connections, 0.01)
@@ -208,7 +208,7 @@ async def test_waiting_for_any_of_several_connections_takes_no_event(server_thre
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_waiting_for_any_disturbs_no_call_and_no_other_waiter(server_thread: ServerThread) -> None:
+async def test_wait_for_any_with_concurrent_calls(server_thread: ServerThread) -> None:
     events: list[int] = []
     async with (
         await connect("held", address=server_thread.address) as first,
@@ -239,7 +239,7 @@ async def test_waiting_for_any_disturbs_no_call_and_no_other_waiter(server_threa
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_waiting_for_any_can_be_cancelled_and_leaves_nothing_behind(
+async def test_wait_for_any_cancel_cleans_up(
     server_thread: ServerThread,
 ) -> None:
     async with (
@@ -258,7 +258,7 @@ async def test_waiting_for_any_can_be_cancelled_and_leaves_nothing_behind(
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_tasks_that_are_cancelled_again_while_they_end_cancel_nothing_else() -> None:
+async def test_repeated_cancel_stays_in_task_group() -> None:
     async def cancel_again() -> None:
         try:
             await sleep(FOREVER)
@@ -274,7 +274,7 @@ async def test_tasks_that_are_cancelled_again_while_they_end_cancel_nothing_else
 
 
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_a_companion_that_cancels_work_after_its_end_cancels_nothing() -> None:
+async def test_late_background_cancel_is_ignored() -> None:
     async def work() -> str:
         await sleep(0.001)
         return "done"
@@ -293,7 +293,7 @@ async def test_a_companion_that_cancels_work_after_its_end_cancels_nothing() -> 
 # --- wrong use ---
 
 
-def by_hand(coroutine: Coroutine[Any, Any, Any]) -> None:
+def run_without_loop(coroutine: Coroutine[Any, Any, Any]) -> None:
     """Run a coroutine as far as possible without any loop."""
     try:
         coroutine.send(None)
@@ -301,9 +301,9 @@ def by_hand(coroutine: Coroutine[Any, Any, Any]) -> None:
         coroutine.close()
 
 
-def test_without_a_loop_the_error_names_the_three_ways_to_wait() -> None:
+def test_no_loop_error_names_backends() -> None:
     with pytest.raises(RuntimeError, match=r"trio\.run.. or asyncio\.run.*votequorum_ipc\.blocking"):
-        by_hand(Votequorum.initialize(address="@nobody"))
+        run_without_loop(Votequorum.initialize(address="@nobody"))
 
 
 THREE = ["trio", "asyncio", "blocking"]
@@ -312,9 +312,7 @@ THREE = ["trio", "asyncio", "blocking"]
 @pytest.mark.parametrize(
     ("made", "used"), [(made, used) for made in THREE for used in [*THREE, "nothing"] if made != used]
 )
-def test_using_a_connection_in_another_way_to_wait_is_an_error(
-    server_thread: ServerThread, made: str, used: str
-) -> None:
+def test_wrong_backend_raises_bad_handle(server_thread: ServerThread, made: str, used: str) -> None:
     connections: list[Connection] = []
 
     async def make() -> None:
@@ -330,7 +328,7 @@ def test_using_a_connection_in_another_way_to_wait_is_an_error(
     by_hand_or = RUNNERS.get(used)
     if by_hand_or is None:
         with pytest.raises((BadHandle, StopIteration)):
-            by_hand(use())
+            run_without_loop(use())
     else:
         by_hand_or(use)
 
@@ -342,9 +340,7 @@ def test_using_a_connection_in_another_way_to_wait_is_an_error(
 
 
 @pytest.mark.parametrize("backend_name", ["trio", "asyncio", "uvloop", "blocking"])
-def test_a_connection_outlives_its_loop_and_works_in_the_next(
-    server_thread: ServerThread, backend_name: str
-) -> None:
+def test_connection_reusable_in_next_loop(server_thread: ServerThread, backend_name: str) -> None:
     connections: list[Connection] = []
 
     async def make() -> None:
@@ -366,7 +362,7 @@ def test_a_connection_outlives_its_loop_and_works_in_the_next(
     RUNNERS[backend_name](close)
 
 
-def test_trio_as_a_guest_of_asyncio_counts_as_trio(server_thread: ServerThread) -> None:
+def test_trio_guest_mode_detected_as_trio(server_thread: ServerThread) -> None:
     names: list[str] = []
 
     async def guest() -> None:
@@ -391,7 +387,7 @@ def test_trio_as_a_guest_of_asyncio_counts_as_trio(server_thread: ServerThread) 
     assert names == ["trio", "asyncio"]
 
 
-def test_a_blocking_call_in_a_running_loop_blocks(server_thread: ServerThread) -> None:
+def test_run_blocking_inside_running_loop(server_thread: ServerThread) -> None:
     async def inner() -> str:
         async with await connect("held", address=server_thread.address) as connection:
             await connection.request(request(AT_ONCE))
@@ -404,7 +400,7 @@ def test_a_blocking_call_in_a_running_loop_blocks(server_thread: ServerThread) -
     asyncio.run(outer())
 
 
-def test_the_blocking_runner_refuses_what_only_a_loop_can_provide() -> None:
+def test_run_blocking_rejects_loop_awaitable() -> None:
     async def wrong() -> None:
         await asyncio.sleep(0)
 
@@ -412,7 +408,7 @@ def test_the_blocking_runner_refuses_what_only_a_loop_can_provide() -> None:
         blocking_backend.run_blocking(wrong())
 
 
-def test_a_deadline_ends_a_blocking_call_between_its_steps(server_thread: ServerThread) -> None:
+def test_blocking_deadline_between_requests(server_thread: ServerThread) -> None:
     async def main() -> None:
         async with await connect("held", address=server_thread.address) as connection:
             with move_on_after(0.02) as scope:

@@ -124,9 +124,7 @@ def handle(daemon: Daemon) -> AsyncFixture:
 @pytest.mark.parametrize("woken", [False, True])
 @pytest.mark.parametrize("name", CALLS)
 @all_backends(without=ASYNCIO_ONLY)
-async def test_a_call_cancelled_at_each_await_leaves_the_connection_usable(
-    handle: Votequorum, name: str, woken: bool
-) -> None:
+async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: str, woken: bool) -> None:
     async def good() -> None:
         assert (await handle.getinfo(1)).node_id == 1
         with pytest.raises(NotExist, match="node 99"):
@@ -137,9 +135,7 @@ async def test_a_call_cancelled_at_each_await_leaves_the_connection_usable(
 
 @pytest.mark.parametrize("name", CALLS)
 @all_backends(without=ASYNCIO_ONLY)
-async def test_a_call_that_hangs_is_cancelled_at_each_await(
-    handle: Votequorum, daemon: Daemon, name: str
-) -> None:
+async def test_cancel_call_to_frozen_daemon(handle: Votequorum, daemon: Daemon, name: str) -> None:
     for pause in range(5):
         with daemon.frozen():
             task = asyncio.create_task(cancelled_at(pause, lambda: CALLS[name](handle), woken=False))
@@ -151,9 +147,7 @@ async def test_a_call_that_hangs_is_cancelled_at_each_await(
 
 @pytest.mark.parametrize("woken", [False, True])
 @all_backends(without=ASYNCIO_ONLY)
-async def test_connecting_and_leaving_cancelled_at_each_await_leave_nothing(
-    daemon: Daemon, woken: bool
-) -> None:
+async def test_cancelled_connect_leaks_nothing(daemon: Daemon, woken: bool) -> None:
     assert await connecting_and_leaving_leave_nothing(partial(at_every_pause, woken=woken))
 
 
@@ -161,9 +155,7 @@ async def test_connecting_and_leaving_cancelled_at_each_await_leave_nothing(
 @pytest.mark.parametrize("name", TAKES)
 @pytest.mark.parametrize("here", [0, 2])
 @all_backends(without=ASYNCIO_ONLY)
-async def test_taking_events_cancelled_at_each_await_loses_none(
-    shm_daemon: Daemon, name: str, here: int, woken: bool
-) -> None:
+async def test_cancelled_read_loses_no_events(shm_daemon: Daemon, name: str, here: int, woken: bool) -> None:
     """`here` events arrive before we start reading, and the rest arrive while we read."""
     taken: list[int] = []
     sent: list[int] = []
@@ -225,9 +217,10 @@ async def held(server_thread: ServerThread, connection: Connection, number: int)
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_if_the_task_woken_for_the_io_is_cancelled_before_it_runs_the_next_one_wakes(
+async def test_cancelled_io_successor_wakes_next_task(
     server_thread: ServerThread,
 ) -> None:
+    """The task that was woken to take over the I/O is cancelled before it runs."""
     async with await connect("held", address=server_thread.address) as connection:
         first = await held(server_thread, connection, 1)
         chosen = await held(server_thread, connection, 2)
@@ -290,7 +283,7 @@ class Crowd:
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_random_cancellations_among_many_tasks_disturb_no_other_task(
+async def test_random_cancels_spare_other_tasks(
     server_thread: ServerThread,
 ) -> None:
     async with await connect("held", address=server_thread.address) as connection:
@@ -318,7 +311,7 @@ async def test_random_cancellations_among_many_tasks_disturb_no_other_task(
 
 
 @all_backends(without=ASYNCIO_ONLY, uvloop=True)
-async def test_a_failing_task_group_leaves_the_connection_usable(server_thread: ServerThread) -> None:
+async def test_request_after_failed_task_group(server_thread: ServerThread) -> None:
     async def fail() -> None:
         await asyncio.sleep(0)
         raise LookupError
@@ -339,9 +332,10 @@ async def test_a_failing_task_group_leaves_the_connection_usable(server_thread: 
 
 
 @all_backends(without=ASYNCIO_ONLY)
-async def test_a_call_cancelled_just_after_its_answer_is_undone_while_another_task_waits(
+async def test_cancel_after_response_sends_undo(
     server_thread: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Another task is waiting for an event and performs the I/O."""
     async with await connect("held", address=server_thread.address) as connection:
         io_task = asyncio.create_task(connection.next_event())
         await settled()
@@ -364,7 +358,8 @@ async def test_a_call_cancelled_just_after_its_answer_is_undone_while_another_ta
 
 
 @pytest.mark.parametrize("cancel_all", [True, False], ids=["shutdown handler", "end of asyncio.run"])
-def test_shielded_work_survives_the_cancellation_of_all_tasks_but_not_its_own_timeout(cancel_all):
+def test_shield_survives_cancel_of_all_tasks(cancel_all):
+    """A timeout inside the shielded function still expires."""
     steps = []
 
     async def work(started):

@@ -94,9 +94,7 @@ async def handle(daemon: Daemon) -> AsyncIterator[Votequorum]:
 
 
 @pytest.mark.parametrize("name", CALLS)
-async def test_a_call_cancelled_at_each_checkpoint_leaves_the_connection_usable(
-    handle: Votequorum, name: str
-) -> None:
+async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: str) -> None:
     async def good() -> None:
         assert (await handle.getinfo(1)).node_id == 1
         with pytest.raises(NotExist, match="node 99"):
@@ -106,9 +104,7 @@ async def test_a_call_cancelled_at_each_checkpoint_leaves_the_connection_usable(
 
 
 @pytest.mark.parametrize("name", CALLS)
-async def test_a_call_that_hangs_is_cancelled_at_each_checkpoint(
-    handle: Votequorum, daemon: Daemon, name: str
-) -> None:
+async def test_cancel_call_to_frozen_daemon(handle: Votequorum, daemon: Daemon, name: str) -> None:
     for pause in range(5):
         with daemon.frozen():
             async with trio.open_nursery() as nursery:
@@ -124,7 +120,7 @@ async def test_a_call_that_hangs_is_cancelled_at_each_checkpoint(
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_keys_cancelled_at_each_checkpoint_frees_its_iterator(
+async def test_cancelled_keys_frees_iterator(
     transport: TransportName, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(votequorum_ipc.daemon.services.cmap, "MAX_HANDLES", 1)
@@ -142,13 +138,13 @@ async def test_keys_cancelled_at_each_checkpoint_frees_its_iterator(
         assert len(await at_every_pause(lambda: cmap.keys(prefix), nothing_left_over)) >= 2
 
 
-async def test_connecting_and_leaving_cancelled_at_each_checkpoint_leave_nothing(daemon: Daemon) -> None:
+async def test_cancelled_connect_leaks_nothing(daemon: Daemon) -> None:
     assert {0, 1} <= {*await connecting_and_leaving_leave_nothing(at_every_pause)}
 
 
 @pytest.mark.parametrize("name", TAKES)
 @pytest.mark.parametrize("here", [0, 1, 3])
-async def test_taking_events_cancelled_at_each_checkpoint_loses_none(name: str, here: int) -> None:
+async def test_cancelled_read_loses_no_events(name: str, here: int) -> None:
     """`here` events arrive before we start reading, and the rest arrive while we read."""
     taken: list[int] = []
 
@@ -197,14 +193,14 @@ async def test_taking_events_cancelled_at_each_checkpoint_loses_none(name: str, 
         assert (await handle.getinfo()).node_id == 1
 
 
-async def test_each_call_is_a_checkpoint(daemon: Daemon) -> None:
+async def test_calls_are_checkpoints(daemon: Daemon) -> None:
     handle = await Votequorum.initialize()
     for call in (handle.getinfo, handle.trackstart, handle.next_event, handle.trackstop, handle.finalize):
         with trio.testing.assert_checkpoints():
             await call()
 
 
-async def test_cancelled_tasks_do_not_disturb_the_others(shm_daemon: Daemon) -> None:
+async def test_random_cancels_spare_other_tasks(shm_daemon: Daemon) -> None:
     chance = random.Random(21)
     answers = 0
 

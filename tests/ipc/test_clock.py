@@ -15,9 +15,7 @@ from harness.waiting import eventually_async
 from votequorum_ipc import Votequorum, watch_quorum
 
 
-async def test_a_time_of_day_that_jumps_changes_nothing(
-    daemon: Daemon, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_wall_clock_jumps_are_ignored(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     chance = random.Random(6)
     monkeypatch.setattr(time, "time", lambda: chance.uniform(-(2**40), 2**40))
     async with await Votequorum.initialize() as handle:
@@ -32,7 +30,7 @@ async def test_a_time_of_day_that_jumps_changes_nothing(
 
 
 @pytest.mark.usefixtures("real_corosync")
-async def test_a_node_stays_quorate_when_the_milliseconds_of_its_uptime_no_longer_fit_into_32_bits(
+async def test_quorate_after_32_bit_uptime_overflow(
     tmp_path: Path,
 ) -> None:
     """This happens after 49.7 days of uptime. corosync up to 3.1.8 then miscalculates the token's age."""

@@ -15,7 +15,7 @@ from votequorum_ipc import BadHandle, Cfg, Cmap, Cpg, Library, NodelistNotificat
 
 @all_backends()
 @pytest.mark.parametrize("client", [Cfg, Cmap, Cpg, Quorum, Votequorum])
-async def test_a_client_is_open_during_its_block(client, simulated_cluster_in_thread):
+async def test_async_with_opens_and_closes(client, simulated_cluster_in_thread):
     with simulated_cluster_in_thread(1) as cluster:
         async with client.initialize(address=cluster.address()) as handle:
             assert isinstance(handle, client)
@@ -25,7 +25,7 @@ async def test_a_client_is_open_during_its_block(client, simulated_cluster_in_th
 
 
 @all_backends()
-async def test_a_client_can_be_iterated_for_its_events(simulated_cluster_in_thread):
+async def test_async_for_yields_events(simulated_cluster_in_thread):
     with simulated_cluster_in_thread(1) as cluster:
         async with Votequorum.initialize(address=cluster.address()) as vq:
             await vq.trackstart()
@@ -35,13 +35,13 @@ async def test_a_client_can_be_iterated_for_its_events(simulated_cluster_in_thre
 
 
 @all_backends()
-async def test_a_client_that_cannot_connect_raises_when_it_is_entered():
+async def test_connect_error_raised_on_enter():
     with pytest.raises(Library):
         async with Votequorum.initialize(address="@nobody-listens-here"):
             pass
 
 
-def test_event_loops_run_it_like_any_coroutine(simulated_cluster_in_thread):
+def test_initialize_runs_as_coroutine(simulated_cluster_in_thread):
     async def under_asyncio(address):
         task = asyncio.create_task(Votequorum.initialize(address=address))
         async with await asyncio.wait_for(task, 5) as vq:
@@ -53,6 +53,6 @@ def test_event_loops_run_it_like_any_coroutine(simulated_cluster_in_thread):
         trio.run(functools.partial(Votequorum.initialize, address="@nobody-listens-here"))
 
 
-def test_a_mock_of_initialize_can_be_awaited():
+def test_patched_initialize_is_async_mock():
     with mock.patch.object(Votequorum, "initialize") as initialize:
         assert isinstance(initialize, mock.AsyncMock)

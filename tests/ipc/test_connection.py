@@ -57,7 +57,7 @@ def set_flow_control(daemon: Daemon, level: int) -> None:
 
 
 @all_backends()
-async def test_any_service_answers_raw_messages(daemon: Daemon) -> None:
+async def test_raw_request_to_each_service(daemon: Daemon) -> None:
     for service in ("votequorum", "quorum", "cmap", "cfg", "cpg"):
         async with await connect(service) as connection:
             assert connection.server_pid == daemon.pid
@@ -68,7 +68,7 @@ async def test_any_service_answers_raw_messages(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_larger_messages_may_be_requested(daemon: Daemon) -> None:
+async def test_larger_max_msg_size_is_granted(daemon: Daemon) -> None:
     async with await connect("quorum", max_msg_size=1 << 20) as connection:
         assert connection.max_msg_size == 1 << 20
         answer = await connection.request(quorum.GETQUORATE.encode())
@@ -77,22 +77,20 @@ async def test_larger_messages_may_be_requested(daemon: Daemon) -> None:
 
 @pytest.mark.parametrize("size", [0, -1, 1 << 32])
 @all_backends()
-async def test_an_invalid_message_size_is_an_invalid_parameter(size: int) -> None:
+async def test_invalid_max_msg_size_is_rejected(size: int) -> None:
     with pytest.raises(InvalidParam, match="max_msg_size"):
         await connect("quorum", max_msg_size=size)
 
 
 @all_backends()
-async def test_a_message_over_the_size_is_too_big_and_not_sent(connection: Connection) -> None:
+async def test_oversized_request_raises_too_big(connection: Connection) -> None:
     with pytest.raises(TooBig, match="8193 bytes"):
         await connection.request(bytes(8193))
     assert len(await connection.request(GETINFO)) == GETINFO_SIZE
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_requests_are_sent_ahead_only_while_there_is_room_for_their_answers(
-    connection: Connection, daemon: Daemon
-) -> None:
+async def test_pipelining_respects_response_capacity(connection: Connection, daemon: Daemon) -> None:
     # If there is no space for a response, corosync drops it, and the caller would wait forever.
     answers: list[int] = []
 
@@ -109,7 +107,7 @@ async def test_requests_are_sent_ahead_only_while_there_is_room_for_their_answer
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_each_of_many_requests_gets_its_own_answer(connection: Connection) -> None:
+async def test_concurrent_requests_get_own_responses(connection: Connection) -> None:
     unknown = votequorum.GETINFO.encode(nodeid=99)
     wrong: list[int] = []
 
@@ -127,7 +125,7 @@ async def test_each_of_many_requests_gets_its_own_answer(connection: Connection)
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_a_late_answer_is_not_mixed_up_with_others(
+async def test_deferred_response_is_not_mismatched(
     connection: Connection,
 ) -> None:
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
@@ -150,7 +148,7 @@ async def test_a_late_answer_is_not_mixed_up_with_others(
 
 
 @all_backends()
-async def test_a_cancelled_deferred_call_does_not_disturb_the_next(connection: Connection) -> None:
+async def test_request_after_cancelled_deferred_call(connection: Connection) -> None:
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
     for _ in range(20):
         with move_on_after(0.0001):
@@ -160,9 +158,7 @@ async def test_a_cancelled_deferred_call_does_not_disturb_the_next(connection: C
 
 
 @all_backends()
-async def test_flow_control_level_1_means_try_again_and_level_2_means_send(
-    connection: Connection, daemon: Daemon
-) -> None:
+async def test_only_flow_control_1_raises_try_again(connection: Connection, daemon: Daemon) -> None:
     set_flow_control(daemon, 1)
     with pytest.raises(TryAgain, match="flow control"):
         await connection.request(GETINFO)
@@ -173,7 +169,7 @@ async def test_flow_control_level_1_means_try_again_and_level_2_means_send(
 
 @pytest.mark.parametrize("noise", [1, 3, 4, 128, -1])
 @all_backends()
-async def test_requests_are_sent_whatever_is_next_to_their_count(socket_daemon: Daemon, noise: int) -> None:
+async def test_send_ignores_words_beside_counter(socket_daemon: Daemon, noise: int) -> None:
     # A semaphore operation on the request counter would misread the words next to it. It would treat the flow
     # control level as the number of waiters, and the response counter could make it hang or abort.
     async with await connect("votequorum") as connection:
@@ -187,9 +183,7 @@ async def test_requests_are_sent_whatever_is_next_to_their_count(socket_daemon: 
 
 
 @all_backends()
-async def test_the_daemons_counts_stay_right_over_many_requests_and_events(
-    connection: Connection, daemon: Daemon
-) -> None:
+async def test_shared_counters_return_to_zero(connection: Connection, daemon: Daemon) -> None:
     start = votequorum.TRACKSTART.encode(context=1, track_flags=1)
     for _ in range(300):
         await connection.request(start)
@@ -209,9 +203,7 @@ async def test_the_daemons_counts_stay_right_over_many_requests_and_events(
 
 
 @all_backends(without=dict.fromkeys(["asyncio", "blocking"], "trio counts its tasks' steps"))
-async def test_waiting_for_events_starts_no_thread_and_runs_nothing(
-    daemon: Daemon, connection: Connection
-) -> None:
+async def test_idle_wait_uses_no_thread_or_timer(daemon: Daemon, connection: Connection) -> None:
     threads = {path.name for path in Path("/proc/self/task").iterdir()}
     ticks = []
 
@@ -238,7 +230,7 @@ async def test_waiting_for_events_starts_no_thread_and_runs_nothing(
 
 
 @all_backends()
-async def test_100_connections_open_and_close_without_a_trace(daemon: Daemon) -> None:
+async def test_many_connections_leak_nothing(daemon: Daemon) -> None:
     with nothing_left():
         for _ in range(10):
             connections = [await connect("quorum") for _ in range(10)]
@@ -250,7 +242,7 @@ async def test_100_connections_open_and_close_without_a_trace(daemon: Daemon) ->
 
 
 @all_backends()
-async def test_a_connection_that_the_daemon_has_closed_is_noticed_before_anything_is_sent(
+async def test_daemon_close_detected_before_send(
     shm_daemon: Daemon,
 ) -> None:
     async with await connect("votequorum") as connection:
@@ -262,7 +254,7 @@ async def test_a_connection_that_the_daemon_has_closed_is_noticed_before_anythin
             await connection.request(GETINFO)
 
 
-async def test_an_event_that_comes_as_its_waiter_is_cancelled_is_not_lost() -> None:
+async def test_event_survives_cancelled_waiter() -> None:
     """Another task receives the event after the waiter is cancelled, but before the waiter runs."""
     async with simulated_cluster(nodes=2) as cluster:
         handle = await cluster.connect(1)
@@ -279,7 +271,7 @@ async def test_an_event_that_comes_as_its_waiter_is_cancelled_is_not_lost() -> N
         assert isinstance(await handle.next_event(), QuorumNotification)
 
 
-async def test_a_dispatch_that_is_cancelled_at_once_takes_no_event() -> None:
+async def test_cancelled_dispatch_consumes_no_event() -> None:
     async with simulated_cluster(nodes=2) as cluster:
         handle = await cluster.connect(1)
         await handle.trackstart(flags=TrackFlags.CHANGES_ONLY)

@@ -75,9 +75,8 @@ class Clients:
 
 
 @pytest.mark.parametrize("end", ENDS)
-async def test_idle_in_mid_call_or_with_queued_events_the_daemons_end_is_library_and_leaves_nothing(
-    start_daemon: StartDaemon, transport: Transport, end: str
-) -> None:
+async def test_daemon_exit_raises_library(start_daemon: StartDaemon, transport: Transport, end: str) -> None:
+    """This covers idle handles, calls in flight and queued events, and checks for leaks."""
     daemon = start_daemon(Config(transport=transport))
     pid = daemon.pid
     with nothing_left(), daemon.namespace():
@@ -102,7 +101,7 @@ async def test_idle_in_mid_call_or_with_queued_events_the_daemons_end_is_library
         await eventually_async(lambda: not list(Path("/dev/shm").glob(f"qb-{pid}-{os.getpid()}-*")))
 
 
-async def test_a_handle_forgotten_after_its_daemon_died_removes_the_daemons_files(
+async def test_leaked_handle_removes_dead_daemon_files(
     start_daemon: StartDaemon, transport: Transport
 ) -> None:
     daemon = start_daemon(Config(transport=transport))
@@ -115,7 +114,7 @@ async def test_a_handle_forgotten_after_its_daemon_died_removes_the_daemons_file
         assert daemon.connections() == []
 
 
-async def test_the_files_of_a_killed_daemon_are_removed_before_its_parent_has_noticed() -> None:
+async def test_zombie_daemon_files_are_removed() -> None:
     """The daemon is a zombie: it is a child of this process, and we haven't reaped it yet."""
     with simulated_cluster_in_process(nodes=1) as cluster:
         async with await Votequorum.initialize(address=cluster.address(1)) as handle:
@@ -128,9 +127,7 @@ async def test_the_files_of_a_killed_daemon_are_removed_before_its_parent_has_no
         assert not list(Path("/dev/shm").glob(f"qb-{daemon}-*"))
 
 
-async def test_a_call_to_a_frozen_daemon_ends_at_its_deadline(
-    start_daemon: StartDaemon, transport: Transport
-) -> None:
+async def test_call_to_frozen_daemon_times_out(start_daemon: StartDaemon, transport: Transport) -> None:
     daemon = start_daemon(Config(transport=transport))
     with daemon.namespace():
         async with await Votequorum.initialize() as handle:
@@ -151,7 +148,7 @@ async def end_embedded(cluster: SimulatedCluster, end: str) -> None:
 
 
 @pytest.mark.parametrize("end", ["killed", "stopped"])
-async def test_the_embedded_daemon_ends_in_the_same_way(transport: Transport, end: str) -> None:
+async def test_embedded_daemon_exit_raises_library(transport: Transport, end: str) -> None:
     with nothing_left():
         async with simulated_cluster(1, transport=transport) as cluster:
             handles = [await cluster.connect(1) for _ in range(3)]
@@ -171,9 +168,7 @@ async def test_the_embedded_daemon_ends_in_the_same_way(transport: Transport, en
             await clients.close()
 
 
-def test_a_program_with_the_usual_sigpipe_outlives_the_daemon(
-    start_daemon: StartDaemon, transport: Transport
-) -> None:
+def test_dead_daemon_causes_no_sigpipe(start_daemon: StartDaemon, transport: Transport) -> None:
     daemon = start_daemon(Config(transport=transport))
 
     def go_on() -> None:

@@ -22,7 +22,8 @@ ROLLBACK = 77
 
 
 @all_backends()
-async def test_no_request_is_published_while_an_earlier_one_can_wake_the_daemon(shm_daemon):
+async def test_one_request_in_ring_until_daemon_wakes(shm_daemon):
+    """No request is published while an earlier request can still wake the daemon."""
     async with connect("votequorum") as connection:
         ring = connection._transport._request
         with shm_daemon.frozen():
@@ -47,7 +48,7 @@ async def close_with_deferred_request(server):
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_socket_outlives_close(transport):
+async def test_socket_lingers_for_deferred_response(transport):
     """The server keeps its client until it has responded, although closing didn't wait."""
     with served_elsewhere(transport) as server, nothing_left():
         await close_with_deferred_request(server)
@@ -91,7 +92,7 @@ async def test_early_response_is_not_rolled_back():
 
 
 @all_backends()
-async def test_exit_gives_up_on_a_response(monkeypatch):
+async def test_exit_wait_for_response_is_bounded(monkeypatch):
     monkeypatch.setattr(lingering, "MAX_LINGER", 0.03)
     with served_elsewhere("shm") as server:
         await close_with_deferred_request(server)

@@ -24,9 +24,10 @@ def refusal(address: bytes) -> type[OSError] | None:
     return None
 
 
-async def test_a_strangers_datagram_is_refused_as_soon_as_a_socket_has_a_name(
+async def test_foreign_datagram_refused_from_bind(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """The sockets refuse other senders from the moment that they are bound."""
     told = []
     bind = socket.socket.bind
 

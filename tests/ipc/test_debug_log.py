@@ -15,9 +15,7 @@ from votequorum_ipc.testing import simulated_cluster_in_process
 
 
 @pytest.mark.parametrize("level", [logging.DEBUG, logging.INFO])
-def test_each_message_is_logged_in_words_if_the_log_was_on(
-    caplog: pytest.LogCaptureFixture, level: int
-) -> None:
+def test_messages_logged_only_at_debug_level(caplog: pytest.LogCaptureFixture, level: int) -> None:
     with (
         simulated_cluster_in_process(nodes=3) as cluster,
         caplog.at_level(level, "votequorum_ipc"),
@@ -61,7 +59,7 @@ def test_values_and_payloads_are_redacted(caplog):
     assert "cmap <- NOT_EXIST" in caplog.messages
 
 
-async def test_only_the_header_of_an_unknown_message_is_logged(caplog):
+async def test_unknown_message_logs_only_header(caplog):
     with served_elsewhere("shm") as server, caplog.at_level(logging.DEBUG, "votequorum_ipc"):
         async with connect("held", address=server.address) as connection:
             await connection.request(request(AT_ONCE, 0x77777777))

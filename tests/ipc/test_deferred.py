@@ -157,16 +157,17 @@ def answered_after_a_minute(
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_an_answer_that_takes_a_minute_arrives(
+def test_deferred_response_after_one_minute(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answered_after_a_minute(server_thread, backend_name, monkeypatch, lambda: True)
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_it_arrives_even_if_the_kernel_was_still_freeing_the_byte_that_the_service_had_read(
+def test_deferred_response_with_stale_byte_count(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The kernel may still count a notification byte that the service has already read."""
     counts: list[int] = []
 
     def freeing(*args: Any) -> bytes:
@@ -179,7 +180,7 @@ def test_it_arrives_even_if_the_kernel_was_still_freeing_the_byte_that_the_servi
 
 
 @pytest.mark.parametrize("backend_name", CLOCKED_RUNNERS)
-def test_a_call_abandoned_after_a_minute_leaves_the_connection_usable(
+def test_request_after_abandoned_deferred_call(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
@@ -194,7 +195,7 @@ def test_a_call_abandoned_after_a_minute_leaves_the_connection_usable(
 
 
 @pytest.mark.parametrize("backend_name", ["trio", "asyncio"])
-def test_calls_of_other_tasks_wait_behind_it_and_events_do_not(
+def test_deferred_call_blocks_calls_not_events(
     server_thread: ServerThread, backend_name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     order: list[str] = []

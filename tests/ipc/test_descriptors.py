@@ -24,7 +24,7 @@ from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_proce
 from votequorum_ipc.types import Connected
 
 
-async def test_connecting_fails_cleanly_for_every_number_of_descriptors_that_is_too_small(
+async def test_connect_fails_cleanly_at_each_fd_limit(
     daemon: Daemon,
 ) -> None:
     async with await Votequorum.initialize() as handle:
@@ -46,7 +46,7 @@ async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
             return "Too many open files" in str(error)
 
 
-def test_without_a_loop_connecting_fails_for_every_number_of_descriptors_that_is_too_small(
+def test_blocking_connect_at_each_fd_limit(
     daemon: Daemon,
 ) -> None:
     with blocking.Votequorum.initialize() as handle:
@@ -69,7 +69,7 @@ def refused_without_a_loop(descriptors: int) -> bool:
             return "Too many open files" in str(error)
 
 
-def test_without_a_loop_and_without_descriptors_status_and_watcher_find_no_daemon(daemon: Daemon) -> None:
+def test_blocking_status_and_watcher_without_fds(daemon: Daemon) -> None:
     with nothing_left(), blocking.watch_quorum() as watcher:
         assert blocking.cluster_status(timeout=DEADLINE).quorate
         with room_for(0):
@@ -108,7 +108,8 @@ async def main(address):
 
 
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
-def test_first_calls_without_descriptors_are_cs_errors_and_later_ones_work(loop: str) -> None:
+def test_first_calls_without_fds_recover(loop: str) -> None:
+    """In a new process, the calls fail with `CsError`, and work once file descriptors are free."""
     with simulated_cluster_in_process(1) as cluster:
         argument = {"trio": ", sys.argv[1]", "asyncio": "(sys.argv[1])"}[loop]
         code = FIRST_CALLS.format(loop=loop, run=f"{loop}.run", argument=argument)
@@ -118,7 +119,7 @@ def test_first_calls_without_descriptors_are_cs_errors_and_later_ones_work(loop:
     assert (done.stdout.splitlines(), done.stderr) == ([refused, "UNKNOWN", "True QUORATE"], "")
 
 
-async def test_fileno_without_a_free_descriptor_is_an_error_and_leaves_the_handle_usable(
+async def test_fileno_without_fds_keeps_handle_usable(
     daemon: Daemon,
 ) -> None:
     with nothing_left():
@@ -132,7 +133,7 @@ async def test_fileno_without_a_free_descriptor_is_an_error_and_leaves_the_handl
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_the_embedded_daemon_without_descriptors_keeps_serving(transport: str) -> None:
+async def test_embedded_daemon_survives_fd_exhaustion(transport: str) -> None:
     async with simulated_cluster(1, transport=transport) as cluster:  # type: ignore[arg-type]
         served = await cluster.connect(1)
         for descriptors in range(1, 8):
@@ -154,7 +155,7 @@ for name in os.listdir("/proc/self/fd"):
 """
 
 
-async def test_every_descriptor_is_closed_on_exec(daemon: Daemon) -> None:
+async def test_all_fds_are_close_on_exec(daemon: Daemon) -> None:
     before = descriptors_here()
     given = daemon.connect("quorum")
     given.set_inheritable(True)
@@ -169,7 +170,7 @@ async def test_every_descriptor_is_closed_on_exec(daemon: Daemon) -> None:
         assert b"socket:" not in child.stdout
 
 
-async def test_a_watcher_without_descriptors_finds_no_daemon_and_never_shows_a_partial_state(
+async def test_watcher_at_each_fd_limit(
     daemon: Daemon,
 ) -> None:
     """Whatever the file descriptor limit, we either report a lost connection or report every change."""
@@ -194,7 +195,7 @@ async def test_a_watcher_without_descriptors_finds_no_daemon_and_never_shows_a_p
     assert losses == {"shm": 17, "socket": 10}[daemon.config.transport]
 
 
-async def test_cancelling_read_once_frees_its_connections(
+async def test_cancelled_read_once_closes_connections(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     read = overview.read_links

@@ -50,7 +50,7 @@ Path("/proc/self/gid_map").write_text("0 {NOBODY} 1")
 """
 
 
-def ask(daemon: Daemon, *wrapper: str, arguments: str = "", before: str = "") -> str:
+def connect_output(daemon: Daemon, *wrapper: str, arguments: str = "", before: str = "") -> str:
     """The output of a program that connects on the daemon's host, run by `wrapper`."""
     program = ASK.format(path=[ENVIRONMENT["PYTHONPATH"], *sys.path], arguments=arguments, before=before)
     argv = [*wrapper, sys.executable, "-c", program]
@@ -58,53 +58,52 @@ def ask(daemon: Daemon, *wrapper: str, arguments: str = "", before: str = "") ->
     return done.stdout.strip() + done.stderr
 
 
-def tells(said: object, *facts: str) -> bool:
+def contains_all(said: object, *facts: str) -> bool:
     """Return whether the text contains all of the given strings."""
     return all(fact in str(said) for fact in facts)
 
 
-async def test_a_corosync_without_a_provider_is_not_called_stopped(start_daemon: StartDaemon) -> None:
+async def test_missing_provider_is_diagnosed(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(provider=None))
     with daemon.namespace(), pytest.raises(Library) as caught:
         await connect("votequorum")
-    assert tells(caught.value, "service is not", "quorum, cmap, cfg", "provider: corosync_votequorum")
+    assert contains_all(caught.value, "service is not", "quorum, cmap, cfg", "provider: corosync_votequorum")
 
 
-async def test_sockets_in_another_place_are_named_instead_of_a_missing_provider(
+async def test_filesystem_sockets_are_diagnosed(
     start_daemon: StartDaemon,
 ) -> None:
+    """The error gives the location of the sockets, and does not blame the quorum provider."""
     daemon = start_daemon(Config(filesystem_sockets=True))
     with daemon.namespace(), pytest.raises(Library) as caught:
         await connect("votequorum")
-    assert tells(caught.value, "/votequorum", "force-filesystem-sockets", "{service}")
-    assert not tells(caught.value, "provider")
+    assert contains_all(caught.value, "/votequorum", "force-filesystem-sockets", "{service}")
+    assert not contains_all(caught.value, "provider")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_a_devshm_that_is_not_the_daemons_is_distinguished_from_a_dead_daemon(
-    start_daemon: StartDaemon, transport: str
-) -> None:
+def test_separate_dev_shm_is_diagnosed(start_daemon: StartDaemon, transport: str) -> None:
     daemon = start_daemon(Config(transport=transport))  # type: ignore[arg-type]
     hide = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs /dev/shm && exec "$@"', "sh"]
-    said = ask(daemon, *hide)
-    assert tells(said, "Library", "running", "IPC namespace")
+    said = connect_output(daemon, *hide)
+    assert contains_all(said, "Library", "running", "IPC namespace")
 
 
-def test_a_dead_daemon_is_not_called_hidden() -> None:
+def test_dead_daemon_not_blamed_on_dev_shm() -> None:
     ours, theirs = socket.socketpair()
     with ours:
         with theirs:
-            assert tells(diagnosis.shared_memory_missing(ours, "/x"), "/dev/shm")
-        assert not tells(diagnosis.shared_memory_missing(ours, "/x"), "/dev/shm")
+            assert contains_all(diagnosis.shared_memory_missing(ours, "/x"), "/dev/shm")
+        assert not contains_all(diagnosis.shared_memory_missing(ours, "/x"), "/dev/shm")
 
 
 @pytest.mark.real_root
-def test_in_a_user_namespace_the_advice_names_the_user_that_corosync_sees(daemon: Daemon) -> None:
-    said = ask(daemon, before=IN_A_USER_NAMESPACE, arguments=f"server_uids={{{NOBODY}}}")
-    assert tells(said, "Access", "uid 65534, gid 65534", "uid 0, gid 0", "uid: 65534")
+def test_user_namespace_advice_names_outer_uid(daemon: Daemon) -> None:
+    said = connect_output(daemon, before=IN_A_USER_NAMESPACE, arguments=f"server_uids={{{NOBODY}}}")
+    assert contains_all(said, "Access", "uid 65534, gid 65534", "uid 0, gid 0", "uid: 65534")
 
 
-def test_in_another_network_namespace_the_error_says_that_sockets_do_not_cross(real_corosync: None) -> None:
+def test_other_network_namespace_is_diagnosed(real_corosync: None) -> None:
     """The program runs in a pid namespace whose pid 1 is still in the original network namespace."""
     program = ASK.format(path=[ENVIRONMENT["PYTHONPATH"], *sys.path], arguments="", before="")
     leave = 'unshare --net "$@"; true'
@@ -112,7 +111,7 @@ def test_in_another_network_namespace_the_error_says_that_sockets_do_not_cross(r
     done = subprocess.run(
         [*argv, sys.executable, "-c", program], env=ENVIRONMENT, capture_output=True, text=True, check=True
     )
-    assert tells(done.stdout, "Library", "nothing is listening", "different network namespace"), done
+    assert contains_all(done.stdout, "Library", "nothing is listening", "different network namespace"), done
 
 
 @pytest.mark.parametrize(
@@ -125,7 +124,7 @@ def test_in_another_network_namespace_the_error_says_that_sockets_do_not_cross(r
         (False, False, "different network namespace"),
     ],
 )
-async def test_unknown_facts_about_the_network_are_not_claimed(
+async def test_unreachable_names_only_known_cause(
     monkeypatch: pytest.MonkeyPatch, shares: bool | None, in_a_container: bool, cause: str
 ) -> None:
     monkeypatch.setattr(diagnosis, "_listens", lambda *_: False)
@@ -134,10 +133,10 @@ async def test_unknown_facts_about_the_network_are_not_claimed(
     monkeypatch.setattr(diagnosis, "_COROSYNC_CONF", Path(__file__))  # any file that exists
     error = diagnosis.unreachable("cmap", None, "it", ConnectionRefusedError(111, "refused"))
     causes = ("systemctl start corosync", "in a container", "different network namespace")
-    assert [each for each in causes if tells(error, each)] == [cause]
+    assert [each for each in causes if contains_all(error, each)] == [cause]
 
 
-async def test_a_socket_whose_name_has_a_line_break_disturbs_no_diagnosis(tmp_path: Path) -> None:
+async def test_newline_in_socket_name_is_tolerated(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as strange:
         strange.bind(f"{tmp_path}/a\nb c d zz e f g h")
         strange.listen()
@@ -145,7 +144,7 @@ async def test_a_socket_whose_name_has_a_line_break_disturbs_no_diagnosis(tmp_pa
             await connect("votequorum", address=f"{tmp_path}/votequorum")
 
 
-def test_without_proc_nothing_is_guessed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fallbacks_without_proc(monkeypatch: pytest.MonkeyPatch) -> None:
     def missing(path: str) -> str:
         raise FileNotFoundError(path)
 

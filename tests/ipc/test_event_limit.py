@@ -35,7 +35,7 @@ def changes() -> Iterator[int]:
     return (MANY_VOTES + 2 + number % 50 for number in range(CHANGES))
 
 
-async def test_thousands_of_events_that_are_not_taken_are_all_kept_in_order(
+async def test_unread_events_are_kept_in_order(
     many_votes_daemon: Daemon,
 ) -> None:
     async with await Votequorum.initialize() as handle:
@@ -46,7 +46,7 @@ async def test_thousands_of_events_that_are_not_taken_are_all_kept_in_order(
             assert await handle.next_event() == ExpectedVotesNotification(7, votes)
 
 
-async def test_events_of_a_handle_without_a_waiting_task_are_kept_by_the_daemon_and_none_is_lost(
+async def test_daemon_buffers_events_for_idle_handle(
     many_votes_daemon: Daemon,
 ) -> None:
     async with await Votequorum.initialize() as quiet, await Votequorum.initialize() as busy:
@@ -57,7 +57,7 @@ async def test_events_of_a_handle_without_a_waiting_task_are_kept_by_the_daemon_
             assert await quiet.next_event() == ExpectedVotesNotification(7, votes)
 
 
-async def test_beyond_the_limit_the_connection_ends_with_queue_full_after_the_kept_events(
+async def test_overflow_delivers_events_then_queue_full(
     many_votes_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 50 * (40 + event_queue._OVERHEAD))
@@ -88,7 +88,7 @@ def full(handle: Votequorum) -> bool:
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_membership_changes_by_the_thousand_keep_their_order_up_to_the_limit(
+async def test_membership_events_ordered_up_to_limit(
     transport: TransportName, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 1 << 17)

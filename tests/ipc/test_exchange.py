@@ -21,7 +21,7 @@ OVERHEAD: Final = 48
 """The memory that an event uses in addition to its content, in bytes."""
 
 
-class Scripted:
+class ScriptedTransport:
     """A transport that delivers what it is given, and records what is sent."""
 
     name: Literal["shm"] = "shm"
@@ -92,7 +92,7 @@ class Scripted:
 class Subject(Exchange):
     """An exchange over a scripted transport, and the waiters that it woke."""
 
-    def __init__(self, transport: Scripted) -> None:
+    def __init__(self, transport: ScriptedTransport) -> None:
         self.woken: list[Waiter] = []
         self.wire = transport
         super().__init__(transport, self.woken.append)
@@ -138,13 +138,13 @@ class Subject(Exchange):
 
 def subject(room: int = 100, places: int = 10) -> Subject:
     """Return an exchange with capacity for `room` bytes of responses, and for `places` calls in flight."""
-    return Subject(Scripted(room, places))
+    return Subject(ScriptedTransport(room, places))
 
 
 # --- calls ---
 
 
-def test_calls_are_answered_in_the_order_of_sending() -> None:
+def test_responses_match_calls_in_order() -> None:
     it = subject()
     calls = [it.call(b"a"), it.call(b"b")]
     assert it.sends() == [b"a", b"b"]
@@ -158,7 +158,7 @@ def test_calls_are_answered_in_the_order_of_sending() -> None:
     assert it.sends() == []
 
 
-def test_calls_are_sent_while_there_is_room_for_their_answers() -> None:
+def test_send_limited_by_response_capacity() -> None:
     it = subject(room=10)
     for _ in range(3):  # the capacity is released after each round
         for cost in (6, 4, 1):
@@ -172,7 +172,7 @@ def test_calls_are_sent_while_there_is_room_for_their_answers() -> None:
 
 
 @pytest.mark.parametrize("others", [0, 1])
-def test_the_only_call_under_way_is_sent_however_large_its_answer(others: int) -> None:
+def test_lone_call_may_exceed_capacity(others: int) -> None:
     it = subject(room=10)
     it.call(b"large", 1000)
     for _ in range(others):
@@ -185,7 +185,7 @@ def test_the_only_call_under_way_is_sent_however_large_its_answer(others: int) -
 
 
 @pytest.mark.parametrize("calls", [1, 3])
-def test_no_more_calls_are_under_way_than_the_transport_allows(calls: int) -> None:
+def test_send_limited_by_max_unanswered(calls: int) -> None:
     it = subject(places=0)
     for _ in range(calls):
         it.call(b"x")
@@ -196,7 +196,7 @@ def test_no_more_calls_are_under_way_than_the_transport_allows(calls: int) -> No
     assert it.sends() == ([b"y"] if calls == 1 else [])
 
 
-def test_nothing_is_sent_after_a_call_that_is_answered_later() -> None:
+def test_deferred_call_blocks_later_calls() -> None:
     it = subject()
     it.call(b"before")
     it.call(b"later", deferred=True)
@@ -208,7 +208,7 @@ def test_nothing_is_sent_after_a_call_that_is_answered_later() -> None:
     assert it.sends() == [b"behind"]
 
 
-def test_a_one_way_message_is_done_when_sent_and_takes_no_answer() -> None:
+def test_one_way_message_completes_on_send() -> None:
     it = subject()
     one_way, call = it.call(b"one way", cost=0), it.call(b"call")
     assert it.sends() == [b"one way", b"call"]
@@ -217,7 +217,7 @@ def test_a_one_way_message_is_done_when_sent_and_takes_no_answer() -> None:
     assert (one_way.response, call.response) == (b"", b"1")
 
 
-def test_messages_that_the_transport_does_not_accept_are_sent_later() -> None:
+def test_partial_send_is_resumed() -> None:
     it = subject()
     calls = [it.call(b"a"), it.call(b"b")]
     it.wire.takes = 1
@@ -228,7 +228,8 @@ def test_messages_that_the_transport_does_not_accept_are_sent_later() -> None:
     assert [call.response for call in calls] == [b"1", b"2"]
 
 
-def test_flow_control_refuses_calls_but_keeps_those_that_no_caller_could_repeat() -> None:
+def test_flow_control_fails_calls_keeps_posts() -> None:
+    """A posted request has no caller that could retry it."""
     it = subject()
     it.wire.level = 1
     posted = it.call(b"posted")
@@ -241,7 +242,7 @@ def test_flow_control_refuses_calls_but_keeps_those_that_no_caller_could_repeat(
     assert it.sends() == [b"posted"]
 
 
-def test_the_answer_to_a_posted_call_is_dropped() -> None:
+def test_response_to_posted_call_is_dropped() -> None:
     it = subject()
     it.call(b"posted", undo=lambda _: None).wanted = False
     call = it.call(b"call")
@@ -250,7 +251,7 @@ def test_the_answer_to_a_posted_call_is_dropped() -> None:
     assert call.response == b"2"
 
 
-def test_an_unexpected_answer_ends_the_connection() -> None:
+def test_unexpected_response_closes_connection() -> None:
     it = subject()
     it.answers(b"1")
     assert isinstance(it.error, MessageError)
@@ -272,7 +273,7 @@ SERVERS: Final = st.fixed_dictionaries(
 
 
 @given(SERVERS, st.booleans())
-def test_a_call_that_is_alone_ends_as_any_other(server: dict[str, Any], events_wanted: bool) -> None:
+def test_send_immediately_matches_queued_send(server: dict[str, Any], events_wanted: bool) -> None:
     def outcome(short: bool) -> tuple[Any, ...]:
         it = subject()
         vars(it.wire).update({name: copy.copy(value) for name, value in server.items()})
@@ -292,7 +293,7 @@ def test_a_call_that_is_alone_ends_as_any_other(server: dict[str, Any], events_w
 # --- calls that are cancelled ---
 
 
-def test_a_call_cancelled_before_it_was_sent_is_never_sent() -> None:
+def test_cancelled_unsent_call_is_not_sent() -> None:
     it = subject()
     first, second, third = it.call(b"a"), it.call(b"b", undo=lambda _: b"undo"), it.call(b"c")
     it.abandon(second)
@@ -302,7 +303,7 @@ def test_a_call_cancelled_before_it_was_sent_is_never_sent() -> None:
     assert it.sends() == []
 
 
-def test_the_answer_to_a_cancelled_call_goes_to_no_other_call() -> None:
+def test_cancelled_call_response_is_discarded() -> None:
     it = subject()
     cancelled, call = it.call(b"a"), it.call(b"b")
     it.send()
@@ -318,7 +319,7 @@ def undoing(answer: bytes) -> bytes:
     return b"undo " + answer
 
 
-def test_the_effects_of_cancelled_calls_are_undone_before_anything_else_is_sent() -> None:
+def test_undo_precedes_later_calls() -> None:
     it = subject()
     calls = [it.call(b"a", undo=undoing), it.call(b"b", undo=undoing), it.call(b"c")]
     it.send()
@@ -335,7 +336,7 @@ def test_the_effects_of_cancelled_calls_are_undone_before_anything_else_is_sent(
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_a_call_answered_at_the_moment_of_its_cancellation_is_undone() -> None:
+def test_cancel_after_response_sends_undo() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()
@@ -354,7 +355,8 @@ def failing(_: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("undo", [lambda _: None, failing, None])
-def test_an_answer_without_anything_to_undo_is_dropped(undo: Undo | None) -> None:
+def test_no_undo_request_sends_nothing(undo: Undo | None) -> None:
+    """The `undo` function may be missing, return None or raise."""
     it = subject()
     answered, under_way = it.call(b"a", undo=undo), it.call(b"b", undo=undo)
     it.send()
@@ -365,7 +367,7 @@ def test_an_answer_without_anything_to_undo_is_dropped(undo: Undo | None) -> Non
     assert (it.sends(), it.error) == ([], None)
 
 
-def test_a_failed_call_needs_no_undoing() -> None:
+def test_no_undo_for_failed_call() -> None:
     it = subject()
     it.wire.level = 1
     call = it.call(b"a", undo=undoing)
@@ -375,7 +377,7 @@ def test_a_failed_call_needs_no_undoing() -> None:
     assert it.sends() == []
 
 
-def test_after_the_end_nothing_is_undone() -> None:
+def test_no_undo_after_connection_failure() -> None:
     it = subject()
     call = it.call(b"a", undo=undoing)
     it.send()
@@ -385,7 +387,7 @@ def test_after_the_end_nothing_is_undone() -> None:
     assert not it._unsent
 
 
-def test_the_time_to_drop_a_cancelled_call_does_not_grow_with_their_number() -> None:
+def test_abandon_takes_constant_time() -> None:
     looks = 0
 
     class Counted(PendingCall):
@@ -409,7 +411,7 @@ def test_the_time_to_drop_a_cancelled_call_does_not_grow_with_their_number() -> 
 # --- events ---
 
 
-def test_an_event_wakes_every_waiter_and_is_kept_until_one_takes_it() -> None:
+def test_event_wakes_all_waiters_and_stays_queued() -> None:
     it = subject()
     waiters = [it.waits(), it.waits()]
     it.reports(b"1", b"2")
@@ -420,11 +422,11 @@ def test_an_event_wakes_every_waiter_and_is_kept_until_one_takes_it() -> None:
     assert it.wire.settled == 1
 
 
-def test_the_limit_is_8_mib() -> None:
+def test_unread_event_limit_is_8_mib() -> None:
     assert MAX_UNREAD_EVENT_BYTES == 8 * 1024 * 1024
 
 
-def test_events_are_kept_up_to_the_limit_and_outlive_the_end(
+def test_event_overflow_keeps_queued_events(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 2 * (10 + OVERHEAD))
@@ -445,9 +447,10 @@ def test_events_are_kept_up_to_the_limit_and_outlive_the_end(
 
 
 @pytest.mark.parametrize("failure", [Library("gone"), MessageError("wrong")])
-def test_a_second_failure_while_a_connection_closes_hides_neither_the_first_nor_what_arrived(
+def test_second_failure_keeps_first_error(
     failure: CsError,
 ) -> None:
+    """Events that arrived before the failure are kept too."""
     it = subject()
     it.wire.failure = failure
     unanswered = it.call(b"")
@@ -465,7 +468,7 @@ def test_a_second_failure_while_a_connection_closes_hides_neither_the_first_nor_
     assert it.wire.failures == 2
 
 
-def test_every_waiter_for_an_event_gets_the_end() -> None:
+def test_failure_wakes_all_event_waiters() -> None:
     it = subject()
     waiters = [it.waits(), it.waits()]
     it.fail(Library("gone"))
@@ -473,7 +476,7 @@ def test_every_waiter_for_an_event_gets_the_end() -> None:
     assert {*it.woken} == {*waiters}
 
 
-def test_a_failed_system_call_is_the_end_with_its_reason() -> None:
+def test_oserror_fails_calls_with_library() -> None:
     it = subject()
     call = it.call(b"a")
     it.send()
@@ -483,7 +486,7 @@ def test_a_failed_system_call_is_the_end_with_its_reason() -> None:
     assert "Input/output error; reconnect" in str(call.error)
 
 
-def test_an_exception_from_a_signal_handler_ends_the_connection_and_propagates() -> None:
+def test_keyboard_interrupt_closes_connection() -> None:
     it = subject()
     call = it.call(b"a")
     it.send()
@@ -510,7 +513,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     return set_
 
 
-def test_lengths_are_checked_at_the_first_touch_and_then_every_200_microseconds(
+def test_file_lengths_checked_every_200_us(
     clock: Callable[[float], None],
 ) -> None:
     it = subject()
@@ -529,7 +532,8 @@ def test_lengths_are_checked_at_the_first_touch_and_then_every_200_microseconds(
 
 
 @pytest.mark.parametrize("cut", [MessageError("cut", field="header"), OSError(9, "Bad file descriptor")])
-def test_a_truncated_file_ends_the_connection_and_is_not_touched(cut: CsError | OSError) -> None:
+def test_truncated_file_closes_connection(cut: CsError | OSError) -> None:
+    """The truncated file is not accessed."""
     it = subject()
     call = it.call(b"a")
     it.wire.cut = cut

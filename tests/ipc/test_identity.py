@@ -71,7 +71,7 @@ def impostor(occupied: Host) -> Iterator[Host]:
     [Votequorum.initialize, Quorum.initialize, Cmap.initialize, Cfg.initialize, cluster_status],
     ids=lambda ask: getattr(ask, "__qualname__", ""),
 )
-async def test_another_users_server_on_corosyncs_name_is_not_trusted(
+async def test_impostor_on_default_address_is_rejected(
     impostor: Host, ask: Callable[[], Awaitable[Any]]
 ) -> None:
     with nothing_left(), pytest.raises(Security) as caught:
@@ -82,7 +82,7 @@ async def test_another_users_server_on_corosyncs_name_is_not_trusted(
     assert "server_uids={65534}" in str(caught.value)
 
 
-async def test_another_users_server_is_trusted_if_the_caller_allows_it(impostor: Host) -> None:
+async def test_server_uids_allows_other_user(impostor: Host) -> None:
     async with await Votequorum.initialize(server_uids={NOBODY}) as handle:
         assert handle.connection.server_uid == NOBODY
         assert (await handle.getinfo()).node_id == 1
@@ -90,13 +90,13 @@ async def test_another_users_server_is_trusted_if_the_caller_allows_it(impostor:
     assert status.quorate
 
 
-async def test_a_server_at_an_address_that_the_caller_gives_is_the_callers_choice(impostor: Host) -> None:
+async def test_explicit_address_trusts_any_user(impostor: Host) -> None:
     async with await Votequorum.initialize(address="@{service}") as handle:
         assert handle.connection.server_uid == NOBODY
         assert (await handle.getinfo()).node_id == 1
 
 
-async def test_only_server_uids_are_trusted_at_any_address() -> None:
+async def test_server_uids_applies_to_explicit_address() -> None:
     async with simulated_cluster(1) as cluster:
         with pytest.raises(Security, match=r"server_uids: 1, 2$"):
             await Votequorum.initialize(address=cluster.address(1), server_uids={1, 2})
@@ -106,13 +106,13 @@ async def test_only_server_uids_are_trusted_at_any_address() -> None:
             assert (handle.connection.server_uid, handle.connection.server_pid) == (os.getuid(), os.getpid())
 
 
-def test_a_user_without_privileges_trusts_its_own_server(host: Host, tmp_path: Path) -> None:
+def test_unprivileged_user_trusts_own_server(host: Host, tmp_path: Path) -> None:
     with Served(tmp_path, host=host, uid=NOBODY):
         done = host.run([*AS_NOBODY, "status"], env=ENVIRONMENT)
         assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_the_command_says_who_answers_in_corosyncs_place(impostor: Host) -> None:
+def test_status_command_names_impostor(impostor: Host) -> None:
     done = impostor.run([*COMMAND, "status"], env=ENVIRONMENT)
     assert done.returncode == 1
     assert "uid 65534 (nobody)" in done.stderr
@@ -126,7 +126,7 @@ async def eager() -> AsyncIterator[tuple[socket.socket, Callable[[], Awaitable[C
         yield theirs, lambda: connect("votequorum", address=ours, server_uids={os.getuid()})
 
 
-async def test_a_server_that_answers_before_credentials_are_enabled_is_unknown(
+async def test_response_before_passcred_is_untrusted(
     eager: tuple[socket.socket, Callable[[], Awaitable[Connection]]],
 ) -> None:
     theirs, connect_to_it = eager
@@ -139,7 +139,7 @@ async def test_a_server_that_answers_before_credentials_are_enabled_is_unknown(
         await connect_to_it()
 
 
-async def test_credentials_are_enabled_before_the_server_can_send(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_passcred_is_set_before_connect(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
 
     class Watched(socket.socket):
@@ -174,9 +174,7 @@ REFUSAL = CONNECTION_RESPONSE.encode(
     ids=["default", "server_uids", "address"],
 )
 @pytest.mark.real_root
-async def test_a_root_program_that_answers_for_another_users_listener_is_not_trusted(
-    host: Host, arguments: dict[str, Any]
-) -> None:
+async def test_root_reply_on_foreign_listener_rejected(host: Host, arguments: dict[str, Any]) -> None:
     """For example, another user could start a setuid program with the accepted socket as its stdout."""
     with host.namespace(), trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         await listener.bind(abstract("votequorum"))
@@ -197,7 +195,7 @@ async def test_a_root_program_that_answers_for_another_users_listener_is_not_tru
 
 @pytest.mark.usefixtures("real_corosync")
 @pytest.mark.real_root
-async def test_the_creator_of_a_socket_that_the_caller_gives_does_not_matter() -> None:
+async def test_given_socket_creator_is_not_checked() -> None:
     with as_nobody():
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with ours, theirs:
@@ -207,7 +205,8 @@ async def test_the_creator_of_a_socket_that_the_caller_gives_does_not_matter() -
             await connect("votequorum", address=ours, server_uids={0})
 
 
-def test_root_may_listen_for_a_server_of_a_trusted_user() -> None:
+def test_root_listener_is_trusted() -> None:
+    """Root may create the listening socket for the server of a trusted user."""
     check_server(Credentials(7, 0, 0), WHERE, {1000}, is_default_address=True, is_listener=True)
     with pytest.raises(Security):
         check_server(Credentials(7, 1001, 1001), WHERE, {1000}, is_default_address=True, is_listener=True)
@@ -229,7 +228,7 @@ for arguments in ({}, {"server_uids": {65534}}):
 
 
 @pytest.mark.parametrize("caller", [0, NOBODY])
-def test_a_user_that_is_not_mapped_in_a_user_namespace_is_not_identified(caller: int) -> None:
+def test_unmapped_uid_is_untrusted(caller: int) -> None:
     """In such a namespace, 65534 could be the host's root or any other user.
 
     Even if the caller is also 65534, that doesn't mean that they are the same user.
@@ -249,7 +248,7 @@ def test_a_user_that_is_not_mapped_in_a_user_namespace_is_not_identified(caller:
     assert allowed == "believed"
 
 
-def test_a_program_with_more_rights_than_its_user_does_not_trust_that_user(
+def test_setuid_program_distrusts_real_uid(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(os, "getuid", lambda: 1000)
@@ -258,7 +257,7 @@ def test_a_program_with_more_rights_than_its_user_does_not_trust_that_user(
         check_server(Credentials(7, 1000, 1000), WHERE, None, is_default_address=True)
 
 
-def test_without_proc_the_overflow_uid_is_unknown(
+def test_overflow_uid_is_unknown_without_proc(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def missing(path: str) -> str:

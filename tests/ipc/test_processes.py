@@ -64,7 +64,7 @@ def in_thread(check: Callable[[], object]) -> None:
         raise errors[0]
 
 
-def refused(handle: Votequorum, reason: str) -> None:
+def assert_calls_refused(handle: Votequorum, reason: str) -> None:
     """Check that every method of the handle raises an error with this reason, each in a new trio run."""
     calls: list[Callable[[], Awaitable[object]]] = [
         handle.getinfo,
@@ -86,13 +86,15 @@ def refused(handle: Votequorum, reason: str) -> None:
 # --- fork ---
 
 
-async def test_in_a_forked_child_calls_are_refused_and_the_parents_connection_is_untouched(
+async def test_forked_child_cannot_use_handle(
     daemon: Daemon,
 ) -> None:
+    """The parent's connection is unaffected."""
+
     def child() -> None:
         # The child has released all of the connection's resources, so it cannot touch them.
         assert (holdings().descriptors, holdings().mappings) == before
-        in_thread(lambda: refused(handle, "belongs to the parent process"))
+        in_thread(lambda: assert_calls_refused(handle, "belongs to the parent process"))
         in_thread(lambda: trio.run(handle.finalize))
         del forgotten[:]
         gc.collect()
@@ -112,7 +114,7 @@ async def test_in_a_forked_child_calls_are_refused_and_the_parents_connection_is
         assert events == [NodelistNotification, QuorumNotification]
 
 
-async def test_a_child_forked_in_mid_call_disturbs_neither_the_call_nor_waiting_tasks(daemon: Daemon) -> None:
+async def test_fork_during_call_spares_parent_tasks(daemon: Daemon) -> None:
     answers: list[object] = []
 
     async def note(call: Callable[[], Awaitable[object]]) -> None:
@@ -124,13 +126,13 @@ async def test_a_child_forked_in_mid_call_disturbs_neither_the_call_nor_waiting_
             for _ in range(50):
                 nursery.start_soon(note, handle.getinfo)
             await trio.testing.wait_all_tasks_blocked()
-            in_child(lambda: in_thread(lambda: refused(handle, "cannot be used after fork")))
+            in_child(lambda: in_thread(lambda: assert_calls_refused(handle, "cannot be used after fork")))
         await eventually_async(lambda: len(answers) == 50)
         await handle.trackstart()
     assert answers == ["NodeInfo"] * 50 + ["NodelistNotification"]
 
 
-async def test_the_daemon_sees_the_parent_finalize_even_if_a_forked_child_lives(
+async def test_finalize_disconnects_despite_live_fork(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config())
@@ -154,7 +156,7 @@ async def test_the_daemon_sees_the_parent_finalize_even_if_a_forked_child_lives(
 # --- threads ---
 
 
-async def test_another_thread_cannot_use_a_handle_and_it_stays_usable_in_its_own(daemon: Daemon) -> None:
+async def test_other_thread_cannot_use_handle(daemon: Daemon) -> None:
     async with await Votequorum.initialize() as handle:
 
         async def finalize() -> None:
@@ -163,7 +165,7 @@ async def test_another_thread_cannot_use_a_handle_and_it_stays_usable_in_its_own
             with pytest.raises(BadHandle, match="another thread"):
                 await handle.finalize()
 
-        in_thread(lambda: refused(handle, "belongs to another thread"))
+        in_thread(lambda: assert_calls_refused(handle, "belongs to another thread"))
         in_thread(lambda: trio.run(finalize))
         assert (await handle.getinfo()).node_id == 1
         await handle.trackstart()
@@ -172,7 +174,7 @@ async def test_another_thread_cannot_use_a_handle_and_it_stays_usable_in_its_own
         await handle.finalize()
 
 
-def test_threads_each_with_an_event_loop_and_a_handle_do_not_affect_one_another(daemon: Daemon) -> None:
+def test_one_loop_and_handle_per_thread(daemon: Daemon) -> None:
     answers: list[int] = []
 
     async def ask() -> None:
@@ -200,7 +202,7 @@ def test_threads_each_with_an_event_loop_and_a_handle_do_not_affect_one_another(
     assert answers == [1] * 2000
 
 
-def test_a_handle_outlives_the_event_loop_it_was_made_in(daemon: Daemon) -> None:
+def test_handle_outlives_event_loop(daemon: Daemon) -> None:
     handle = trio.run(Votequorum.initialize)
     for _ in range(2):
         assert trio.run(handle.getinfo).node_id == 1
@@ -210,7 +212,7 @@ def test_a_handle_outlives_the_event_loop_it_was_made_in(daemon: Daemon) -> None
 # --- forgotten handles ---
 
 
-class Knot:
+class ReferenceCycle:
     """A reference cycle that holds a handle, so that only the garbage collector can free the handle."""
 
     def __init__(self, handle: object) -> None:
@@ -218,9 +220,9 @@ class Knot:
         self.itself = self
 
 
-async def test_a_handle_forgotten_in_a_cycle_is_freed_with_a_warning(daemon: Daemon) -> None:
+async def test_gc_frees_handle_in_cycle_with_warning(daemon: Daemon) -> None:
     with nothing_left():
-        knot = Knot(await Votequorum.initialize())
+        knot = ReferenceCycle(await Votequorum.initialize())
         knot.handle.fileno()  # type: ignore[attr-defined]
         with pytest.warns(ResourceWarning, match="unclosed <open connection to 'votequorum'"):  # noqa: PT031
             del knot
@@ -228,9 +230,9 @@ async def test_a_handle_forgotten_in_a_cycle_is_freed_with_a_warning(daemon: Dae
     await eventually_async(lambda: not holdings().files, otherwise="the daemon has removed its files")
 
 
-async def test_a_handle_collected_by_another_thread_is_freed_there(daemon: Daemon) -> None:
+async def test_gc_in_other_thread_frees_handle(daemon: Daemon) -> None:
     with nothing_left():
-        knot = Knot(await Votequorum.initialize())
+        knot = ReferenceCycle(await Votequorum.initialize())
         with pytest.warns(ResourceWarning, match="unclosed"):  # noqa: PT031
             del knot
             in_thread(gc.collect)
@@ -275,14 +277,14 @@ ready.wait()
 
 
 @pytest.mark.parametrize("ending", ENDINGS)
-def test_the_interpreter_ends_quietly(shm_daemon: Daemon, ending: str) -> None:
+def test_interpreter_exit_is_silent(shm_daemon: Daemon, ending: str) -> None:
     done = run(shm_daemon, OPEN + ENDINGS[ending])
     assert (done.returncode, done.stderr) == (0, "")
     pid = int(done.stdout.split()[0])
     eventually(lambda: not list(Path("/dev/shm").glob(f"qb-{shm_daemon.pid}-{pid}-*")))
 
 
-def test_the_interpreter_warns_of_an_open_handle_if_warnings_are_on(daemon: Daemon) -> None:
+def test_open_handle_warns_at_exit(daemon: Daemon) -> None:
     done = run(daemon, OPEN, "-Wdefault")
     assert done.returncode == 0
     assert "ResourceWarning: unclosed <open connection to 'votequorum'" in done.stderr

@@ -35,27 +35,27 @@ trio.run(main)
 """
 
 
-def ask_as(daemon: Daemon, uid: int, gid: int) -> str:
+def connect_as(daemon: Daemon, uid: int, gid: int) -> str:
     """The output of a program that connects as this user, who may be unable to read the checkout."""
     require_real_root()
     command = daemon.host.command([sys.executable, "-c", ASK, str(uid), str(gid)])
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
 
-def test_a_user_without_the_right_is_refused_with_access_and_advice(daemon: Daemon) -> None:
-    said = ask_as(daemon, NOBODY, NOBODY)
+def test_unauthorized_user_gets_uidgid_advice(daemon: Daemon) -> None:
+    said = connect_as(daemon, NOBODY, NOBODY)
     assert said.startswith("Access the abstract socket 'votequorum' denied access to uid 65534, gid 65534.")
     assert "'uidgid {', 'uid: 65534' and '}', each on its own line" in said
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_a_user_listed_in_the_configuration_is_accepted(start_daemon: StartDaemon, transport: str) -> None:
+def test_configured_uid_is_accepted(start_daemon: StartDaemon, transport: str) -> None:
     daemon = start_daemon(Config(transport=transport, uids=(NOBODY,)))  # type: ignore[arg-type]
-    assert ask_as(daemon, NOBODY, NOBODY) == "node 1"
+    assert connect_as(daemon, NOBODY, NOBODY) == "node 1"
 
 
 @all_backends()
-async def test_if_nothing_listens_the_error_names_the_service_and_the_next_step(daemon: Daemon) -> None:
+async def test_no_listener_error_names_address(daemon: Daemon) -> None:
     with nothing_left():
         with pytest.raises(
             Library, match=r"nothing is listening on the abstract socket 'nobody-is-here'.*\{service\}"
@@ -66,7 +66,7 @@ async def test_if_nothing_listens_the_error_names_the_service_and_the_next_step(
 
 
 @all_backends()
-async def test_without_a_provider_there_is_no_votequorum_and_quorum_is_free(
+async def test_no_provider_has_quorum_not_votequorum(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(provider=None))
@@ -80,13 +80,13 @@ async def test_without_a_provider_there_is_no_votequorum_and_quorum_is_free(
 
 @pytest.mark.parametrize("address", ["", "@", "@" + "n" * 108, "/" + "n" * 108, "with\0nul"])
 @all_backends()
-async def test_an_invalid_address_is_an_invalid_parameter(address: str) -> None:
+async def test_invalid_address_raises_invalid_param(address: str) -> None:
     with pytest.raises(InvalidParam):
         await Votequorum.initialize(address=address)
 
 
 @all_backends()
-async def test_every_form_of_address_leads_to_the_daemon(daemon: Daemon) -> None:
+async def test_all_address_forms_connect(daemon: Daemon) -> None:
     addresses = (None, "@cmap", "@{service}", Path("@cmap"), daemon.connect("cmap"))
     for address in addresses:
         async with await Cmap.initialize(address=address) as cmap:
@@ -95,9 +95,7 @@ async def test_every_form_of_address_leads_to_the_daemon(daemon: Daemon) -> None
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @all_backends()
-async def test_filesystem_sockets_are_reached_by_their_path(
-    start_daemon: StartDaemon, transport: str
-) -> None:
+async def test_filesystem_socket_by_path(start_daemon: StartDaemon, transport: str) -> None:
     daemon = start_daemon(Config(transport=transport, filesystem_sockets=True))  # type: ignore[arg-type]
     with daemon.namespace():
         template = str(daemon.socket_path("votequorum")).replace("votequorum", "{service}")
@@ -111,7 +109,7 @@ async def test_filesystem_sockets_are_reached_by_their_path(
 
 
 @all_backends()
-async def test_an_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     # Real libqb servers only use transports that we know, so we pretend not to know any.
     monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})
     with nothing_left(), pytest.raises(NotSupported, match="uses unknown transport"):

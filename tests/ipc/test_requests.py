@@ -32,7 +32,7 @@ def number_of(message: bytes) -> int:
     return int(struct.unpack("=i4xi4xi4x", message[:24])[2])
 
 
-class Notes(Service):
+class RecordingService(Service):
     """Records all requests, and responds to all except `SILENT`. `MAKE` is held until `answer` is called."""
 
     name = "notes"
@@ -56,9 +56,9 @@ class Notes(Service):
 
 
 @pytest.fixture(params=TRANSPORTS)
-async def served(request: pytest.FixtureRequest) -> AsyncIterator[tuple[Notes, Connection]]:
+async def served(request: pytest.FixtureRequest) -> AsyncIterator[tuple[RecordingService, Connection]]:
     """A service and a connection to it, over each transport in turn."""
-    service, address = Notes(), f"@notes-{secrets.token_hex(8)}"
+    service, address = RecordingService(), f"@notes-{secrets.token_hex(8)}"
     transport: TransportName = request.param
     async with open_server(transport=transport) as server:
         server.listen(service, address)
@@ -66,7 +66,7 @@ async def served(request: pytest.FixtureRequest) -> AsyncIterator[tuple[Notes, C
             yield service, connection
 
 
-async def test_requests_sent_together_are_answered_in_their_order(daemon: Daemon) -> None:
+async def test_request_all_preserves_order(daemon: Daemon) -> None:
     async with await connect("votequorum") as connection:
         messages = [GETINFO, UNKNOWN] * 200
         answers = await connection.request_all(messages, response_size=GETINFO_SIZE)
@@ -75,7 +75,8 @@ async def test_requests_sent_together_are_answered_in_their_order(daemon: Daemon
         assert await connection.request_all([]) == []
 
 
-async def test_delayed_requests_come_back_as_errors_in_their_places(daemon: Daemon) -> None:
+async def test_request_all_under_flow_control(daemon: Daemon) -> None:
+    """Each request gets `TryAgain` as its result. An oversized request raises `TooBig`."""
     async with await connect("votequorum") as connection:
         set_flow_control(daemon, 1)
         answers = await connection.request_all([GETINFO] * 3)
@@ -86,8 +87,8 @@ async def test_delayed_requests_come_back_as_errors_in_their_places(daemon: Daem
         assert len(await connection.request(GETINFO)) == GETINFO_SIZE
 
 
-async def test_requests_that_the_end_leaves_unanswered_come_back_as_errors(
-    served: tuple[Notes, Connection],
+async def test_request_all_returns_errors_on_disconnect(
+    served: tuple[RecordingService, Connection],
 ) -> None:
     service, connection = served
     results: list[object] = []
@@ -108,7 +109,7 @@ async def test_requests_that_the_end_leaves_unanswered_come_back_as_errors(
         await connection.request_all([numbered(ECHO)])
 
 
-async def test_requests_sent_together_and_cancelled_leave_the_connection_usable(daemon: Daemon) -> None:
+async def test_request_after_cancelled_request_all(daemon: Daemon) -> None:
     async with await connect("votequorum") as connection:
         for _ in range(20):
             with daemon.frozen(), trio.move_on_after(0.001) as scope:
@@ -117,8 +118,8 @@ async def test_requests_sent_together_and_cancelled_leave_the_connection_usable(
             assert reply_error(await connection.request(GETINFO)) == CsErrorCode.OK
 
 
-async def test_one_way_messages_arrive_in_order_and_disturb_no_answer(
-    served: tuple[Notes, Connection],
+async def test_one_way_interleaved_with_requests(
+    served: tuple[RecordingService, Connection],
 ) -> None:
     service, connection = served
     with trio.fail_after(DEADLINE):
@@ -135,7 +136,7 @@ async def test_one_way_messages_arrive_in_order_and_disturb_no_answer(
     ]
 
 
-async def test_one_way_messages_from_many_tasks_arrive(served: tuple[Notes, Connection]) -> None:
+async def test_one_way_from_many_tasks(served: tuple[RecordingService, Connection]) -> None:
     service, connection = served
 
     async def send(first: int) -> None:
@@ -153,7 +154,7 @@ async def test_one_way_messages_from_many_tasks_arrive(served: tuple[Notes, Conn
 CPG_JOIN, CPG_MCAST, CPG_LOCAL_GET, CPG_DELIVER = 0, 2, 4, 5
 
 
-async def test_corosyncs_cpg_delivers_each_one_way_message(daemon: Daemon) -> None:
+async def test_one_way_cpg_mcast_is_delivered(daemon: Daemon) -> None:
     """cpg_mcast is corosync's only request without a response (see ipc_cpg.h)."""
     group = struct.pack("=I4x128s", 4, b"test")
     async with await connect("cpg", max_msg_size=1 << 20) as connection:
@@ -174,7 +175,7 @@ async def test_corosyncs_cpg_delivers_each_one_way_message(daemon: Daemon) -> No
         assert reply_error(answer) == CsErrorCode.OK
 
 
-async def test_one_way_messages_to_a_corosync_that_does_not_read_do_not_block_it_forever(
+async def test_one_way_backlog_does_not_block_corosync(
     shm_daemon: Daemon,
 ) -> None:
     """corosync blocks until it gets the notification byte for each request, so we must never delay one."""
@@ -199,8 +200,8 @@ async def test_one_way_messages_to_a_corosync_that_does_not_read_do_not_block_it
 
 
 @pytest.mark.parametrize("cancel_first", [False, True])
-async def test_the_effect_of_a_cancelled_request_is_undone_before_anything_else_is_sent(
-    served: tuple[Notes, Connection], cancel_first: bool
+async def test_undo_precedes_later_requests(
+    served: tuple[RecordingService, Connection], cancel_first: bool
 ) -> None:
     service, connection = served
 
@@ -227,8 +228,8 @@ async def test_the_effect_of_a_cancelled_request_is_undone_before_anything_else_
     assert service.came == [(MAKE, 7), (TAKE_BACK, 7), (ECHO, 8)]
 
 
-async def test_a_request_whose_answer_is_not_needed_is_sent_at_once_and_before_later_ones(
-    served: tuple[Notes, Connection],
+async def test_post_is_sent_immediately_and_in_order(
+    served: tuple[RecordingService, Connection],
 ) -> None:
     service, connection = served
     connection.post(numbered(ECHO, 1))

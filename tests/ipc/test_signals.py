@@ -94,7 +94,7 @@ def raises(call: Callable[[], object], place: int) -> bool:
 # Between two steps, only the garbage collector can close a socket.
 @pytest.mark.filterwarnings("ignore:unclosed")
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_an_interrupted_connect_raises_what_the_handler_raised(daemon: Daemon) -> None:
+def test_interrupted_connect_propagates_exception(daemon: Daemon) -> None:
     before = {*lifetime._open}
     for place in itertools.count(1, 3):
         handles: list[Votequorum] = []
@@ -110,7 +110,7 @@ def test_an_interrupted_connect_raises_what_the_handler_raised(daemon: Daemon) -
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("timeout", [None, DEADLINE])
-def test_an_interrupted_call_leaves_no_answer_to_the_next_one(daemon: Daemon, timeout: float | None) -> None:
+def test_interrupt_leaves_no_stale_response(daemon: Daemon, timeout: float | None) -> None:
     with Votequorum.initialize() as other:
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:
@@ -125,7 +125,7 @@ def test_an_interrupted_call_leaves_no_answer_to_the_next_one(daemon: Daemon, ti
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_no_event_goes_to_an_interrupted_wait(daemon: Daemon) -> None:
+def test_interrupted_wait_consumes_no_event(daemon: Daemon) -> None:
     for place in itertools.count(1):
         with Votequorum.initialize() as vq:
             try:
@@ -141,7 +141,7 @@ def test_no_event_goes_to_an_interrupted_wait(daemon: Daemon) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_a_watcher_whose_question_was_interrupted_knows_quorum_when_it_is_asked_again() -> None:
+def test_interrupted_watcher_query_recovers() -> None:
     with (
         simulated_cluster_in_process(nodes=3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -163,7 +163,7 @@ def test_a_watcher_whose_question_was_interrupted_knows_quorum_when_it_is_asked_
     assert place > 300
 
 
-def test_a_handler_that_makes_a_call_gets_its_own_response_or_busy(daemon):
+def test_call_in_handler_gets_response_or_busy(daemon):
     def handler():
         with pytest.raises((NotExist, Busy)) as raised:
             vq.getinfo(UNKNOWN, timeout=DEADLINE)
@@ -178,7 +178,7 @@ def test_a_handler_that_makes_a_call_gets_its_own_response_or_busy(daemon):
 
 
 @pytest.mark.parametrize(("client", "call"), [(Votequorum, "getinfo"), (Cpg, "local_get")])
-def test_a_handler_may_finalize_at_any_point_of_a_call(daemon, client, call):
+def test_finalize_in_handler_at_any_point(daemon, client, call):
     with nothing_left():
         for place in itertools.count(1, 2):
             handled = []
@@ -195,7 +195,7 @@ def test_a_handler_may_finalize_at_any_point_of_a_call(daemon, client, call):
 
 
 @pytest.mark.parametrize("client", [Votequorum, Cpg])
-def test_a_real_handler_that_finalizes_makes_dispatch_return(daemon, client):
+def test_finalize_in_real_handler_ends_dispatch(daemon, client):
     states = []
     with (
         nothing_left(),
@@ -208,7 +208,7 @@ def test_a_real_handler_that_finalizes_makes_dispatch_return(daemon, client):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("method", ["next_event", "next_event_nowait", "events", "dispatch"])
-def test_an_interrupt_only_loses_an_event_in_the_last_step(shm_daemon, method):
+def test_interrupt_loses_event_only_at_last_step(shm_daemon, method):
     events, lost = [], 0
     with Votequorum.initialize(nodelist_notify=events.append) as vq:
         take = {
@@ -233,7 +233,7 @@ def test_an_interrupt_only_loses_an_event_in_the_last_step(shm_daemon, method):
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_an_interrupted_thread_does_not_strand_the_others(daemon):
+def test_interrupt_does_not_strand_other_threads(daemon):
     with ThreadPoolExecutor(2) as pool:
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:
@@ -302,7 +302,7 @@ def test_interrupted_wait_leaks_nothing(shm_daemon):
     assert place > 30
 
 
-def test_fork_at_any_point_of_a_call(shm_daemon):
+def test_fork_at_any_point_of_call(shm_daemon):
     """While another thread is in a call, the child gets `BadHandle`, and the parent gets its result."""
 
     def fork():

@@ -50,7 +50,7 @@ async def run_sample(one: Subject, scenarios: Iterable[str], sample: int) -> lis
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_a_failing_system_call_ends_in_a_cs_error_or_in_success(transport: TransportName) -> None:
+async def test_syscall_faults_with_simulator(transport: TransportName) -> None:
     async with (
         simulated_cluster(1, transport=transport, device=DeviceConfig(votes=1)) as cluster,
         subject(cluster.address(1)) as one,
@@ -59,12 +59,12 @@ async def test_a_failing_system_call_ends_in_a_cs_error_or_in_success(transport:
     assert any(outcome.injected for outcome in outcomes)
 
 
-async def test_the_same_holds_on_a_real_daemon(shm_daemon: Daemon) -> None:
+async def test_syscall_faults_with_corosync(shm_daemon: Daemon) -> None:
     async with subject(command=shm_daemon.host.command([])) as one:
         await run_sample(one, ["calls", "status", "watch"], SAMPLE)
 
 
-async def test_a_doorbell_that_fails_for_lack_of_memory_ends_the_call() -> None:
+async def test_enobufs_on_notification_fails_call() -> None:
     async with simulated_cluster(1) as cluster, subject(cluster.address(1)) as one:
         for number in range(2, 5):
             outcome = await one.run(Case("calls", "sendto", "ENOBUFS", number))
@@ -72,7 +72,7 @@ async def test_a_doorbell_that_fails_for_lack_of_memory_ends_the_call() -> None:
             assert "No buffer space available" in outcome.text
 
 
-async def test_a_kernel_that_does_not_count_unread_bytes_costs_only_time(
+async def test_unsupported_ioctl_falls_back_to_polling(
     shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked = 0
@@ -90,7 +90,7 @@ async def test_a_kernel_that_does_not_count_unread_bytes_costs_only_time(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_no_failure_to_receive_or_to_wait_makes_a_call_hang(transport: TransportName) -> None:
+async def test_recv_or_epoll_failure_does_not_hang(transport: TransportName) -> None:
     async with simulated_cluster(1, transport=transport) as cluster, subject(cluster.address(1)) as one:
         every = cases("calls", await one.trace("calls"))
         chosen = {("recvfrom", "ENOMEM"), ("epoll_ctl", "ENOSPC")}
@@ -101,7 +101,7 @@ async def test_no_failure_to_receive_or_to_wait_makes_a_call_hang(transport: Tra
     assert any(outcome.injected for outcome in outcomes)
 
 
-def test_the_sweep_notices_leftovers_and_errors_other_than_cs_error() -> None:
+def test_verdict_flags_leaks_and_other_errors() -> None:
     case = Case("calls", "openat", "EMFILE", 1)
     good = Outcome(failures=("CsError",), text="", descriptors=0, mappings=0, injected=True)
     assert verdict(case, good) is None

@@ -64,9 +64,10 @@ class Held(Service):
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-async def test_a_task_woken_for_the_io_that_is_served_before_it_runs_wakes_the_next(
+async def test_served_io_successor_wakes_next_task(
     transport: TransportName,
 ) -> None:
+    """The task that was woken to take over the I/O gets its response before it runs."""
     service, address = Held(), f"@held-{secrets.token_hex(8)}"
     done: list[str] = []
     async with open_server(transport=transport) as server:
@@ -100,9 +101,10 @@ async def test_a_task_woken_for_the_io_that_is_served_before_it_runs_wakes_the_n
 
 
 @pytest.mark.parametrize("look", [Connection.queued_events, Connection.has_news])
-async def test_a_late_answer_whose_edge_another_task_took_is_still_found(
+async def test_deferred_response_after_consumed_edge(
     look: Callable[[Connection], object],
 ) -> None:
+    """The response is still found if another task has consumed the epoll event."""
     service, address = Held(), f"@held-{secrets.token_hex(8)}"
     answered = trio.Event()
     with elsewhere.serving_in_thread(service, address) as there:
@@ -127,7 +129,7 @@ async def test_a_late_answer_whose_edge_another_task_took_is_still_found(
             nursery.cancel_scope.cancel()
 
 
-async def test_a_waiter_cancelled_as_the_connection_ends_touches_no_closed_descriptor() -> None:
+async def test_cancel_during_close_uses_no_closed_fd() -> None:
     service, address = Held(), f"@held-{secrets.token_hex(8)}"
     async with open_server(transport="shm") as server:
         server.listen(service, address)
@@ -144,7 +146,7 @@ async def test_a_waiter_cancelled_as_the_connection_ends_touches_no_closed_descr
 
 
 @pytest.mark.parametrize("closed_before", [False, True])
-async def test_a_given_socket_is_closed_when_connecting_is_cancelled_or_fails(closed_before: bool) -> None:
+async def test_failed_connect_closes_given_socket(closed_before: bool) -> None:
     given, other = socket.socketpair()
     with other, trio.CancelScope() as scope:
         if closed_before:
@@ -159,7 +161,7 @@ async def test_a_given_socket_is_closed_when_connecting_is_cancelled_or_fails(cl
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_a_cancelled_io_task_hands_over_to_a_task_that_only_waits_for_an_event(
+async def test_cancelled_io_task_wakes_event_waiter(
     transport: TransportName,
 ) -> None:
     with elsewhere.served_elsewhere(transport) as there:
@@ -181,7 +183,7 @@ async def test_a_cancelled_io_task_hands_over_to_a_task_that_only_waits_for_an_e
             there.do(there.service.announce)
 
 
-def test_another_thread_gets_no_event_even_if_one_is_queued() -> None:
+def test_other_thread_cannot_take_queued_event() -> None:
     errors: list[BadHandle] = []
 
     async def main() -> None:
@@ -206,7 +208,9 @@ def test_another_thread_gets_no_event_even_if_one_is_queued() -> None:
     assert ["belongs to another thread" in str(error) for error in errors] == [True] * 3
 
 
-def test_ctrl_c_ends_a_wait_for_several_connections_without_an_exception_group() -> None:
+def test_ctrl_c_in_wait_for_any_is_not_grouped() -> None:
+    """`KeyboardInterrupt` is raised directly, not inside an exception group."""
+
     async def press_when_all_wait() -> None:
         await trio.testing.wait_all_tasks_blocked()
         signal.raise_signal(signal.SIGINT)

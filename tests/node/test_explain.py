@@ -35,31 +35,32 @@ async def register(cluster: SimulatedCluster, *, votes: bool) -> Votequorum:
     return device
 
 
-async def test_there_is_no_reason_while_there_is_quorum() -> None:
+async def test_no_reason_when_quorate() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         assert await why(cluster) == ""
 
 
-def facts(text: str) -> set[str]:
+def numbers_and_names(text: str) -> set[str]:
     """Return the numbers and node names that appear in `text`."""
     return {*re.findall(r"\b(?:node)?\d+\b", text)}
 
 
-async def test_missing_votes_are_counted_and_missing_nodes_are_named() -> None:
+async def test_reason_lists_missing_votes_and_nodes() -> None:
     async with simulated_cluster(nodes=5) as cluster:
         cluster.partition({1, 2}, {3, 4, 5})
-        assert facts(await why(cluster)) == {"2", "5", "3", "node3", "node4", "node5"}
+        assert numbers_and_names(await why(cluster)) == {"2", "5", "3", "node3", "node4", "node5"}
         cluster.partition({1}, {2, 3, 4, 5})
-        assert facts(await why(cluster)) == {"1", "5", "3", "node2", "node3", "node4", "node5"}
+        assert numbers_and_names(await why(cluster)) == {"1", "5", "3", "node2", "node3", "node4", "node5"}
 
 
-async def test_wait_for_all_is_the_reason_even_if_the_votes_would_suffice_and_its_remedy_works() -> None:
+async def test_wait_for_all_reason_and_remedy() -> None:
+    """The votes would suffice, and the suggested cmap command restores quorum."""
     async with simulated_cluster(nodes=3, wait_for_all=True) as cluster:
         cluster.kill(1, 2, 3)
         cluster.up(1, 2)
         reason = await why(cluster)
         assert reason.startswith("wait_for_all")
-        assert facts(reason) >= {"2", "3", "node3"}
+        assert numbers_and_names(reason) >= {"2", "3", "node3"}
         remedy = re.search(r"cmap set (\S+) u8 1", reason)
         assert remedy
         async with await Cmap.initialize(address=sibling(cluster.address(1), "cmap")) as cmap:
@@ -69,7 +70,7 @@ async def test_wait_for_all_is_the_reason_even_if_the_votes_would_suffice_and_it
         assert "cancel" not in await why(cluster)  # one vote of three would not suffice
 
 
-async def test_the_half_without_the_tie_breaker_is_told_so() -> None:
+async def test_reason_names_tie_breaker() -> None:
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
         cluster.partition({1, 2}, {3, 4})
         assert await why(cluster, 1) == ""
@@ -81,7 +82,7 @@ async def test_the_half_without_the_tie_breaker_is_told_so() -> None:
     [(None, 0, "does not run"), (False, 0, "votes no"), (True, 60, "does not answer")],
     ids=["not registered", "votes no", "silent"],
 )
-async def test_the_quorum_device_is_named_as_the_reason(votes: bool | None, passed: int, state: str) -> None:
+async def test_reason_names_quorum_device_state(votes: bool | None, passed: int, state: str) -> None:
     async with simulated_cluster(nodes=2, device=DeviceConfig(votes=1)) as cluster:
         cluster.partition({1}, {2})
         if votes is not None:
@@ -90,7 +91,7 @@ async def test_the_quorum_device_is_named_as_the_reason(votes: bool | None, pass
         assert state in (await why(cluster)).split("; ")[-1]
 
 
-async def test_a_daemon_without_a_provider_cannot_know() -> None:
+async def test_reason_names_missing_provider() -> None:
     async with simulated_cluster(nodes=1) as cluster:
         status = await cluster_status(cluster.address(1))
     free = replace(status, quorum_type=QuorumType.FREE, info=None)
@@ -111,7 +112,7 @@ def with_flags(status: ClusterStatus, node: int, flags: InfoFlags) -> ClusterSta
     return replace(status, members=members)
 
 
-async def test_each_warning_is_found_and_a_healthy_cluster_has_none() -> None:
+async def test_each_configuration_warning() -> None:
     async with simulated_cluster(nodes=3) as cluster:
         sound = await cluster_status(cluster.address(1))
     assert not any(configuration_warnings(sound).values())
@@ -130,10 +131,10 @@ async def test_each_warning_is_found_and_a_healthy_cluster_has_none() -> None:
     assert cases.keys() == configuration_warnings(sound).keys()
     for name, (status, told) in cases.items():
         found = configuration_warnings(status)
-        assert {warning: facts(text) for warning, text in found.items() if text} == {name: told}
+        assert {warning: numbers_and_names(text) for warning, text in found.items() if text} == {name: told}
 
 
-async def test_the_expected_votes_last_heard_from_another_node_are_no_warning() -> None:
+async def test_stale_expected_votes_cause_no_warning() -> None:
     """votequorum doesn't broadcast increases in expected votes, so stale values are normal."""
     options = {"last_man_standing": True, "last_man_standing_window": 1000}
     async with simulated_cluster(nodes=3, **options) as cluster:
@@ -147,7 +148,7 @@ async def test_the_expected_votes_last_heard_from_another_node_are_no_warning() 
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(2.9, "2 s"), (119.9, "119 s"), (179.0, "2 min")])
-async def test_pending_time_is_a_lower_bound(seconds: float, text: str) -> None:
+async def test_pending_time_is_lower_bound(seconds: float, text: str) -> None:
     """We only know how long we have been watching, so the time must not be rounded up either."""
     async with simulated_cluster(nodes=3) as cluster:
         status = await cluster_status(cluster.address(1))

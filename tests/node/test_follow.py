@@ -78,7 +78,7 @@ async def read_until(follower: Follower, wanted: Callable[[], bool]) -> None:
             await follower.read()
 
 
-async def test_answers_overtaken_by_an_announcement_are_requested_again(
+async def test_notification_during_query_causes_retry(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     changes: list[Change] = []
@@ -94,9 +94,10 @@ async def test_answers_overtaken_by_an_announcement_are_requested_again(
     assert changes == [*map(ExpectedVotesChanged, (6, 7, 8)), VotesChanged(status.info)]
 
 
-async def test_an_announcement_during_the_first_query_is_not_a_change(
+async def test_first_query_reports_no_changes(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A notification that arrives during the first query is not reported as a change."""
     changes: list[Change] = []
     with start_daemon(FIVE_VOTES).namespace(), CVotequorum() as votequorum:
         assert votequorum.trackstart() == CS_OK
@@ -107,9 +108,11 @@ async def test_an_announcement_during_the_first_query_is_not_a_change(
     assert (status.info.node_expected_votes, changes) == (6, [])
 
 
-async def test_with_votequorum_alone_joined_and_left_follow_from_the_previous_members(
+async def test_joined_and_left_with_votequorum_only(
     cluster3: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Without the quorum service, both lists are derived from the previous members."""
+
     def unknown(*_: object) -> NoReturn:
         raise InvalidParam("the address leads to only one service")
 
@@ -136,9 +139,7 @@ async def test_with_votequorum_alone_joined_and_left_follow_from_the_previous_me
     assert memberships()[0].left == (1, 2)
 
 
-async def test_names_that_cannot_be_read_do_not_hide_quorum(
-    daemon: Daemon, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_cmap_failure_does_not_hide_quorum(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     handles: list[Cmap] = []
 
     async def fail(cmap: Cmap, *_: object) -> None:
@@ -153,7 +154,7 @@ async def test_names_that_cannot_be_read_do_not_hide_quorum(
     assert (status.quorate, status.members[0].name) == (True, "")
 
 
-async def test_after_a_reload_the_list_of_nodes_that_break_ties_is_unknown(
+async def test_tie_breaker_list_unknown_after_reload(
     start_daemon: StartDaemon,
 ) -> None:
     """votequorum keeps the list that it read at startup, while cmap shows the reloaded one."""
@@ -166,7 +167,7 @@ async def test_after_a_reload_the_list_of_nodes_that_break_ties_is_unknown(
         assert (await cluster_status()).margin is None
 
 
-async def test_a_reload_that_changes_timeouts_counts_at_once(start_daemon: StartDaemon) -> None:
+async def test_reload_updates_failover_times(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config(totem={"token": 5000}))
     with daemon.namespace():
         async with open_follower(None) as follower:
@@ -178,7 +179,7 @@ async def test_a_reload_that_changes_timeouts_counts_at_once(start_daemon: Start
             await read_until(follower, lambda: follower.failover.lost == 2.2)
 
 
-async def test_after_a_change_of_a_name_that_cannot_be_decoded_quorum_and_names_are_known_again(
+async def test_recovers_from_malformed_cmap_event(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     notify = ServerConnection.notify
@@ -198,7 +199,7 @@ async def test_after_a_change_of_a_name_that_cannot_be_decoded_quorum_and_names_
     assert (view.state, view.members[0].name) == (QuorumState.QUORATE, "renamed")
 
 
-async def test_without_the_token_an_old_decision_does_not_count_until_there_is_another_ring(
+async def test_lost_token_is_undecided_until_new_ring(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """corosync updates the token age with a delay, so a new ring is enough to show that the token is back."""
@@ -211,7 +212,7 @@ async def test_without_the_token_an_old_decision_does_not_count_until_there_is_a
         assert (await follower.read(DEADLINE)).quorate
 
 
-async def test_after_a_new_ring_the_token_is_not_lost_until_its_age_has_been_computed_again(
+async def test_new_ring_ignores_stale_token_age(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     passed = 0.0
@@ -226,9 +227,10 @@ async def test_after_a_new_ring_the_token_is_not_lost_until_its_age_has_been_com
             assert (await follower.read(0.1)).being_decided == is_too_old
 
 
-async def test_without_votequorum_an_answer_overtaken_by_a_membership_does_not_count(
+async def test_no_provider_query_retried_on_membership(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """A response is discarded if the membership changes before the query completes."""
     getquorate, steps = Quorum.getquorate, [lambda: cluster.kill(2)]
 
     async def overtaken(quorum: Quorum) -> bool:
@@ -243,9 +245,9 @@ async def test_without_votequorum_an_answer_overtaken_by_a_membership_does_not_c
         assert [member.node_id for member in (await follower.read()).members] == [1]
 
 
-async def test_a_quorum_service_that_hangs_up_is_an_error_and_votequorum_alone_does_not_do(
-    shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_quorum_service_disconnect_raises(shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The follower does not fall back to using only votequorum."""
+
     async def hangs_up(**_: object) -> NoReturn:
         raise Library("the connection broke")
 
@@ -288,7 +290,7 @@ DISAGREEING: dict[str, Callable[[NodeInfo, int], NodeInfo]] = {
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_if_two_other_nodes_change_between_their_answers_there_is_no_status(
+async def test_unstable_remote_votes_raise_try_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Node 3 gains one vote every time that the follower queries the members."""
@@ -308,9 +310,7 @@ async def test_if_two_other_nodes_change_between_their_answers_there_is_no_statu
 
 @pytest.mark.usefixtures("no_pauses")
 @pytest.mark.parametrize("how", DISAGREEING)
-async def test_conflicting_answers_raise_try_again_and_are_never_mixed(
-    monkeypatch: pytest.MonkeyPatch, how: str
-) -> None:
+async def test_conflicting_responses_raise_try_again(monkeypatch: pytest.MonkeyPatch, how: str) -> None:
     falsify(monkeypatch, DISAGREEING[how])
     async with simulated_cluster(2) as cluster:
         with pytest.raises(TryAgain, match="inconsistent"):
@@ -318,7 +318,7 @@ async def test_conflicting_answers_raise_try_again_and_are_never_mixed(
 
 
 @pytest.mark.usefixtures("no_pauses")
-async def test_quorum_with_too_few_votes_gives_no_status_unless_a_flag_allows_it(
+async def test_quorate_with_too_few_votes_needs_flag(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This happens after a device withdraws its vote, until corosync updates the quorum state."""
@@ -332,7 +332,7 @@ async def test_quorum_with_too_few_votes_gives_no_status_unless_a_flag_allows_it
             assert (await cluster_status(cluster.address(1))).quorate
 
 
-async def test_a_member_that_votequorum_does_not_know_has_no_info_and_the_rest_is_known(
+async def test_member_unknown_to_votequorum_has_no_info(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     getinfo_all = Votequorum.getinfo_all
@@ -348,7 +348,7 @@ async def test_a_member_that_votequorum_does_not_know_has_no_info_and_the_rest_i
     assert [member.info is None for member in status.members] == [False, True, False]
 
 
-async def test_there_is_no_status_if_the_daemon_ends_after_its_answers(
+async def test_daemon_exit_during_query_raises_library(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with simulated_cluster(3) as cluster:
@@ -358,7 +358,7 @@ async def test_there_is_no_status_if_the_daemon_ends_after_its_answers(
     assert isinstance(caught.value, Library)
 
 
-async def test_if_the_membership_ends_after_its_answers_the_status_is_of_the_new_one(
+async def test_partition_during_query_gives_new_status(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with simulated_cluster(3) as cluster:

@@ -15,7 +15,7 @@ async def test_read_moment_and_node_labels():
     assert InfoFlags.TWONODE in explain.CONFIGURED_FLAGS
 
 
-def test_a_nodelist_reports_each_new_name_once():
+def test_nodelist_reports_rename_once():
     nodes = nodelist.Nodelist({"nodelist.node.0.nodeid": 5, "nodelist.local_node_pos": 0})
     nodes.change("nodelist.node.0.name", "alpha")
     assert list(nodes.renamed()) == [(5, "alpha")]

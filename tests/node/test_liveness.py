@@ -47,7 +47,7 @@ def test_no_grace_after_timeout(liveness):
     assert liveness.on_cancel(2.6, is_silent=True) == 0
 
 
-def test_idle_time_is_not_a_hang(liveness):
+def test_idle_time_is_not_hang(liveness):
     liveness.on_query(1)
     liveness.on_progress(100)
     assert liveness.on_query(100) == 101.5

@@ -99,7 +99,7 @@ def clusters(draw: st.DrawFn) -> Running:
 
 @settings(max_examples=10, deadline=None)
 @given(clusters())
-def test_the_margin_agrees_with_the_model(running: Running) -> None:
+def test_margin_matches_model(running: Running) -> None:
     for local, node in running.cluster.nodes.items():
         found = running.told(local)
         assert found.quorate == node.quorate
@@ -114,7 +114,7 @@ def test_the_margin_agrees_with_the_model(running: Running) -> None:
                 assert not any(map(running.goes_on_without, larger))
 
 
-def test_a_partition_without_quorum_has_no_margin() -> None:
+def test_no_margin_without_quorum() -> None:
     assert whole(ClusterConfig.of(3)).without((2, 3)).told(1) == Margin(False)
 
 
@@ -126,21 +126,20 @@ def test_a_partition_without_quorum_has_no_margin() -> None:
         (ClusterConfig((NodeConfig(1, votes=3), *(NodeConfig(at) for at in (2, 3, 4, 5)))), False),
     ],
 )
-def test_the_text_says_whether_every_larger_loss_is_fatal_or_names_one(
-    config: ClusterConfig, strict: bool
-) -> None:
+def test_str_names_fatal_nodes_unless_strict(config: ClusterConfig, strict: bool) -> None:
     found = whole(config).told(1)
     assert found.strict == strict
     assert all(str(node) in str(found) for node in found.fatal) != strict
 
 
-def test_losing_the_device_is_part_of_the_margin() -> None:
+def test_margin_covers_device_loss() -> None:
     two = whole(ClusterConfig.of(2, device=DeviceConfig(votes=1)))
     assert two.told(1).device is True
     assert two.without((2,)).told(1).device is False
 
 
-def test_a_device_that_votes_for_one_node_only_makes_that_node_count() -> None:
+def test_device_voting_for_one_node() -> None:
+    """The node that has the device's vote is part of the fatal set."""
     config = ClusterConfig.of(4, device=DeviceConfig(votes=1))
     running = Running(started(config), frozenset({1})).polled()
     assert running.told(2) == Margin(True, 1, (1, 4), (), True, standby=True)

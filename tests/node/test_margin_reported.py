@@ -26,7 +26,7 @@ from votequorum_ipc.types import Value, ValueType
     [(TieBreaker.LOWEST, (1,)), (TieBreaker.HIGHEST, (4,)), ((3, 2), (3,))],
     ids=["lowest", "highest", "list"],
 )
-async def test_the_half_with_the_tie_breaker_loses_quorum_with_it(
+async def test_tie_breaker_node_loss_is_fatal(
     breaker: TieBreaker | tuple[int, ...], alone: tuple[int, ...]
 ) -> None:
     async with simulated_cluster(nodes=4, auto_tie_breaker=breaker) as cluster:
@@ -36,7 +36,7 @@ async def test_the_half_with_the_tie_breaker_loses_quorum_with_it(
     assert (status.margin.nodes, status.margin.alone) == (0, alone)
 
 
-async def test_a_view_follows_the_margin() -> None:
+async def test_view_updates_margin() -> None:
     async with (
         simulated_cluster(nodes=3) as cluster,
         watch_quorum(cluster.address(), patience=DEADLINE) as watcher,
@@ -49,7 +49,7 @@ async def test_a_view_follows_the_margin() -> None:
     assert (before.margin.nodes, after.margin.nodes) == (1, 0)
 
 
-async def test_an_invalid_tie_breaker_costs_only_the_margin() -> None:
+async def test_invalid_tie_breaker_omits_only_margin() -> None:
     async with simulated_cluster(nodes=4, auto_tie_breaker=TieBreaker.LOWEST) as cluster:
         async with await Cmap.initialize(address=sibling(cluster.address(), "cmap")) as cmap:
             await cmap.set("runtime.votequorum.atb_type", math.inf, ValueType.DOUBLE)
@@ -57,12 +57,12 @@ async def test_an_invalid_tie_breaker_costs_only_the_margin() -> None:
     assert (status.quorate, status.margin) == (True, None)
 
 
-def test_a_node_list_with_too_long_a_number_has_no_tie_breaker() -> None:
+def test_oversized_tie_breaker_id_is_ignored() -> None:
     found: dict[str, Value] = {"runtime.votequorum.atb_type": 3, "quorum.auto_tie_breaker_node": "9" * 5000}
     assert _tie_breaker(found) is None
 
 
-def test_following_quorum_does_not_load_the_model() -> None:
+def test_watch_does_not_import_cluster_model() -> None:
     code = (
         "import sys, votequorum_ipc.node.watch; "
         "print([name for name in sys.modules if 'ipc.cluster' in name])"

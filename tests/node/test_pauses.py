@@ -122,7 +122,7 @@ async def test_new_watcher_after_pause(autojump_clock, cluster, patience):
         nursery.cancel_scope.cancel()
 
 
-async def test_query_that_spans_a_pause(autojump_clock, cluster):
+async def test_query_spanning_pause(autojump_clock, cluster):
     async def resume_later():
         await trio.sleep(20)
         cluster.advance(20)
@@ -231,7 +231,7 @@ async def test_simulated_miss_matches_corosync(start_daemon):
         assert values["stats.schedmiss.0.timestamp"] >= int(resumed_at * 1000)
 
 
-async def test_real_pause_without_a_watcher(start_cluster):
+async def test_real_pause_with_idle_and_new_clients(start_cluster):
     """The node is paused before it is isolated, so a token is usually waiting when it resumes."""
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
 

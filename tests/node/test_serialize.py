@@ -74,7 +74,7 @@ def test_other_objects_are_rejected(value):
         as_dict(value)
 
 
-def test_results_have_named_fields_and_a_status_matches_the_command_line():
+def test_results_are_named_and_match_cli_json():
     with simulated_cluster_in_thread(3) as cluster:
         address = cluster.address(1)
         with blocking.Votequorum.initialize(address=address) as votequorum:
@@ -90,7 +90,7 @@ def test_results_have_named_fields_and_a_status_matches_the_command_line():
     assert printed.keys() - status.keys() == {"time", "links", "remarks", "totem", "scheduling_misses"}
 
 
-def test_a_view_has_the_same_keys_in_every_state():
+def test_view_keys_are_same_in_every_state():
     with (
         simulated_cluster_in_thread(3) as cluster,
         blocking.watch_quorum(cluster.address(1), patience=30) as watcher,

@@ -13,7 +13,7 @@ from votequorum_ipc.node.services import ReconnectBackoff, Reconnecting, Service
 from votequorum_ipc.testing import simulated_cluster
 
 
-async def test_a_question_after_a_restart_is_answered_on_a_new_connection() -> None:
+async def test_call_reconnects_after_restart() -> None:
     async with simulated_cluster(2) as cluster:
         services = Services(cluster.address(1))
         assert await services.cfg.call(Cfg.local_get) == 1
@@ -28,7 +28,7 @@ async def test_a_question_after_a_restart_is_answered_on_a_new_connection() -> N
         await services.aclose()
 
 
-async def test_an_unanswered_question_is_asked_again_on_a_new_connection_also_for_others(
+async def test_stalled_calls_retry_on_new_connection(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """While nodes synchronize, corosync doesn't respond on connections that were already open."""
@@ -52,7 +52,7 @@ async def test_an_unanswered_question_is_asked_again_on_a_new_connection_also_fo
         await services.aclose()
 
 
-async def test_tasks_that_ask_at_once_share_a_connection_and_nothing_is_left(shm_daemon: Daemon) -> None:
+async def test_concurrent_calls_share_connection(shm_daemon: Daemon) -> None:
     with nothing_left():
         services = Services(None)
         async with trio.open_nursery() as nursery:
@@ -63,14 +63,14 @@ async def test_tasks_that_ask_at_once_share_a_connection_and_nothing_is_left(shm
             await services.cfg.call(Cfg.local_get)
 
 
-async def test_an_address_of_votequorum_alone_leads_to_no_other_service() -> None:
+async def test_single_service_address_has_no_cfg() -> None:
     services = Services("@votequorum-alone")
     with pytest.raises(InvalidParam):
         await services.cfg.call(Cfg.local_get)
     await services.aclose()
 
 
-async def test_after_a_refusal_all_connections_wait_longer_and_longer(
+async def test_refused_connections_share_backoff(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """corosync logs every refused connection, so frequent retries would flood its log."""

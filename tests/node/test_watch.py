@@ -92,12 +92,13 @@ def changes_of(views: list[QuorumView]) -> list[Change]:
     return [change for view in views for change in view.changes]
 
 
-def test_only_quorate_is_true() -> None:
+def test_only_quorate_state_is_truthy() -> None:
     assert [bool(state) for state in QuorumState] == [True, False, False]
 
 
 @pytest.mark.parametrize("state", QuorumState)
-def test_a_view_is_always_true_but_testing_it_warns(state: QuorumState) -> None:
+def test_bool_of_view_warns(state: QuorumState) -> None:
+    """A view is true in every state."""
     with pytest.warns(RuntimeWarning, match="view.state") as caught:
         assert QuorumView(state, 0.0, None, (), 0, None)
     assert caught[0].filename == __file__
@@ -107,7 +108,7 @@ def test_a_view_is_always_true_but_testing_it_warns(state: QuorumState) -> None:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_a_killed_and_restarted_daemon_is_unknown_meanwhile_and_then_followed_again(
+async def test_unknown_during_daemon_restart(
     start_daemon: StartDaemon, transport: Literal["shm", "socket"]
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES, transport=transport))
@@ -143,7 +144,7 @@ async def test_a_killed_and_restarted_daemon_is_unknown_meanwhile_and_then_follo
                 assert (changed.changes[0], changed.state) == (ExpectedVotesChanged(6), QUORATE)
 
 
-async def test_what_a_daemon_reported_before_it_died_is_reported_before_its_loss(
+async def test_queued_changes_precede_lost(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES))
@@ -163,7 +164,8 @@ async def test_what_a_daemon_reported_before_it_died_is_reported_before_its_loss
     assert (view.state, type(lost)) == (UNKNOWN, Lost)
 
 
-async def test_each_change_that_the_daemon_reports_is_given_once_and_in_order(cluster3: Cluster) -> None:
+async def test_changes_match_libquorum(cluster3: Cluster) -> None:
+    """Each change is reported exactly once, in order."""
     node = cluster3[3]
     with node.namespace(), CQuorum() as reference:
         async with watch_quorum(patience=DEADLINE) as watcher:
@@ -198,7 +200,7 @@ def as_tuple(event: tuple[object, ...]) -> tuple[object, ...]:
     return tuple(tuple(part) if isinstance(part, list | tuple) else part for part in event)
 
 
-async def test_a_missing_daemon_is_unknown_at_once_and_found_when_it_starts(
+async def test_missing_daemon_is_unknown_until_started(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config())
@@ -217,7 +219,7 @@ async def test_a_missing_daemon_is_unknown_at_once_and_found_when_it_starts(
             assert found.error is None
 
 
-async def test_a_hanging_daemon_is_unknown_until_it_continues_and_no_change_is_missed(
+async def test_hung_daemon_is_unknown_until_resumed(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES))
@@ -238,7 +240,7 @@ async def test_a_hanging_daemon_is_unknown_until_it_continues_and_no_change_is_m
             assert ExpectedVotesChanged(6) in view.changes
 
 
-async def test_a_node_that_was_cut_off_while_corosync_was_stopped_does_not_wake_up_quorate(
+async def test_isolated_during_pause_is_not_quorate(
     start_cluster: StartCluster,
 ) -> None:
     cluster = start_cluster(Config(nodes=(Node(1), Node(2), Node(3))))
@@ -259,7 +261,7 @@ async def test_a_node_that_was_cut_off_while_corosync_was_stopped_does_not_wake_
             assert views[-1].state is NOT_QUORATE
 
 
-async def test_after_a_suspension_nothing_counts_that_corosync_decided_before_it(
+async def test_suspend_invalidates_earlier_decision(
     autojump_clock: trio.testing.MockClock,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -277,7 +279,7 @@ async def test_after_a_suspension_nothing_counts_that_corosync_decided_before_it
         assert (await watcher.current()).state is QUORATE
 
 
-async def test_a_daemon_that_hangs_from_the_start_is_unknown_until_it_continues(
+async def test_hang_before_connect_is_unknown(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config())
@@ -290,9 +292,10 @@ async def test_a_daemon_that_hangs_from_the_start_is_unknown_until_it_continues(
             assert (views[-1].state, changes_of(views)) == (QUORATE, [Connected()])
 
 
-async def test_a_daemon_without_a_provider_is_unknown_even_though_it_calls_itself_quorate(
+async def test_no_provider_is_unknown_by_default(
     start_daemon: StartDaemon,
 ) -> None:
+    """Such a daemon reports that it is quorate, which only `require_provider=False` accepts."""
     daemon = start_daemon(Config(nodes=(Node(1), Node(2), Node(3)), provider=None))
     with daemon.namespace():
         assert (await cluster_status()).quorate
@@ -309,7 +312,7 @@ async def test_a_daemon_without_a_provider_is_unknown_even_though_it_calls_itsel
             await Votequorum.initialize()
 
 
-async def test_a_reload_that_renames_a_node_is_a_change_without_reading_cmap_again(
+async def test_rename_reported_without_cmap_query(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     daemon = start_daemon(Config())
@@ -329,7 +332,7 @@ async def test_a_reload_that_renames_a_node_is_a_change_without_reading_cmap_aga
             assert [member.name for member in view.members] == ["renamed"]
 
 
-async def test_a_status_never_contradicts_itself_while_a_devices_vote_comes_and_goes(
+async def test_status_consistent_while_device_flaps(
     start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """In a two-node cluster with one node down, the device's vote decides quorum."""
@@ -381,7 +384,7 @@ async def test_a_status_never_contradicts_itself_while_a_devices_vote_comes_and_
     assert seen == {True, False}
 
 
-async def test_when_two_nodes_are_cut_apart_only_the_one_with_the_devices_vote_is_quorate(
+async def test_device_vote_decides_two_node_partition(
     start_cluster: StartCluster,
 ) -> None:
     pair = start_cluster(Config(nodes=(Node(1), Node(2)), device=Device(model="votequorum-ipc", votes=1)))
@@ -419,7 +422,7 @@ async def until_current(watcher: QuorumWatcher, wanted: Callable[[QuorumView], b
             await trio.sleep(0.01)
 
 
-async def test_nothing_is_left_after_the_block(shm_daemon: Daemon) -> None:
+async def test_close_leaks_nothing(shm_daemon: Daemon) -> None:
     with nothing_left():
         for _ in range(3):
             async with watch_quorum(patience=DEADLINE) as watcher:
@@ -434,7 +437,7 @@ async def test_nothing_is_left_after_the_block(shm_daemon: Daemon) -> None:
     await eventually_async(lambda: not holdings().files)
 
 
-async def test_nothing_runs_between_two_questions(shm_daemon: Daemon) -> None:
+async def test_no_background_tasks_or_threads(shm_daemon: Daemon) -> None:
     # Idle threads that earlier tests have left in trio's cache may exit at any time.
     old_threads = set(threading.enumerate())
 
@@ -449,9 +452,8 @@ async def test_nothing_runs_between_two_questions(shm_daemon: Daemon) -> None:
         assert running() == before
 
 
-async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_and_six_more(
-    shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_connection_and_request_counts(shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A watcher holds four connections. A query costs one request per member, plus six."""
     before = holdings()
     async with watch_quorum(patience=DEADLINE) as watcher, await Votequorum.initialize() as other:
         await other.getinfo()
@@ -481,7 +483,7 @@ async def test_a_watcher_has_four_connections_and_sends_one_request_per_member_a
 # --- with the embedded daemon ---
 
 
-async def test_a_view_of_16_members_costs_22_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_request_count_for_new_membership(monkeypatch: pytest.MonkeyPatch) -> None:
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -501,7 +503,7 @@ async def test_a_view_of_16_members_costs_22_requests(monkeypatch: pytest.Monkey
     assert (len(view.members), requests) == (16, 16 + 6)
 
 
-async def test_new_expected_votes_of_16_members_cost_22_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_request_count_for_new_expected_votes(monkeypatch: pytest.MonkeyPatch) -> None:
     prepared, requests = Connection._new_call, 0
 
     def counted(connection: Connection, *args: Any) -> Any:
@@ -522,7 +524,7 @@ async def test_new_expected_votes_of_16_members_cost_22_requests(monkeypatch: py
     assert requests == 16 + 6
 
 
-async def test_a_view_taken_late_has_the_current_state_and_every_change() -> None:
+async def test_late_view_has_all_changes() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -542,7 +544,7 @@ async def test_a_view_taken_late_has_the_current_state_and_every_change() -> Non
         assert (await watcher.current()).state is UNKNOWN
 
 
-async def test_votes_that_are_not_announced_are_found_by_the_next_question() -> None:
+async def test_query_finds_unannounced_vote_change() -> None:
     async with (
         simulated_cluster(3, expected_votes=4) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -556,7 +558,7 @@ async def test_votes_that_are_not_announced_are_found_by_the_next_question() -> 
         assert (view.info.node_votes, view.info.total_votes) == (1, 4)
 
 
-async def test_a_device_is_reported_when_it_registers_votes_and_unregisters() -> None:
+async def test_device_changes_are_reported() -> None:
     device = DeviceConfig(votes=1)
     async with (
         simulated_cluster(2, device=device) as cluster,
@@ -579,7 +581,7 @@ async def test_a_device_is_reported_when_it_registers_votes_and_unregisters() ->
         assert len(told) == len(devices)
 
 
-async def test_only_a_member_never_seen_before_reports_its_votes_as_a_change() -> None:
+async def test_node_votes_reported_only_on_first_join() -> None:
     async with simulated_cluster(4) as cluster:
         cluster.kill(4)
         async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
@@ -595,7 +597,7 @@ async def test_only_a_member_never_seen_before_reports_its_votes_as_a_change() -
     ]
 
 
-async def test_current_returns_a_view_even_if_nothing_has_changed() -> None:
+async def test_current_returns_without_changes() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -607,7 +609,7 @@ async def test_current_returns_a_view_even_if_nothing_has_changed() -> None:
         assert second == await watcher.current()
 
 
-async def test_a_healthy_daemon_is_queried_again_and_again_and_does_not_become_unknown(
+async def test_polling_healthy_daemon_yields_no_view(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     read, reads = Follower.poll, 0
@@ -636,7 +638,7 @@ async def test_a_healthy_daemon_is_queried_again_and_again_and_does_not_become_u
         assert reads > 4
 
 
-async def test_a_membership_with_unchanged_figures_is_a_new_view() -> None:
+async def test_new_ring_with_same_votes_yields_view() -> None:
     nodes = simulated_cluster(2)
     async with nodes as cluster, watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         *_, first = await until(watcher, lambda view: view.info is not None)
@@ -647,7 +649,7 @@ async def test_a_membership_with_unchanged_figures_is_a_new_view() -> None:
         assert last.info == first.info
 
 
-async def test_a_watcher_that_was_not_asked_during_hundreds_of_memberships_knows_the_state_at_once() -> None:
+async def test_large_backlog_is_read_in_one_query() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -661,7 +663,7 @@ async def test_a_watcher_that_was_not_asked_during_hundreds_of_memberships_knows
         assert len([change for change in view.changes if isinstance(change, MembershipChanged)]) == 300
 
 
-async def test_after_more_announcements_than_one_question_reads_the_daemon_is_followed_anew(
+async def test_backlog_overflow_reconnects(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(follow, "_MAX_BACKLOG", 20)
@@ -679,7 +681,7 @@ async def test_after_more_announcements_than_one_question_reads_the_daemon_is_fo
         assert (view.state, type(lost.error), found) == (QUORATE, QueueFull, Connected())
 
 
-async def test_changes_beyond_the_limit_are_dropped_and_counted_and_the_state_is_right(
+async def test_change_limit_counts_dropped_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(watch, "CHANGE_LIMIT", 5)
@@ -701,7 +703,7 @@ async def test_changes_beyond_the_limit_are_dropped_and_counted_and_the_state_is
         assert (await watcher.current()).dropped == 0
 
 
-async def test_events_beyond_the_connections_limit_are_a_loss_and_a_fresh_start(
+async def test_event_queue_overflow_reconnects(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 3000)
@@ -721,9 +723,7 @@ async def test_events_beyond_the_connections_limit_are_a_loss_and_a_fresh_start(
 
 
 @pytest.mark.parametrize("error", [MessageError("nonsense"), Library("gone")])
-async def test_a_question_that_fails_is_unknown_and_then_asked_again(
-    monkeypatch: pytest.MonkeyPatch, error: CsError
-) -> None:
+async def test_failed_query_is_retried(monkeypatch: pytest.MonkeyPatch, error: CsError) -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -741,7 +741,7 @@ async def test_a_question_that_fails_is_unknown_and_then_asked_again(
         assert (view.state, view.changes) == (QUORATE, (Connected(),))
 
 
-async def test_another_reason_for_an_unknown_state_is_a_new_view(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_error_while_unknown_yields_view(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object) -> NoReturn:
         raise Access("refused")
 
@@ -757,7 +757,7 @@ async def test_another_reason_for_an_unknown_state_is_a_new_view(monkeypatch: py
         assert (view.state, type(view.error)) == (UNKNOWN, Access)
 
 
-async def test_a_daemon_too_busy_to_answer_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_busy_daemon_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     getquorate, refusals = Quorum.getquorate, iter(range(2))
 
     async def busy(quorum: Quorum) -> bool:
@@ -774,7 +774,8 @@ async def test_a_daemon_too_busy_to_answer_is_asked_again(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("handle", ["_quorum", "_votequorum", "_cmap"])
-async def test_if_one_connection_ends_the_daemon_is_lost_and_found_again_in_one_question(handle: str) -> None:
+async def test_one_lost_connection_reconnects(handle: str) -> None:
+    """A single view reports both `Lost` and `Connected`."""
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -788,7 +789,7 @@ async def test_if_one_connection_ends_the_daemon_is_lost_and_found_again_in_one_
         assert view.since > first.since
 
 
-async def test_a_question_cancelled_at_each_checkpoint_loses_no_change() -> None:
+async def test_cancelled_query_loses_no_change() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -825,7 +826,7 @@ async def ask_and_be_cancelled_after(watcher: QuorumWatcher, steps: int) -> tupl
     return view, scope.cancelled_caught
 
 
-async def test_the_second_of_two_tasks_that_iterate_concurrently_gets_an_error() -> None:
+async def test_concurrent_iteration_raises_busy() -> None:
     async with (
         simulated_cluster(3) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -840,7 +841,7 @@ async def test_the_second_of_two_tasks_that_iterate_concurrently_gets_an_error()
         assert (await watcher.current()).state is QUORATE
 
 
-async def test_a_task_that_queries_when_the_block_ends_gets_a_bad_handle() -> None:
+async def test_close_wakes_waiter_with_bad_handle() -> None:
     caught: list[CsError] = []
 
     async def ask(watcher: QuorumWatcher) -> None:
@@ -859,7 +860,7 @@ async def test_a_task_that_queries_when_the_block_ends_gets_a_bad_handle() -> No
     assert len(caught) == 1
 
 
-async def test_an_exception_from_the_block_comes_out_unchanged() -> None:
+async def test_exception_in_block_is_not_wrapped() -> None:
     async def fail(error: Exception, address: str) -> None:
         async with watch_quorum(address) as watcher:
             async for _ in watcher:
@@ -875,14 +876,14 @@ async def test_an_exception_from_the_block_comes_out_unchanged() -> None:
 @pytest.mark.parametrize(
     "arguments", [{"address": ""}, {"patience": 0}, {"patience": -1.0}, {"patience": float("nan")}]
 )
-async def test_invalid_arguments_are_refused_at_the_block(arguments: dict[str, Any]) -> None:
+async def test_invalid_arguments_raise_on_enter(arguments: dict[str, Any]) -> None:
     with pytest.raises(InvalidParam):
         async with watch_quorum(**arguments):
             pytest.fail("let in")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_partitions_and_restarts_of_the_embedded_daemon(transport: Literal["shm", "socket"]) -> None:
+async def test_simulated_partitions_and_restarts(transport: Literal["shm", "socket"]) -> None:
     async with (
         simulated_cluster(3, transport=transport) as cluster,
         watch_quorum(cluster.address(1), patience=DEADLINE) as watcher,
@@ -903,9 +904,10 @@ async def test_partitions_and_restarts_of_the_embedded_daemon(transport: Literal
 
 
 @pytest.mark.parametrize("refusal", [NotSupported, InvalidParam], ids=["corosync 2.4", "corosync 3.0"])
-async def test_without_quorum_model_1_and_statistics_changes_are_still_reported(
+async def test_old_corosync_still_reports_changes(
     monkeypatch: pytest.MonkeyPatch, refusal: type[CsError]
 ) -> None:
+    """Old versions have neither quorum model 1 nor the statistics map."""
     initialize_quorum, initialize_cmap = Quorum.initialize, Cmap.initialize
     models, maps = [], []
 

@@ -145,7 +145,7 @@ async def test_one_cancel_keeps_views_fresh(autojump_clock, cluster, watcher):
     assert (await anext(watcher)).quorate
 
 
-async def test_old_left_over_is_not_quorate(autojump_clock, cluster, watcher):
+async def test_stale_saved_view_is_not_quorate(autojump_clock, cluster, watcher):
     """The cancelled call leaves a QUORATE view, but corosync hangs before the next call."""
     cluster.kill(3)
     for _ in range(2):
@@ -243,7 +243,7 @@ def test_status_timeout_message(threaded_cluster):
     assert "handle" not in str(caught.value)
 
 
-def test_wait_for_current_repeats_nothing(threaded_cluster):
+def test_wait_for_current_repeats_no_change(threaded_cluster):
     """On Python 3.11, `wait_for` runs the call in a temporary task."""
 
     async def main():

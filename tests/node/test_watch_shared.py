@@ -90,7 +90,8 @@ def expected_votes_in(views):
 
 
 @with_tasks
-async def test_concurrent_callers_share_a_query_unless_it_started_before_their_call(cluster, monkeypatch):
+async def test_concurrent_callers_share_query(cluster, monkeypatch):
+    """A caller does not share a query that started before its call."""
     early, late = [], []
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         queries = HeldQueries(monkeypatch)
@@ -109,7 +110,7 @@ async def test_concurrent_callers_share_a_query_unless_it_started_before_their_c
 
 
 @with_tasks
-async def test_cancelling_the_caller_that_runs_the_query_does_not_affect_the_others(cluster, monkeypatch):
+async def test_cancelled_query_owner_spares_others(cluster, monkeypatch):
     cancelled, views = [], []
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         queries = HeldQueries(monkeypatch)
@@ -128,7 +129,8 @@ async def test_cancelling_the_caller_that_runs_the_query_does_not_affect_the_oth
 
 
 @with_tasks
-async def test_the_iterating_task_gets_each_change_once_whoever_calls_current(cluster):
+async def test_iterator_gets_each_change_once(cluster):
+    """Calls to `current`, from any task, neither hide nor repeat a change."""
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         own = [await anext(watcher)]
         others = []
@@ -146,7 +148,7 @@ async def test_the_iterating_task_gets_each_change_once_whoever_calls_current(cl
 
 
 @with_tasks
-async def test_another_caller_does_not_take_away_the_first_view(cluster):
+async def test_current_does_not_consume_first_view(cluster):
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
         async with task_group() as group:
             group.start(watcher.current)
@@ -155,7 +157,7 @@ async def test_another_caller_does_not_take_away_the_first_view(cluster):
 
 
 @with_tasks
-async def test_a_change_without_a_notification_wakes_the_iterating_task(with_device, no_polling):
+async def test_unannounced_change_wakes_iterator(with_device, no_polling):
     views = []
 
     async def iterate():
@@ -173,7 +175,7 @@ async def test_a_change_without_a_notification_wakes_the_iterating_task(with_dev
 
 
 @with_tasks
-async def test_the_changes_kept_for_the_iterating_task_are_bounded(cluster, monkeypatch):
+async def test_iterator_backlog_is_bounded(cluster, monkeypatch):
     monkeypatch.setattr(watch, "CHANGE_LIMIT", 4)
     others = []
     async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
@@ -187,7 +189,7 @@ async def test_the_changes_kept_for_the_iterating_task_are_bounded(cluster, monk
     assert (list(view.changes), view.dropped) == (changes[-4:], len(changes) - 4)
 
 
-def test_wait_for_does_not_make_the_iterating_task_see_a_change_twice(cluster):
+def test_wait_for_anext_repeats_no_change(cluster):
     async def main():
         async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
             views = [await asyncio.wait_for(anext(watcher), DEADLINE)]
@@ -200,7 +202,7 @@ def test_wait_for_does_not_make_the_iterating_task_see_a_change_twice(cluster):
     assert expected_votes_in(asyncio.run(main())) == [10, 11]
 
 
-def test_an_async_watcher_that_is_in_use_rejects_another_loop(cluster):
+def test_second_event_loop_raises_busy(cluster):
     async def main():
         async with watch_quorum(cluster.address(1), patience=DEADLINE) as watcher:
             await anext(watcher)
@@ -214,7 +216,7 @@ def test_an_async_watcher_that_is_in_use_rejects_another_loop(cluster):
     asyncio.run(main())
 
 
-def test_threads_never_see_an_old_state_and_the_iterating_thread_misses_nothing(start_daemon, no_polling):
+def test_threads_see_fresh_state_and_all_changes(start_daemon, no_polling):
     daemon = start_daemon(Config(nodes=(Node(1, votes=100),)))
     values = list(range(101, 131))
     written = 100
@@ -257,7 +259,8 @@ def test_threads_never_see_an_old_state_and_the_iterating_thread_misses_nothing(
         assert views[-1].expected_votes == values[-1]
 
 
-def test_a_timeout_covers_waiting_for_another_thread_and_closing_wakes_that_thread(shm_daemon):
+def test_timeout_and_close_with_blocked_thread(shm_daemon):
+    """A timeout covers waiting for another thread's query, and `close` wakes that thread."""
     with (
         nothing_left(),
         concurrent.futures.ThreadPoolExecutor(1) as pool,
@@ -291,7 +294,7 @@ with blocking.watch_quorum(sys.argv[1], patience=60) as watcher:
 """
 
 
-def test_greenlets_share_a_watcher(cluster):
+def test_greenlets_share_watcher(cluster):
     pytest.importorskip("gevent")
     command = [sys.executable, "-c", GEVENT_PROGRAM, cluster.address(1)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE, check=False)

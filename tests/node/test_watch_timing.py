@@ -47,7 +47,7 @@ async def hang_for_ever(*_: Any, **__: Any) -> None:
     await trio.sleep_forever()
 
 
-def assert_pauses_grow(attempts: list[float]) -> None:
+def assert_exponential_backoff(attempts: list[float]) -> None:
     """Check that the delay doubles from 40 ms up to one second, less up to 50% of jitter."""
     pauses = [later - earlier for earlier, later in pairwise(attempts)]
     longest = [min(0.04 * 2**number, 1.0) for number in range(len(pauses))]
@@ -55,7 +55,7 @@ def assert_pauses_grow(attempts: list[float]) -> None:
         assert 0.499 * most <= pause <= 1.001 * most
 
 
-async def test_a_lost_daemon_is_looked_for_after_growing_pauses_that_start_over_each_time(
+async def test_reconnect_backoff_resets(
     autojump_clock: trio.testing.MockClock, attempts: list[float]
 ) -> None:
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
@@ -68,13 +68,14 @@ async def test_a_lost_daemon_is_looked_for_after_growing_pauses_that_start_over_
             with trio.move_on_after(20):
                 pytest.fail(f"{await anext(watcher)}")
             assert len(attempts) > 20
-            assert_pauses_grow(attempts)
+            assert_exponential_backoff(attempts)
             cluster.up(1)
 
 
-async def test_connections_to_one_lost_daemon_wait_together_for_its_end_and_not_one_after_another(
+async def test_close_waits_once_for_daemon_exit(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
+    """The connections wait concurrently, not one after another."""
     async with simulated_cluster(1) as cluster, open_follower(cluster.address(1)) as follower:
         await follower.read()
         # The sockets close while the server process (this one) is still alive. That also happens in the last
@@ -88,7 +89,7 @@ async def test_connections_to_one_lost_daemon_wait_together_for_its_end_and_not_
         assert trio.current_time() - began == pytest.approx(0.03)
 
 
-async def test_after_the_block_a_query_ends_at_once_even_if_the_daemon_is_lost(
+async def test_query_after_close_fails_immediately(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with simulated_cluster(1) as cluster:
@@ -101,7 +102,7 @@ async def test_after_the_block_a_query_ends_at_once_even_if_the_daemon_is_lost(
         assert trio.current_time() == ended
 
 
-async def test_a_daemon_that_hangs_is_unknown_within_2_and_a_half_seconds_by_default(
+async def test_hang_detected_within_default_timeout(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
@@ -113,9 +114,10 @@ async def test_a_daemon_that_hangs_is_unknown_within_2_and_a_half_seconds_by_def
         assert trio.current_time() - since == pytest.approx(2.5)
 
 
-async def test_what_a_daemon_says_after_a_hang_counts_only_when_the_others_would_have_noticed(
+async def test_resumed_daemon_waits_out_token_timeout(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """After a hang, quorum counts only once the other nodes would have noticed the absence."""
     getinfo_all, answers = Votequorum.getinfo_all, trio.Event()
 
     async def hang(*args: Any, **options: Any) -> Any:
@@ -135,7 +137,7 @@ async def test_what_a_daemon_says_after_a_hang_counts_only_when_the_others_would
         assert trio.current_time() - since >= watcher.failover.token
 
 
-async def test_a_change_that_a_cancelled_query_has_heard_of_is_told_at_once(
+async def test_change_from_cancelled_query_not_delayed(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with simulated_cluster(3) as cluster, watch_quorum(cluster.address(1)) as watcher:
@@ -151,7 +153,7 @@ async def test_a_change_that_a_cancelled_query_has_heard_of_is_told_at_once(
         assert QuorumChanged(False) in view.changes
 
 
-async def test_without_a_limit_of_patience_a_query_waits_for_an_answer(
+async def test_patience_none_waits_indefinitely(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     getquorate = Quorum.getquorate
@@ -166,7 +168,7 @@ async def test_without_a_limit_of_patience_a_query_waits_for_an_answer(
         assert trio.current_time() >= 1000
 
 
-async def test_a_daemon_is_queried_whenever_a_second_passes_without_an_announcement(
+async def test_idle_poll_interval(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     read, times = Follower.poll, []
@@ -183,7 +185,7 @@ async def test_a_daemon_is_queried_whenever_a_second_passes_without_an_announcem
     assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx([1, 1, 1])
 
 
-async def test_a_busy_daemon_is_asked_again_every_tenth_of_a_second(
+async def test_busy_retry_interval(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     getquorate, times = Quorum.getquorate, []
@@ -201,7 +203,7 @@ async def test_a_busy_daemon_is_asked_again_every_tenth_of_a_second(
 
 
 @pytest.mark.parametrize("patience", [0.5, 5])
-async def test_a_connection_whose_answers_never_agree_is_replaced_after_patience(
+async def test_inconsistent_connection_is_replaced(
     patience: float, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask = Follower._query
@@ -223,7 +225,7 @@ async def test_a_connection_whose_answers_never_agree_is_replaced_after_patience
         assert (view.state, view.changes) == (QuorumState.QUORATE, (Connected(),))
 
 
-async def test_conflicting_answers_are_requested_again_for_a_second(
+async def test_inconsistent_query_retry_limit(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     times: list[float] = []
@@ -239,7 +241,7 @@ async def test_conflicting_answers_are_requested_again_for_a_second(
     assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx([0.02] * 49)
 
 
-async def test_a_query_waits_until_the_quorum_of_the_membership_is_announced(
+async def test_query_waits_for_quorum_decision(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the last quorum decision belongs to an earlier ring, the nodes are still synchronizing."""

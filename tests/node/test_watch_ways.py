@@ -51,7 +51,7 @@ def under_asyncio() -> Iterator[tuple[Ask, Ask]]:
 
 
 @pytest.mark.parametrize("watching", [without_a_loop, under_asyncio])
-def test_a_watcher_reports_changes_and_the_daemons_end_and_return(
+def test_watcher_reports_change_and_restart(
     start_daemon: StartDaemon, watching: Callable[[], contextlib.AbstractContextManager[tuple[Ask, Ask]]]
 ) -> None:
     daemon = start_daemon(Config(nodes=(Node(1, votes=5),)))
@@ -72,7 +72,7 @@ def test_a_watcher_reports_changes_and_the_daemons_end_and_return(
         assert back.changes == (Connected(),)
 
 
-def test_without_a_loop_a_query_that_timed_out_can_be_repeated(start_daemon: StartDaemon) -> None:
+def test_blocking_query_works_after_timeout(start_daemon: StartDaemon) -> None:
     daemon = start_daemon(Config())
     with daemon.namespace(), blocking.watch_quorum(patience=DEADLINE) as watcher:
         assert next(watcher).state is QuorumState.QUORATE
@@ -84,12 +84,12 @@ def test_without_a_loop_a_query_that_timed_out_can_be_repeated(start_daemon: Sta
         assert watcher.current().state is QuorumState.QUORATE
 
 
-def test_the_status_is_the_same_under_asyncio_and_without_a_loop(start_daemon: StartDaemon) -> None:
+def test_asyncio_and_blocking_status_match(start_daemon: StartDaemon) -> None:
     with start_daemon(Config()).namespace():
         assert asyncio.run(cluster_status()) == blocking.cluster_status()
 
 
-def test_following_without_a_loop_imports_neither_trio_nor_asyncio() -> None:
+def test_blocking_watch_imports_no_event_loop() -> None:
     code = f"{WATCH_IMPORTS}import votequorum_ipc.blocking.watch; print({LOOPS_IMPORTED})"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "set()\n"

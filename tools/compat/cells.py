@@ -53,9 +53,9 @@ We skip tests that start a new Python process, because imports take half a minut
 BOOTED = (
     "tests/ring/test_platform.py",
     "tests/ring/test_semaphore.py",
-    "tests/ipc/test_connection.py::test_the_daemons_counts_stay_right_over_many_requests_and_events",
-    "tests/ipc/test_connection.py::test_requests_are_sent_whatever_is_next_to_their_count",
-    "tests/ipc/test_connection.py::test_any_service_answers_raw_messages",
+    "tests/ipc/test_connection.py::test_shared_counters_return_to_zero",
+    "tests/ipc/test_connection.py::test_send_ignores_words_beside_counter",
+    "tests/ipc/test_connection.py::test_raw_request_to_each_service",
     "tests/against_corosync/test_calls.py::test_getinfo_matches_libvotequorum",
     "tests/against_corosync/test_calls.py::test_quorum_calls_match_libquorum",
     "tests/against_corosync/test_calls.py::test_events_match_libvotequorum",
