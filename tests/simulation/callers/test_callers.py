@@ -42,6 +42,15 @@ def test_known_caller(name):
     assert outcome.violation is None, "\n".join([outcome.violation, *outcome.trace])
 
 
+@pytest.mark.parametrize("seed", range(6))
+def test_ring_forms_during_query(seed):
+    """The status of the old ring must not be combined with the healthy statistics of the new one."""
+    partition = Episode(Fault.PARTITION, start=0.1, resume=0.1, end=8.4)
+    tasks = (Habits(iterates=False),)
+    outcome = run_plan(Plan(seed, "trio", (partition,), end=8.5, tasks=tasks, start=8, pace=0.004))
+    assert outcome.violation is None
+
+
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(4, 100))]
 )
