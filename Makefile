@@ -61,7 +61,7 @@ endif
 
 QUICK_TESTS := tests/wire tests/ring tests/blocking tests/test_cfg.py tests/test_cmap.py tests/test_cpg.py \
 	tests/test_errors.py tests/test_handle.py tests/test_retry.py tests/ipc/test_connection.py \
-	tests/ipc/test_daemon_ends.py tests/against_corosync/test_calls.py tests/node/test_watch_ways.py
+	tests/ipc/test_daemon_exit.py tests/against_corosync/test_calls.py tests/node/test_watch_backends.py
 
 # These use most of each dependency in the least time.
 LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connection.py tests/ring/test_buffer.py \

@@ -18,7 +18,7 @@ from votequorum_ipc._runtime.backend import move_on_after, sleep
 
 
 @dataclass(frozen=True)
-class Holdings:
+class OpenResources:
     """Descriptors, shared mappings and daemon-side files that belong to this process's connections."""
 
     descriptors: int
@@ -26,7 +26,7 @@ class Holdings:
     files: frozenset[str]
 
 
-def holdings() -> Holdings:
+def open_resources() -> OpenResources:
     """Run the garbage collector, then return the resources that this process holds."""
     gc.collect()
     maps = Path("/proc/self/maps").read_text().splitlines()
@@ -36,7 +36,7 @@ def holdings() -> Holdings:
         for path in Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*")
         if Path("/proc", path.name.split("-")[1]).exists()
     }
-    return Holdings(
+    return OpenResources(
         descriptors=sum(_is_ours(path) for path in Path("/proc/self/fd").iterdir()),
         mappings=sum("/dev/shm/qb-" in line for line in maps),
         files=frozenset(files),
@@ -52,7 +52,7 @@ def _is_ours(descriptor: Path) -> bool:
     return target.startswith(("socket:", "/dev/shm/qb-")) or target.endswith(("[eventpoll]", "[eventfd]"))
 
 
-async def code_of(call: Awaitable[Any]) -> int:
+async def error_code_of(call: Awaitable[Any]) -> int:
     """The `cs_error_t` of a call's outcome."""
     try:
         await call
@@ -78,7 +78,7 @@ async def give_many_votes(handle: Votequorum) -> None:
     raise DeadlineError(f"node 1 has {MANY_VOTES} votes")
 
 
-async def events_here(handle: Votequorum | Quorum | Cmap, count: int) -> None:
+async def wait_for_queued_events(handle: Votequorum | Quorum | Cmap, count: int) -> None:
     """Wait until `count` events have arrived.
 
     corosync sends events after the response to the call that caused them.
@@ -90,12 +90,12 @@ async def events_here(handle: Votequorum | Quorum | Cmap, count: int) -> None:
 
 
 @contextlib.contextmanager
-def nothing_left() -> Iterator[None]:
+def assert_no_leaks() -> Iterator[None]:
     """Check that the block leaks no file descriptors or mappings.
 
     The daemon's files may take a moment to disappear.
     """
-    before = holdings()
+    before = open_resources()
     yield
-    after = holdings()
+    after = open_resources()
     assert (after.descriptors, after.mappings) == (before.descriptors, before.mappings)

@@ -12,7 +12,7 @@ from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_gr
 from harness.config import MANY_VOTES
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually_async
-from tests.support import events_here, give_many_votes
+from tests.support import give_many_votes, wait_for_queued_events
 from votequorum_ipc import (
     BadHandle,
     Cmap,
@@ -58,7 +58,7 @@ async def change(handle: Votequorum, *numbers: int) -> None:
     before = handle.connection.queued_events()
     for number in numbers:
         await handle.setexpected(MANY_VOTES + number)
-    await events_here(handle, before + len(numbers))
+    await wait_for_queued_events(handle, before + len(numbers))
 
 
 def votes(*numbers: int) -> list[object]:

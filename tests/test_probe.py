@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from harness.config import Config
-from tests.support import code_of, nothing_left
+from tests.support import assert_no_leaks, error_code_of
 from votequorum_ipc import Cfg, Cmap, MessageError, NotSupported, Quorum, Votequorum, blocking
 from votequorum_ipc.ipc import handshake
 
@@ -120,7 +120,7 @@ def handshakes(monkeypatch):
 
 
 async def test_cfg_calls_open_no_connection(shm_daemon, handshakes):
-    with nothing_left():
+    with assert_no_leaks():
         cfg = await Cfg.initialize()
         async with trio.open_nursery() as nursery:
             for _ in range(20):
@@ -136,12 +136,12 @@ async def test_version_is_checked_once(shm_daemon, handshakes):
         assert handshakes == ["votequorum"]
         async with trio.open_nursery() as nursery:
             for _ in range(20):
-                nursery.start_soon(code_of, vq.qdevice_get_extra_info(1))
+                nursery.start_soon(error_code_of, vq.qdevice_get_extra_info(1))
     assert handshakes == ["votequorum", "cmap"]
 
 
 def test_leaked_cfg_warns_once(shm_daemon):
-    with pytest.warns(ResourceWarning) as warnings, nothing_left():
+    with pytest.warns(ResourceWarning) as warnings, assert_no_leaks():
         blocking.Cfg.initialize()
     assert ["'cfg'" in str(warning.message) for warning in warnings] == [True]
 

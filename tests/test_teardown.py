@@ -16,7 +16,7 @@ from harness.cref import CVotequorum
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import StartDaemon
-from tests.support import code_of, nothing_left
+from tests.support import assert_no_leaks, error_code_of
 from votequorum_ipc import (
     BadHandle,
     CsErrorCode,
@@ -30,47 +30,47 @@ from votequorum_ipc._runtime.backend import shielded
 
 
 @pytest.fixture(params=["shm", "socket"])
-def mortal(request: pytest.FixtureRequest, start_daemon: StartDaemon) -> Daemon:
+def killable_daemon(request: pytest.FixtureRequest, start_daemon: StartDaemon) -> Daemon:
     """A daemon of each transport that the test may kill."""
     return start_daemon(Config(transport=request.param))
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_daemon_kill_fails_all_waiters(mortal: Daemon) -> None:
+async def test_daemon_kill_fails_all_waiters(killable_daemon: Daemon) -> None:
     """Every task gets `Library`, and the client removes the dead daemon's files."""
-    with nothing_left():
-        with mortal.namespace():
+    with assert_no_leaks():
+        with killable_daemon.namespace():
             handle = await Votequorum.initialize()
         codes: list[int] = []
 
         async def wait(call: object) -> None:
-            codes.append(await code_of(call))  # type: ignore[arg-type]
+            codes.append(await error_code_of(call))  # type: ignore[arg-type]
 
         async with handle:
-            with mortal.frozen():
+            with killable_daemon.frozen():
                 async with task_group() as group:
                     for _ in range(50):
                         group.start(wait, handle.getinfo())
                     for _ in range(3):
                         group.start(wait, handle.next_event())
                     await settled()
-                    mortal.kill()
+                    killable_daemon.kill()
                     await eventually_async(lambda: len(codes) == 53)
             assert codes == [CsErrorCode.LIBRARY] * 53
-            assert await code_of(handle.getinfo()) == CsErrorCode.LIBRARY
-            assert await code_of(handle.next_event()) == CsErrorCode.LIBRARY
-            assert mortal.connections() != []
+            assert await error_code_of(handle.getinfo()) == CsErrorCode.LIBRARY
+            assert await error_code_of(handle.next_event()) == CsErrorCode.LIBRARY
+            assert killable_daemon.connections() != []
         # The dead daemon cannot remove its files, so the client has done it.
-        assert mortal.connections() == []
+        assert killable_daemon.connections() == []
 
 
 @all_backends()
-async def test_queued_events_survive_daemon_kill(mortal: Daemon) -> None:
-    with mortal.namespace():
+async def test_queued_events_survive_daemon_kill(killable_daemon: Daemon) -> None:
+    with killable_daemon.namespace():
         handle = await Votequorum.initialize()
     async with handle:
         await handle.trackstart()
-        mortal.kill()
+        killable_daemon.kill()
         events = [type(await handle.next_event()) for _ in range(2)]
         assert events == [NodelistNotification, QuorumNotification]
         with pytest.raises(Library, match="may have stopped or crashed"):
@@ -78,12 +78,12 @@ async def test_queued_events_survive_daemon_kill(mortal: Daemon) -> None:
 
 
 @all_backends()
-async def test_clean_daemon_stop_leaves_no_files(mortal: Daemon) -> None:
-    with mortal.namespace():
+async def test_clean_daemon_stop_leaves_no_files(killable_daemon: Daemon) -> None:
+    with killable_daemon.namespace():
         handle = await Votequorum.initialize()
     async with handle:
-        pid = mortal.pid
-        mortal.stop()
+        pid = killable_daemon.pid
+        killable_daemon.stop()
         with pytest.raises(Library):
             await handle.getinfo()
     await eventually_async(lambda: list(Path("/dev/shm").glob(f"qb-{pid}-{os.getpid()}-*")) == [])
@@ -91,23 +91,23 @@ async def test_clean_daemon_stop_leaves_no_files(mortal: Daemon) -> None:
 
 @all_backends()
 async def test_hung_daemon_cleanup_matches_c_library(
-    mortal: Daemon,
+    killable_daemon: Daemon,
 ) -> None:
     """With shared memory, the files remain until the daemon removes them. With sockets, nothing remains."""
-    with mortal.namespace():
+    with killable_daemon.namespace():
         theirs, ours = CVotequorum(), await Votequorum.initialize()
-    with mortal.frozen():
-        (first, second) = mortal.connections()
+    with killable_daemon.frozen():
+        (first, second) = killable_daemon.connections()
         theirs.finalize()
-        left_by_theirs = len(mortal.connections()) - 1
+        left_by_theirs = len(killable_daemon.connections()) - 1
         await ours.finalize()
-        assert len(mortal.connections()) == 2 * left_by_theirs
+        assert len(killable_daemon.connections()) == 2 * left_by_theirs
         assert (first.exists() or second.exists()) == bool(left_by_theirs)
 
 
 @pytest.mark.parametrize("backend_name", RUNNERS)
 def test_leaked_handle_freed_if_warning_raises(
-    mortal: Daemon, monkeypatch: pytest.MonkeyPatch, backend_name: str
+    killable_daemon: Daemon, monkeypatch: pytest.MonkeyPatch, backend_name: str
 ) -> None:
     complaints: list[object] = []
     monkeypatch.setattr(sys, "unraisablehook", lambda complaint: complaints.append(complaint.exc_value))
@@ -118,39 +118,39 @@ def test_leaked_handle_freed_if_warning_raises(
         del handle
         gc.collect()
 
-    with nothing_left(), mortal.namespace(), warnings.catch_warnings():
+    with assert_no_leaks(), killable_daemon.namespace(), warnings.catch_warnings():
         warnings.simplefilter("error")
         RUNNERS[backend_name](forget)
     assert [type(complaint) for complaint in complaints] == [ResourceWarning]
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_finalize_fails_waiters_with_bad_handle(mortal: Daemon) -> None:
-    with nothing_left():
-        with mortal.namespace():
+async def test_finalize_fails_waiters_with_bad_handle(killable_daemon: Daemon) -> None:
+    with assert_no_leaks():
+        with killable_daemon.namespace():
             handle = await Votequorum.initialize()
         ended: list[int] = []
 
         async def wait(call: object) -> None:
-            ended.append(await code_of(call))  # type: ignore[arg-type]
+            ended.append(await error_code_of(call))  # type: ignore[arg-type]
 
-        with mortal.frozen():
+        with killable_daemon.frozen():
             async with task_group() as group:
                 for call in (handle.getinfo(), handle.getinfo(), handle.next_event(), handle.next_event()):
                     group.start(wait, call)
                 await settled()
                 await handle.finalize()
         assert ended == [CsErrorCode.BAD_HANDLE] * 4
-    await eventually_async(lambda: mortal.connections() == [])
+    await eventually_async(lambda: killable_daemon.connections() == [])
 
 
 @all_backends(without={"blocking": TASKS})
 async def test_cancellation_wins_over_finalize(
-    mortal: Daemon,
+    killable_daemon: Daemon,
 ) -> None:
-    with mortal.namespace():
+    with killable_daemon.namespace():
         handle = await Votequorum.initialize()
-    with mortal.frozen():
+    with killable_daemon.frozen():
         # Any exception other than the cancellation would propagate out of the block.
         async with task_group() as group:
             for _ in range(3):
@@ -161,24 +161,24 @@ async def test_cancellation_wins_over_finalize(
 
 
 @all_backends()
-async def test_second_finalize_raises(mortal: Daemon) -> None:
+async def test_second_finalize_raises(killable_daemon: Daemon) -> None:
     """Leaving the block after `finalize` is not an error."""
-    with mortal.namespace():
+    with killable_daemon.namespace():
         async with await Quorum.initialize() as handle:
             await handle.finalize()
             with pytest.raises(BadHandle):
                 await handle.finalize()
-    await eventually_async(lambda: mortal.connections() == [])
+    await eventually_async(lambda: killable_daemon.connections() == [])
 
 
 @all_backends()
-async def test_leaked_handle_warns_and_is_freed(mortal: Daemon) -> None:
-    with nothing_left():
-        with mortal.namespace():
+async def test_leaked_handle_warns_and_is_freed(killable_daemon: Daemon) -> None:
+    with assert_no_leaks():
+        with killable_daemon.namespace():
             handle = await Votequorum.initialize()
         await handle.getinfo()
         forgotten = [handle]
         del handle
         with pytest.warns(ResourceWarning, match="unclosed <open connection to 'votequorum'"):
             forgotten.clear()
-    await eventually_async(lambda: mortal.connections() == [])
+    await eventually_async(lambda: killable_daemon.connections() == [])

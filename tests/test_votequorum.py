@@ -10,7 +10,7 @@ import pytest
 import votequorum_ipc
 from harness.backends import TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BadHandle,
     DispatchFlags,
@@ -57,7 +57,7 @@ def track(vq):
 
 @all_backends()
 async def test_aclose_twice(address):
-    with nothing_left():
+    with assert_no_leaks():
         async with contextlib.aclosing(await Votequorum.initialize(address=address)) as vq:
             await vq.aclose()
     for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.finalize):
@@ -66,7 +66,7 @@ async def test_aclose_twice(address):
 
 
 def test_close_twice(address):
-    with nothing_left(), contextlib.closing(blocking.Votequorum.initialize(address=address)) as vq:
+    with assert_no_leaks(), contextlib.closing(blocking.Votequorum.initialize(address=address)) as vq:
         vq.close()
     for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.fileno, vq.finalize):
         with pytest.raises(BadHandle):
@@ -76,7 +76,7 @@ def test_close_twice(address):
 @pytest.mark.parametrize("name", ["Votequorum", "Quorum", "Cmap", "Cfg", "Cpg"])
 @all_backends(without={"blocking": TASKS})
 async def test_concurrent_closes(address, name):
-    with nothing_left():
+    with assert_no_leaks():
         handle = await getattr(votequorum_ipc, name).initialize(address=address)
         async with task_group() as group:
             for _ in range(3):
@@ -103,7 +103,7 @@ async def test_close_ends_version_check(daemon):
         with pytest.raises(BadHandle):
             await vq.qdevice_get_extra_info(1)
 
-    with nothing_left(), move_on_after(DEADLINE) as scope:
+    with assert_no_leaks(), move_on_after(DEADLINE) as scope:
         vq = await Votequorum.initialize()
         with daemon.frozen():
             async with task_group() as group:

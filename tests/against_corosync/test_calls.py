@@ -14,7 +14,7 @@ from harness.cref import CS_OK, CMap, CQuorum, CVotequorum
 from harness.cref.votequorum import knows_extra_info
 from harness.daemon import Daemon
 from harness.waiting import eventually_async
-from tests.support import as_c, code_of, events_here
+from tests.support import as_c, error_code_of, wait_for_queued_events
 from votequorum_ipc import (
     BadHandle,
     Cmap,
@@ -119,7 +119,7 @@ REFUSED: dict[str, tuple[Callable[[Votequorum], Any], Callable[[CVotequorum], in
 async def test_error_codes_match_libvotequorum(both: tuple[Votequorum, CVotequorum], name: str) -> None:
     ours, theirs = both
     our_call, their_call, code = REFUSED[name]
-    assert (await code_of(our_call(ours)), their_call(theirs)) == (code, code)
+    assert (await error_code_of(our_call(ours)), their_call(theirs)) == (code, code)
 
 
 @all_backends()
@@ -169,7 +169,7 @@ async def test_events_match_libvotequorum(
     assert theirs.trackstart(context, int(flags)) == CS_OK
     await ours.setexpected(MANY_VOTES + 1)
     count = {TrackFlags.CURRENT: 2, TrackFlags.CHANGES: 3, TrackFlags.CHANGES_ONLY: 1}[flags]
-    await events_here(ours, count)
+    await wait_for_queued_events(ours, count)
     await eventually_async(lambda: theirs.dispatch() == CS_OK and len(theirs.events) == count)
     received = [_as_c_event(await ours.next_event()) for _ in range(count)]
     assert received == theirs.events
@@ -200,7 +200,10 @@ async def test_second_trackstart_resends_state(
     ours, theirs = both
     await ours.trackstart()
     assert theirs.trackstart() == CS_OK
-    assert (await code_of(ours.trackstart()), theirs.trackstart()) == (CsErrorCode.EXIST, CsErrorCode.EXIST)
+    assert (await error_code_of(ours.trackstart()), theirs.trackstart()) == (
+        CsErrorCode.EXIST,
+        CsErrorCode.EXIST,
+    )
     expected = theirs.take()
     assert [_as_c_event(await ours.next_event()) for _ in expected] == expected
     assert len(expected) == 4
@@ -229,9 +232,9 @@ async def test_quorum_calls_match_libquorum(daemon: Daemon, model: Any) -> None:
             expected = theirs.take()
             assert len(expected) == 1 + model
             assert [_as_c_event(await ours.next_event()) for _ in expected] == expected
-            assert (await code_of(ours.trackstart()), theirs.trackstart()) == (CsErrorCode.EXIST,) * 2
-            assert (await code_of(ours.trackstop()), theirs.trackstop()) == (CS_OK, CS_OK)
-            assert (await code_of(ours.trackstop()), theirs.trackstop()) == (CS_OK, CS_OK)
+            assert (await error_code_of(ours.trackstart()), theirs.trackstart()) == (CsErrorCode.EXIST,) * 2
+            assert (await error_code_of(ours.trackstop()), theirs.trackstop()) == (CS_OK, CS_OK)
+            assert (await error_code_of(ours.trackstop()), theirs.trackstop()) == (CS_OK, CS_OK)
 
 
 @all_backends()
@@ -303,7 +306,7 @@ async def test_finalized_handle_raises_bad_handle(daemon: Daemon) -> None:
         votequorum.qdevice_register("device"),
         votequorum.finalize(),
     ):
-        assert await code_of(call) == CsErrorCode.BAD_HANDLE
+        assert await error_code_of(call) == CsErrorCode.BAD_HANDLE
     with pytest.raises(BadHandle):
         votequorum.fileno()
 

@@ -16,7 +16,7 @@ from harness.cluster import Cluster, three_nodes
 from harness.config import Config, Device
 from harness.waiting import DEADLINE, eventually_async
 from tests.conftest import StartCluster
-from tests.support import code_of
+from tests.support import error_code_of
 from votequorum_ipc import (
     CsErrorCode,
     InfoFlags,
@@ -198,7 +198,7 @@ async def test_poll_requires_current_ring_id(cluster_with_device: Cluster) -> No
                     new = event.ring_id
                     break
         assert new is not None
-        assert await code_of(handle.qdevice_poll("device", True, old)) == CsErrorCode.MESSAGE_ERROR
+        assert await error_code_of(handle.qdevice_poll("device", True, old)) == CsErrorCode.MESSAGE_ERROR
         await handle.qdevice_poll("device", True, new)
         info = await handle.getinfo()
         assert InfoFlags.QDEVICE_CAST_VOTE in info.flags

@@ -24,7 +24,7 @@ from harness.config import MANY_VOTES
 from harness.daemon import Daemon
 from harness.waiting import eventually
 from tests.ipc.signals import signal_while_waiting
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import (
     Busy,
     DispatchFlags,
@@ -50,7 +50,7 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture
 def vq(daemon: Daemon) -> Iterator[Votequorum]:
     """A handle on each transport in turn."""
-    with nothing_left(), Votequorum.initialize(timeout=30) as handle:
+    with assert_no_leaks(), Votequorum.initialize(timeout=30) as handle:
         yield handle
         assert handle.getinfo(1, timeout=30).node_id == 1
 
@@ -131,7 +131,7 @@ def test_handle_usable_after_timeout(vq: Votequorum, daemon: Daemon) -> None:
 
 def test_connect_timeout_leaks_nothing(daemon: Daemon) -> None:
     for initialize in (Votequorum.initialize, Quorum.initialize, Cmap.initialize, Cfg.initialize):
-        with nothing_left(), daemon.frozen(), pytest.raises(Timeout):
+        with assert_no_leaks(), daemon.frozen(), pytest.raises(Timeout):
             initialize(timeout=0.01)
 
 

@@ -17,8 +17,8 @@ from unittest import mock
 import pytest
 
 from harness.waiting import DEADLINE, eventually
-from tests.ipc.served import AT_ONCE, number_in, request, served_elsewhere
-from tests.support import nothing_left
+from tests.ipc.server_thread import IMMEDIATE, number_in, request, threaded_server
+from tests.support import assert_no_leaks
 from votequorum_ipc import BadHandle, CpgMessage, DispatchFlags, Timeout, TrackFlags, TrackType, ValueType
 from votequorum_ipc._runtime import backend
 from votequorum_ipc._runtime.blocking_backend import RunLock, run_blocking
@@ -57,7 +57,7 @@ def test_threads_get_own_responses(daemon, pool, rounds):
                 with contextlib.suppress(Timeout):
                     assert cmap.get(f"{key}.name", timeout=1e-4) == key
 
-    with nothing_left(), Cmap.initialize(notify=notify) as cmap:
+    with assert_no_leaks(), Cmap.initialize(notify=notify) as cmap:
         for key in seen:
             cmap.set(f"{key}.name", key)
             cmap.track_add(key, TrackType.ADD | TrackType.MODIFY)
@@ -93,7 +93,7 @@ def test_cpg_message_reaches_one_thread(daemon, pool):
 @pytest.mark.parametrize("client", [Votequorum, Quorum, Cmap, Cfg, Cpg])
 def test_finalize_wakes_waiting_threads(daemon, pool, client):
     """`dispatch` returns, and `next_event` raises `BadHandle`."""
-    with nothing_left():
+    with assert_no_leaks():
         handle = pool.submit(client.initialize).result()
         dispatching = [pool.submit(handle.dispatch), pool.submit(handle.dispatch, DispatchFlags.ONE)]
         waiting = pool.submit(handle.next_event)
@@ -197,16 +197,16 @@ def test_wait_for_any_woken_by_other_thread(pool, cause):
         return backend.current().event()
 
     async def act():
-        assert number_in(await connection.request(request(AT_ONCE, 5))) == 5
+        assert number_in(await connection.request(request(IMMEDIATE, 5))) == 5
         if cause == "event":
-            server.do(server.service.announce)
+            server.do(server.service.notify_all)
             eventually(connection.queued_events)  # consumes the edge
         elif cause == "interrupt":
             interrupt.set()
         else:
             await connection.aclose()
 
-    with served_elsewhere("shm") as server, nothing_left():
+    with threaded_server("shm") as server, assert_no_leaks():
         connection = run_blocking(connect("held", address=server.address), DEADLINE, lock)
         interrupt = run_blocking(create_event())
         waiting = pool.submit(run_blocking, wait_for_any([connection], interrupt=interrupt), DEADLINE, lock)

@@ -13,7 +13,7 @@ import trio
 
 from harness.backends import RUNNERS, TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
-from tests.ipc.served import AT_ONCE, ServerThread, number_in, request, served_elsewhere
+from tests.ipc.server_thread import IMMEDIATE, ServerThread, number_in, request, threaded_server
 from votequorum_ipc import BadHandle, CsError, Library, Votequorum
 from votequorum_ipc._runtime import backend, blocking_backend
 from votequorum_ipc._runtime.backend import current_time, move_on_after, shielded, sleep
@@ -180,7 +180,7 @@ async def test_timeout_beyond_kernel_maximum(server_thread: ServerThread) -> Non
 @pytest.fixture(params=TRANSPORTS)
 def server_thread(request: pytest.FixtureRequest) -> Any:
     """A service in another thread, over each transport in turn."""
-    with served_elsewhere(request.param) as server_thread:
+    with threaded_server(request.param) as server_thread:
         yield server_thread
 
 
@@ -224,7 +224,7 @@ async def test_wait_for_any_with_concurrent_calls(server_thread: ServerThread) -
 
         async def ask(connection: Connection) -> None:
             for number in range(100):
-                answer = await connection.request(request(AT_ONCE, number), response_size=32)
+                answer = await connection.request(request(IMMEDIATE, number), response_size=32)
                 assert number_in(answer) == number
 
         async with task_group() as group:
@@ -233,7 +233,7 @@ async def test_wait_for_any_with_concurrent_calls(server_thread: ServerThread) -
                 for _ in range(3):
                     group.start(ask, connection)
             for _ in range(30):
-                server_thread.soon(server_thread.service.announce)
+                server_thread.soon(server_thread.service.notify_all)
                 await settled()
     assert events == [0] * 60
 
@@ -253,7 +253,7 @@ async def test_wait_for_any_cancel_cleans_up(
                 group.cancel()
         assert not first._exchange._event_waiters
         assert first._waiting.io_task is None
-        server_thread.do(server_thread.service.announce)
+        server_thread.do(server_thread.service.notify_all)
         assert await wait_for_any([second], DEADLINE)
 
 
@@ -320,7 +320,7 @@ def test_wrong_backend_raises_bad_handle(server_thread: ServerThread, made: str,
 
     async def use() -> None:
         with pytest.raises(BadHandle, match=f"was opened under {made}"):
-            await connections[0].request(request(AT_ONCE))
+            await connections[0].request(request(IMMEDIATE))
         with pytest.raises(BadHandle, match=f"was opened under {made}"):
             await connections[0].next_event()
 
@@ -333,7 +333,7 @@ def test_wrong_backend_raises_bad_handle(server_thread: ServerThread, made: str,
         by_hand_or(use)
 
     async def close() -> None:
-        await connections[0].request(request(AT_ONCE))
+        await connections[0].request(request(IMMEDIATE))
         await connections[0].aclose()
 
     RUNNERS[made](close)
@@ -349,7 +349,7 @@ def test_connection_reusable_in_next_loop(server_thread: ServerThread, backend_n
             await connections[0].next_event()
 
     async def go_on() -> None:
-        server_thread.do(server_thread.service.announce)
+        server_thread.do(server_thread.service.notify_all)
         assert number_in(await connections[0].next_event()) == 0
 
     RUNNERS[backend_name](make)
@@ -368,7 +368,7 @@ def test_trio_guest_mode_detected_as_trio(server_thread: ServerThread) -> None:
     async def guest() -> None:
         names.append(backend.current().name)
         async with await connect("held", address=server_thread.address) as connection:
-            await connection.request(request(AT_ONCE))
+            await connection.request(request(IMMEDIATE))
             with trio.move_on_after(0.01):
                 await connection.next_event()
 
@@ -390,7 +390,7 @@ def test_trio_guest_mode_detected_as_trio(server_thread: ServerThread) -> None:
 def test_run_blocking_inside_running_loop(server_thread: ServerThread) -> None:
     async def inner() -> str:
         async with await connect("held", address=server_thread.address) as connection:
-            await connection.request(request(AT_ONCE))
+            await connection.request(request(IMMEDIATE))
         return backend.current().name
 
     async def outer() -> None:
@@ -413,9 +413,9 @@ def test_blocking_deadline_between_requests(server_thread: ServerThread) -> None
         async with await connect("held", address=server_thread.address) as connection:
             with move_on_after(0.02) as scope:
                 while True:
-                    await connection.request(request(AT_ONCE))
+                    await connection.request(request(IMMEDIATE))
             assert scope.cancelled_caught
-            assert (await connection.request(request(AT_ONCE, 5)))[-8:-4] == b"\5\0\0\0"
+            assert (await connection.request(request(IMMEDIATE, 5)))[-8:-4] == b"\5\0\0\0"
 
     blocking_backend.run_blocking(main())
     assert INFINITY > FOREVER

@@ -18,21 +18,21 @@ import pytest
 from harness.backends import AsyncFixture, all_backends, settled
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
-from tests.ipc.cancelled import (
+from tests.ipc.cancellation import (
     CALLS,
-    MOST_PAUSES,
-    TAKES,
+    EVENT_READERS,
+    MAX_CHECKPOINTS,
     Call,
-    connecting_and_leaving_leave_nothing,
+    check_cancelled_connect,
 )
-from tests.ipc.served import AT_ONCE, LATER, ServerThread, number_in, request, served_elsewhere
-from tests.support import holdings, nothing_left
+from tests.ipc.server_thread import DEFERRED, IMMEDIATE, ServerThread, number_in, request, threaded_server
+from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import CsError, DispatchFlags, ExpectedVotesNotification, NotExist, TrackFlags, Votequorum
 from votequorum_ipc._runtime.backend import shielded
 from votequorum_ipc.ipc import Connection, connect
 
 ASYNCIO_ONLY = {
-    "trio": "tests/ipc/test_cancel_everywhere.py does it",
+    "trio": "tests/ipc/test_cancel_trio.py does it",
     "blocking": "only a timeout can cancel a call, which tests/blocking/test_handle.py does",
 }
 
@@ -97,10 +97,10 @@ async def cancelled_at(pause: int, call: Call, *, woken: bool) -> bool:
     return task.cancelled()
 
 
-async def at_every_pause(call: Call, after: Call, *, woken: bool) -> list[int]:
+async def cancel_at_each_checkpoint(call: Call, after: Call, *, woken: bool) -> list[int]:
     """Cancel the call at each await in turn, and return those where the cancellation took effect."""
     effective = []
-    for pause in range(1 if woken else 0, MOST_PAUSES + 4):
+    for pause in range(1 if woken else 0, MAX_CHECKPOINTS + 4):
         if await cancelled_at(pause, call, woken=woken):
             effective.append(pause)
         await after()
@@ -113,10 +113,12 @@ def handle(daemon: Daemon) -> AsyncFixture:
 
     @contextlib.asynccontextmanager
     async def opened() -> AsyncIterator[Votequorum]:
-        with nothing_left():
+        with assert_no_leaks():
             async with await Votequorum.initialize() as handle:
                 yield handle
-        await eventually_async(lambda: not holdings().files, otherwise="the daemon has removed its files")
+        await eventually_async(
+            lambda: not open_resources().files, otherwise="the daemon has removed its files"
+        )
 
     return AsyncFixture(opened)
 
@@ -130,7 +132,7 @@ async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: 
         with pytest.raises(NotExist, match="node 99"):
             await handle.getinfo(99)
 
-    assert await at_every_pause(lambda: CALLS[name](handle), good, woken=woken)
+    assert await cancel_at_each_checkpoint(lambda: CALLS[name](handle), good, woken=woken)
 
 
 @pytest.mark.parametrize("name", CALLS)
@@ -148,11 +150,11 @@ async def test_cancel_call_to_frozen_daemon(handle: Votequorum, daemon: Daemon, 
 @pytest.mark.parametrize("woken", [False, True])
 @all_backends(without=ASYNCIO_ONLY)
 async def test_cancelled_connect_leaks_nothing(daemon: Daemon, woken: bool) -> None:
-    assert await connecting_and_leaving_leave_nothing(partial(at_every_pause, woken=woken))
+    assert await check_cancelled_connect(partial(cancel_at_each_checkpoint, woken=woken))
 
 
 @pytest.mark.parametrize("woken", [False, True])
-@pytest.mark.parametrize("name", TAKES)
+@pytest.mark.parametrize("name", EVENT_READERS)
 @pytest.mark.parametrize("here", [0, 2])
 @all_backends(without=ASYNCIO_ONLY)
 async def test_cancelled_read_loses_no_events(shm_daemon: Daemon, name: str, here: int, woken: bool) -> None:
@@ -179,7 +181,7 @@ async def test_cancelled_read_loses_no_events(shm_daemon: Daemon, name: str, her
                 await other.setexpected(sent[-1])
 
         async def take() -> None:
-            event = await TAKES[name](handle)()
+            event = await EVENT_READERS[name](handle)()
             if event is not None:
                 taken.append(event.expected_votes)
 
@@ -204,13 +206,13 @@ async def test_cancelled_read_loses_no_events(shm_daemon: Daemon, name: str, her
 @pytest.fixture(params=["shm", "socket"])
 def server_thread(request: pytest.FixtureRequest) -> Iterator[ServerThread]:
     """A service in another thread, over each transport in turn."""
-    with served_elsewhere(request.param) as server_thread:
+    with threaded_server(request.param) as server_thread:
         yield server_thread
 
 
 async def held(server_thread: ServerThread, connection: Connection, number: int) -> asyncio.Task[bytes]:
     """Start a task that waits for a response that the service is holding back."""
-    task = asyncio.create_task(connection.request(request(LATER, number), response_size=32))
+    task = asyncio.create_task(connection.request(request(DEFERRED, number), response_size=32))
     await settled()
     eventually(lambda: any(each[1] == number for each in server_thread.service.held))
     return task
@@ -228,15 +230,15 @@ async def test_cancelled_io_successor_wakes_next_task(
         await settled()
         # The first task stops doing the I/O and wakes the second, which is cancelled before it runs.
         first.add_done_callback(lambda _: chosen.cancel())
-        server_thread.do(server_thread.service.answer)
+        server_thread.do(server_thread.service.respond)
         assert number_in(await first) == 1
         await settled()
         assert chosen.cancelled()
-        server_thread.do(server_thread.service.announce)
+        server_thread.do(server_thread.service.notify_all)
         async with asyncio.timeout(DEADLINE):
             assert number_in(await event) == 0
-        server_thread.do(server_thread.service.answer)
-        assert number_in(await connection.request(request(AT_ONCE, 3))) == 3
+        server_thread.do(server_thread.service.respond)
+        assert number_in(await connection.request(request(IMMEDIATE, 3))) == 3
 
 
 class Crowd:
@@ -250,7 +252,7 @@ class Crowd:
         self._chance = random.Random(23)
 
     def _request(self, number: int) -> Awaitable[bytes]:
-        return self._connection.request(request(AT_ONCE, number), response_size=32)
+        return self._connection.request(request(IMMEDIATE, number), response_size=32)
 
     async def ask(self, first: int) -> None:
         """Make 60 requests, each with its own number."""
@@ -296,7 +298,7 @@ async def test_random_cancels_spare_other_tasks(
                 for first in range(0, 600, 60):
                     group.create_task(crowd.ask(first))
                 for _ in range(20):
-                    server_thread.soon(server_thread.service.announce)
+                    server_thread.soon(server_thread.service.notify_all)
                     await asyncio.sleep(0.001)
             crowd.over = True
         async with asyncio.timeout(DEADLINE):
@@ -305,7 +307,7 @@ async def test_random_cancels_spare_other_tasks(
                 crowd.events += 1
         assert (crowd.answers, crowd.events, crowd.wrong) == (600, 20, [])
         assert crowd.cancelled > 100
-        assert number_in(await connection.request(request(AT_ONCE, 7))) == 7
+        assert number_in(await connection.request(request(IMMEDIATE, 7))) == 7
         assert connection._waiting.io_task is None
         assert not connection._waiting.suspended
 
@@ -319,7 +321,7 @@ async def test_request_after_failed_task_group(server_thread: ServerThread) -> N
     async def group_that_fails(connection: Connection) -> None:
         async with asyncio.TaskGroup() as group:
             for _ in range(5):
-                group.create_task(connection.request(request(AT_ONCE, -1)))
+                group.create_task(connection.request(request(IMMEDIATE, -1)))
                 group.create_task(connection.next_event())
             group.create_task(fail())
 
@@ -328,7 +330,7 @@ async def test_request_after_failed_task_group(server_thread: ServerThread) -> N
             with pytest.raises(ExceptionGroup) as caught:
                 await group_that_fails(connection)
             assert [type(error) for error in caught.value.exceptions] == [LookupError]
-            assert number_in(await connection.request(request(AT_ONCE, number))) == number
+            assert number_in(await connection.request(request(IMMEDIATE, number))) == number
 
 
 @all_backends(without=ASYNCIO_ONLY)
@@ -339,7 +341,9 @@ async def test_cancel_after_response_sends_undo(
     async with await connect("held", address=server_thread.address) as connection:
         io_task = asyncio.create_task(connection.next_event())
         await settled()
-        made = asyncio.create_task(connection.request(request(LATER), undo=lambda _: request(AT_ONCE, 77)))
+        made = asyncio.create_task(
+            connection.request(request(DEFERRED), undo=lambda _: request(IMMEDIATE, 77))
+        )
         await settled()
         wake = connection._exchange._wake
 
@@ -350,10 +354,10 @@ async def test_cancel_after_response_sends_undo(
 
         monkeypatch.setattr(connection._exchange, "_wake", wake_and_cancel)
         await eventually_async(lambda: server_thread.service.held != [])
-        server_thread.do(server_thread.service.answer)
+        server_thread.do(server_thread.service.respond)
         await asyncio.wait([made])
         assert made.cancelled()
-        await eventually_async(lambda: (AT_ONCE, 77) in server_thread.service.came)
+        await eventually_async(lambda: (IMMEDIATE, 77) in server_thread.service.received)
         io_task.cancel()
 
 

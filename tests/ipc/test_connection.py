@@ -15,7 +15,7 @@ import trio.testing
 from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_group
 from harness.daemon import Daemon
 from harness.waiting import eventually_async
-from tests.support import holdings, nothing_left
+from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotification, TrackFlags
 from votequorum_ipc._runtime.backend import move_on_after
 from votequorum_ipc.errors import CsErrorCode, InvalidParam, Library, TooBig, TryAgain
@@ -231,14 +231,14 @@ async def test_idle_wait_uses_no_thread_or_timer(daemon: Daemon, connection: Con
 
 @all_backends()
 async def test_many_connections_leak_nothing(daemon: Daemon) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         for _ in range(10):
             connections = [await connect("quorum") for _ in range(10)]
             for connection in connections:
                 await connection.request(quorum.GETQUORATE.encode())
                 await connection.aclose()
     await eventually_async(lambda: daemon.connections() == [])
-    assert not holdings().files
+    assert not open_resources().files
 
 
 @all_backends()

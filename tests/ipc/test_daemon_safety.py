@@ -11,8 +11,8 @@ import pytest
 from harness.backends import all_backends
 from harness.config import Config
 from harness.waiting import DEADLINE, eventually
-from tests.ipc.served import AT_ONCE, LATER, request, served_elsewhere
-from tests.support import nothing_left
+from tests.ipc.server_thread import DEFERRED, IMMEDIATE, request, threaded_server
+from tests.support import assert_no_leaks
 from votequorum_ipc import Votequorum
 from votequorum_ipc._runtime.backend import move_on_after
 from votequorum_ipc.ipc import connect, lingering
@@ -39,7 +39,7 @@ async def close_with_deferred_request(server):
     connection = await connect("held", address=server.address)
     while not connection._exchange.expects_response():  # the timeout may expire before the request is sent
         with move_on_after(0.01):
-            await connection.request(request(LATER, 1), rollback=lambda _: request(AT_ONCE, ROLLBACK))
+            await connection.request(request(DEFERRED, 1), rollback=lambda _: request(IMMEDIATE, ROLLBACK))
     eventually(lambda: server.service.held)
     eventually(connection._transport.server_has_read_requests)
     await connection.aclose()
@@ -50,15 +50,15 @@ async def close_with_deferred_request(server):
 @all_backends()
 async def test_socket_lingers_for_deferred_response(transport):
     """The server keeps its client until it has responded, although closing didn't wait."""
-    with served_elsewhere(transport) as server, nothing_left():
+    with threaded_server(transport) as server, assert_no_leaks():
         await close_with_deferred_request(server)
         async with connect("held", address=server.address) as other:
-            await other.request(request(AT_ONCE, 2))
+            await other.request(request(IMMEDIATE, 2))
             assert len(server.service.clients) == 2
-            server.do(server.service.answer)
+            server.do(server.service.respond)
         eventually(lambda: not server.service.clients)
         server.do(list)  # the server has finished closing its side
-        assert server.service.came == [(LATER, 1), (AT_ONCE, 2)]
+        assert server.service.received == [(DEFERRED, 1), (IMMEDIATE, 2)]
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
@@ -67,10 +67,10 @@ async def test_exit_waits_and_rolls_back(transport):
     def answer_once_exit_waits():
         eventually(lambda: exchange._unanswered[0].undo)
         clients.append(len(server.service.clients))
-        server.do(server.service.answer)
+        server.do(server.service.respond)
 
     clients = []
-    with served_elsewhere(transport) as server:
+    with threaded_server(transport) as server:
         await close_with_deferred_request(server)
         *_, exchange = lingering._lingering.values()
         thread = threading.Thread(target=answer_once_exit_waits)
@@ -78,27 +78,27 @@ async def test_exit_waits_and_rolls_back(transport):
         lingering.finish_at_exit()
         thread.join()
         assert clients == [1]
-        assert server.service.came == [(LATER, 1), (AT_ONCE, ROLLBACK)]
+        assert server.service.received == [(DEFERRED, 1), (IMMEDIATE, ROLLBACK)]
 
 
 @all_backends()
 async def test_early_response_is_not_rolled_back():
     """Another client may rely on the registration by the time that the process exits."""
-    with served_elsewhere("shm") as server:
+    with threaded_server("shm") as server:
         await close_with_deferred_request(server)
-        server.do(server.service.answer)
+        server.do(server.service.respond)
         lingering.finish_at_exit()
-        assert server.service.came == [(LATER, 1)]
+        assert server.service.received == [(DEFERRED, 1)]
 
 
 @all_backends()
 async def test_exit_wait_for_response_is_bounded(monkeypatch):
     monkeypatch.setattr(lingering, "MAX_LINGER", 0.03)
-    with served_elsewhere("shm") as server:
+    with threaded_server("shm") as server:
         await close_with_deferred_request(server)
         lingering.finish_at_exit()
         eventually(lambda: not server.service.clients)
-        assert server.service.came == [(LATER, 1)]
+        assert server.service.received == [(DEFERRED, 1)]
 
 
 async def close_with_unread_registration(vq):
@@ -110,7 +110,7 @@ async def close_with_unread_registration(vq):
 
 async def test_unread_registration_is_withdrawn(shm_daemon):
     lingering.release_finished()
-    with nothing_left():
+    with assert_no_leaks():
         vq = await Votequorum.initialize()
         with shm_daemon.frozen():
             await close_with_unread_registration(vq)

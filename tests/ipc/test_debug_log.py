@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.ipc.served import AT_ONCE, request, served_elsewhere
+from tests.ipc.server_thread import IMMEDIATE, request, threaded_server
 from votequorum_ipc import CpgMessage, TrackType
 from votequorum_ipc.blocking import Cmap, Cpg, Votequorum
 from votequorum_ipc.ipc import connect
@@ -60,9 +60,9 @@ def test_values_and_payloads_are_redacted(caplog):
 
 
 async def test_unknown_message_logs_only_header(caplog):
-    with served_elsewhere("shm") as server, caplog.at_level(logging.DEBUG, "votequorum_ipc"):
+    with threaded_server("shm") as server, caplog.at_level(logging.DEBUG, "votequorum_ipc"):
         async with connect("held", address=server.address) as connection:
-            await connection.request(request(AT_ONCE, 0x77777777))
+            await connection.request(request(IMMEDIATE, 0x77777777))
     assert [line.partition(", header")[0] for line in caplog.messages] == [
         "held -> 24 bytes",
         "held <- 32 bytes",

@@ -22,7 +22,15 @@ import trio.testing
 
 from harness.backends import task_group
 from harness.waiting import eventually
-from tests.ipc.served import AT_ONCE, EVENT, LATER, ServerThread, number_in, request, served_elsewhere
+from tests.ipc.server_thread import (
+    DEFERRED,
+    EVENT,
+    IMMEDIATE,
+    ServerThread,
+    number_in,
+    request,
+    threaded_server,
+)
 from votequorum_ipc._runtime import blocking_backend
 from votequorum_ipc._runtime.backend import checkpoint, current, current_time, move_on_after, sleep
 from votequorum_ipc._runtime.polling import new_poller
@@ -113,13 +121,13 @@ CLOCKED_RUNNERS = {"trio": run_trio, "asyncio": run_asyncio, "blocking": run_blo
 @pytest.fixture
 def server_thread() -> Iterator[ServerThread]:
     """The service. It uses shared memory, because over sockets, every response triggers an epoll event."""
-    with served_elsewhere("shm") as server_thread:
+    with threaded_server("shm") as server_thread:
         yield server_thread
 
 
-def answer(server_thread: ServerThread) -> None:
+def respond(server_thread: ServerThread) -> None:
     eventually(lambda: server_thread.service.held != [])
-    server_thread.do(server_thread.service.answer)
+    server_thread.do(server_thread.service.respond)
 
 
 def answered_after_a_minute(
@@ -133,25 +141,25 @@ def answered_after_a_minute(
 
     async def ask(connection: Connection) -> None:
         before = current_time()
-        assert number_in(await connection.request(request(LATER, 1), deferred=True)) == 1
+        assert number_in(await connection.request(request(DEFERRED, 1), deferred=True)) == 1
         assert MINUTE <= current_time() - before < MINUTE + 1
 
     async def answer_later() -> None:
         while not byte_was_seen_read():
             await checkpoint()  # lets no time pass
         await sleep(MINUTE)
-        answer(server_thread)
+        respond(server_thread)
 
     async def main() -> None:
         async with await connect("held", address=server_thread.address) as connection:
             if current().name == "blocking":
-                clock.alarm = (clock.now + MINUTE, lambda: answer(server_thread))
+                clock.alarm = (clock.now + MINUTE, lambda: respond(server_thread))
                 await ask(connection)
             else:
                 async with task_group() as group:
                     group.start(ask, connection)
                     group.start(answer_later)
-            assert number_in(await connection.request(request(AT_ONCE, 2))) == 2
+            assert number_in(await connection.request(request(IMMEDIATE, 2))) == 2
 
     CLOCKED_RUNNERS[backend_name](main, monkeypatch, clock)
 
@@ -186,10 +194,10 @@ def test_request_after_abandoned_deferred_call(
     async def main() -> None:
         async with await connect("held", address=server_thread.address) as connection:
             with move_on_after(MINUTE) as scope:
-                await connection.request(request(LATER, 1), deferred=True)
+                await connection.request(request(DEFERRED, 1), deferred=True)
             assert scope.cancelled_caught
-            answer(server_thread)
-            assert number_in(await connection.request(request(AT_ONCE, 2))) == 2
+            respond(server_thread)
+            assert number_in(await connection.request(request(IMMEDIATE, 2))) == 2
 
     CLOCKED_RUNNERS[backend_name](main, monkeypatch, Clock())
 
@@ -201,12 +209,12 @@ def test_deferred_call_blocks_calls_not_events(
     order: list[str] = []
 
     async def defer(connection: Connection) -> None:
-        await connection.request(request(LATER, 1), deferred=True)
+        await connection.request(request(DEFERRED, 1), deferred=True)
         order.append("deferred")
 
     async def ask(connection: Connection, number: int) -> None:
         await sleep(number)
-        assert number_in(await connection.request(request(AT_ONCE, number))) == number
+        assert number_in(await connection.request(request(IMMEDIATE, number))) == number
         order.append("call")
 
     async def take_event(connection: Connection) -> None:
@@ -215,12 +223,12 @@ def test_deferred_call_blocks_calls_not_events(
 
     async def announce_then_answer() -> None:
         await sleep(MINUTE / 2)
-        server_thread.do(server_thread.service.announce)
+        server_thread.do(server_thread.service.notify_all)
         await sleep(MINUTE / 2)
         eventually(lambda: server_thread.service.held != [])
         # Afterwards the event loop decides which task runs first.
-        assert (server_thread.service.came, order) == ([(LATER, 1)], ["event"])
-        answer(server_thread)
+        assert (server_thread.service.received, order) == ([(DEFERRED, 1)], ["event"])
+        respond(server_thread)
 
     async def main() -> None:
         async with await connect("held", address=server_thread.address) as connection, task_group() as group:
@@ -232,5 +240,5 @@ def test_deferred_call_blocks_calls_not_events(
 
     CLOCKED_RUNNERS[backend_name](main, monkeypatch, Clock())
     assert sorted(order) == ["call"] * 8 + ["deferred", "event"]
-    assert server_thread.service.came == [(LATER, 1), *((AT_ONCE, number) for number in range(1, 9))]
-    assert [id_ for id_, _ in server_thread.service.came] == [LATER] + [AT_ONCE] * 8
+    assert server_thread.service.received == [(DEFERRED, 1), *((IMMEDIATE, number) for number in range(1, 9))]
+    assert [id_ for id_, _ in server_thread.service.received] == [DEFERRED] + [IMMEDIATE] * 8

@@ -15,8 +15,8 @@ from harness.config import MANY_VOTES
 from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import DEADLINE
-from tests.ipc.descriptors import descriptors_here, room_for
-from tests.support import give_many_votes, nothing_left
+from tests.ipc.descriptors import limit_free_fds, open_fds
+from tests.support import assert_no_leaks, give_many_votes
 from votequorum_ipc import CsError, Library, Quorum, QuorumState, Votequorum, blocking, watch_quorum
 from votequorum_ipc.node import overview
 from votequorum_ipc.node.overview import read_once
@@ -30,7 +30,7 @@ async def test_connect_fails_cleanly_at_each_fd_limit(
     async with await Votequorum.initialize() as handle:
         await handle.getinfo()  # imports on first use need descriptors too
     refusals = 0
-    while await is_refused(room_for(refusals)):
+    while await is_refused(limit_free_fds(refusals)):
         refusals += 1
     # With sockets: the setup socket, an epoll, a mapping, and one socket each for messages and events.
     assert refusals >= {"shm": 8, "socket": 5}[daemon.config.transport]
@@ -38,7 +38,7 @@ async def test_connect_fails_cleanly_at_each_fd_limit(
 
 async def is_refused(limit: contextlib.AbstractContextManager[None]) -> bool:
     """Connect under a limit. Return True if that fails cleanly, or False if it succeeds."""
-    with nothing_left(), limit:
+    with assert_no_leaks(), limit:
         try:
             async with await Votequorum.initialize() as handle:
                 return (await handle.getinfo()).node_id != 1
@@ -61,7 +61,7 @@ def test_blocking_connect_at_each_fd_limit(
 
 def refused_without_a_loop(descriptors: int) -> bool:
     """Connect with this many free file descriptors, and return whether that failed cleanly."""
-    with nothing_left(), room_for(descriptors):
+    with assert_no_leaks(), limit_free_fds(descriptors):
         try:
             with blocking.Votequorum.initialize(timeout=DEADLINE) as handle:
                 return handle.getinfo(timeout=DEADLINE).node_id != 1
@@ -70,9 +70,9 @@ def refused_without_a_loop(descriptors: int) -> bool:
 
 
 def test_blocking_status_and_watcher_without_fds(daemon: Daemon) -> None:
-    with nothing_left(), blocking.watch_quorum() as watcher:
+    with assert_no_leaks(), blocking.watch_quorum() as watcher:
         assert blocking.cluster_status(timeout=DEADLINE).quorate
-        with room_for(0):
+        with limit_free_fds(0):
             with pytest.raises(Library, match="Too many open files"):
                 blocking.cluster_status(timeout=DEADLINE)
             view = watcher.next_view(timeout=DEADLINE)
@@ -83,7 +83,7 @@ def test_blocking_status_and_watcher_without_fds(daemon: Daemon) -> None:
 
 FIRST_CALLS = """
 import sys, {loop}
-from tests.ipc.descriptors import room_for
+from tests.ipc.descriptors import limit_free_fds
 from votequorum_ipc import CsError, cluster_status, watch_quorum
 
 async def status(address):
@@ -95,7 +95,7 @@ async def watch(address):
 
 async def main(address):
     for call in (status, watch):
-        with room_for(0):
+        with limit_free_fds(0):
             try:
                 print(await call(address))
             except CsError as error:
@@ -122,10 +122,10 @@ def test_first_calls_without_fds_recover(loop: str) -> None:
 async def test_fileno_without_fds_keeps_handle_usable(
     daemon: Daemon,
 ) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         async with await Votequorum.initialize() as handle:
             for descriptors in (0, 1):
-                with room_for(descriptors), pytest.raises(CsError, match="Too many open files"):
+                with limit_free_fds(descriptors), pytest.raises(CsError, match="Too many open files"):
                     handle.fileno()
             assert handle.fileno() >= 0
             await handle.trackstart()
@@ -138,7 +138,7 @@ async def test_embedded_daemon_survives_fd_exhaustion(transport: str) -> None:
         served = await cluster.connect(1)
         for descriptors in range(1, 8):
             # The client and the daemon run in the same process here, so they share its file descriptors.
-            with room_for(descriptors), trio.move_on_after(0.05), contextlib.suppress(CsError):
+            with limit_free_fds(descriptors), trio.move_on_after(0.05), contextlib.suppress(CsError):
                 await cluster.connect(1)
             assert (await served.getinfo()).node_id == 1
         assert (await (await cluster.connect(1)).getinfo()).node_id == 1
@@ -156,12 +156,12 @@ for name in os.listdir("/proc/self/fd"):
 
 
 async def test_all_fds_are_close_on_exec(daemon: Daemon) -> None:
-    before = descriptors_here()
+    before = open_fds()
     given = daemon.connect("quorum")
     given.set_inheritable(True)
     async with await Votequorum.initialize() as handle, await Quorum.initialize(address=given):
         handle.fileno()
-        ours = descriptors_here() - before
+        ours = open_fds() - before
         assert len(ours) >= 10
         assert [one for one in ours if not fcntl.fcntl(one, fcntl.F_GETFD) & fcntl.FD_CLOEXEC] == []
         child = await trio.run_process([sys.executable, "-c", LIST], capture_stdout=True, close_fds=False)
@@ -177,7 +177,7 @@ async def test_watcher_at_each_fd_limit(
     losses = 0
     while True:
         async with await Votequorum.initialize() as other, watch_quorum() as watcher:
-            with room_for(losses):
+            with limit_free_fds(losses):
                 with trio.fail_after(DEADLINE):
                     view = await anext(watcher)
                 if view.error is not None:
@@ -208,6 +208,6 @@ async def test_cancelled_read_once_closes_connections(
     with simulated_cluster_in_process(nodes=2) as cluster:
         await read_once(cluster.address(1))  # imports on first use
         monkeypatch.setattr(overview, "read_links", read_and_stay)
-        with nothing_left(), trio.CancelScope() as scope:
+        with assert_no_leaks(), trio.CancelScope() as scope:
             await read_once(cluster.address(1))
         assert scope.cancelled_caught

@@ -12,7 +12,7 @@ import pytest
 from harness.config import MANY_VOTES
 from harness.daemon import Daemon
 from harness.waiting import eventually_async
-from tests.support import code_of, nothing_left
+from tests.support import assert_no_leaks, error_code_of
 from votequorum_ipc import (
     CsErrorCode,
     ExpectedVotesNotification,
@@ -61,7 +61,7 @@ async def test_overflow_delivers_events_then_queue_full(
     many_votes_daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MAX_UNREAD_EVENT_BYTES", 50 * (40 + event_queue._OVERHEAD))
-    with nothing_left():
+    with assert_no_leaks():
         async with await Votequorum.initialize() as handle, await Votequorum.initialize() as busy:
             await handle.trackstart(7, TrackFlags.CHANGES_ONLY)
             for votes in range(MANY_VOTES + 2, MANY_VOTES + 62):
@@ -106,4 +106,4 @@ async def test_membership_events_ordered_up_to_limit(
             if isinstance(event, NodelistNotification):
                 rings.append(event.ring_id.seq)
         assert rings == sorted(set(rings))
-        assert await code_of(handle.next_event()) == CsErrorCode.QUEUE_FULL
+        assert await error_code_of(handle.next_event()) == CsErrorCode.QUEUE_FULL

@@ -25,7 +25,7 @@ from harness.host import Host
 from harness.skipping import require_python_in_user_namespace
 from tests.cli.command import AS_NOBODY, COMMAND, ENVIRONMENT, NOBODY
 from tests.cli.test_serve import Served
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import Cmap, Library, NotSupported, Quorum, Security, Votequorum, cluster_status
 from votequorum_ipc.addresses import abstract
 from votequorum_ipc.cfg import Cfg
@@ -74,7 +74,7 @@ def impostor(occupied: Host) -> Iterator[Host]:
 async def test_impostor_on_default_address_is_rejected(
     impostor: Host, ask: Callable[[], Awaitable[Any]]
 ) -> None:
-    with nothing_left(), pytest.raises(Security) as caught:
+    with assert_no_leaks(), pytest.raises(Security) as caught:
         await ask()
     pid = re.search(r"abstract socket .* \(pid (\d+)\) runs as uid 65534 \(nobody\)", str(caught.value))
     assert pid

@@ -20,7 +20,7 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartDaemon
 from tests.ipc.programs import run
-from tests.support import holdings, nothing_left
+from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import (
     BadHandle,
     DispatchFlags,
@@ -93,21 +93,21 @@ async def test_forked_child_cannot_use_handle(
 
     def child() -> None:
         # The child has released all of the connection's resources, so it cannot touch them.
-        assert (holdings().descriptors, holdings().mappings) == before
+        assert (open_resources().descriptors, open_resources().mappings) == before
         in_thread(lambda: assert_calls_refused(handle, "belongs to the parent process"))
         in_thread(lambda: trio.run(handle.finalize))
         del forgotten[:]
         gc.collect()
 
-    before = (holdings().descriptors, holdings().mappings)
+    before = (open_resources().descriptors, open_resources().mappings)
     async with await Votequorum.initialize() as handle, await Quorum.initialize() as quorum:
         handle.fileno()
         forgotten = [quorum]
         await handle.trackstart()
-        files = holdings().files
+        files = open_resources().files
         for _ in range(2):
             in_child(child)
-            assert holdings().files == files
+            assert open_resources().files == files
             assert (await handle.getinfo()).node_id == 1
             assert await quorum.getquorate()
         events = [type(await handle.next_event()) for _ in range(2)]
@@ -193,7 +193,7 @@ def test_one_loop_and_handle_per_thread(daemon: Daemon) -> None:
         with daemon.namespace():
             trio.run(ask)
 
-    with nothing_left():
+    with assert_no_leaks():
         threads = [threading.Thread(target=visit) for _ in range(4)]
         for thread in threads:
             thread.start()
@@ -221,22 +221,22 @@ class ReferenceCycle:
 
 
 async def test_gc_frees_handle_in_cycle_with_warning(daemon: Daemon) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         knot = ReferenceCycle(await Votequorum.initialize())
         knot.handle.fileno()  # type: ignore[attr-defined]
         with pytest.warns(ResourceWarning, match="unclosed <open connection to 'votequorum'"):  # noqa: PT031
             del knot
             gc.collect()
-    await eventually_async(lambda: not holdings().files, otherwise="the daemon has removed its files")
+    await eventually_async(lambda: not open_resources().files, otherwise="the daemon has removed its files")
 
 
 async def test_gc_in_other_thread_frees_handle(daemon: Daemon) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         knot = ReferenceCycle(await Votequorum.initialize())
         with pytest.warns(ResourceWarning, match="unclosed"):  # noqa: PT031
             del knot
             in_thread(gc.collect)
-    await eventually_async(lambda: not holdings().files)
+    await eventually_async(lambda: not open_resources().files)
 
 
 # --- interpreter exit ---

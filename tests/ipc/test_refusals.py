@@ -14,7 +14,7 @@ from harness.config import Config
 from harness.daemon import Daemon
 from harness.skipping import require_real_root
 from tests.conftest import StartDaemon
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import Cmap, InvalidParam, Library, NotSupported, Quorum, QuorumType, Votequorum
 
 NOBODY = 65534
@@ -56,7 +56,7 @@ def test_configured_uid_is_accepted(start_daemon: StartDaemon, transport: str) -
 
 @all_backends()
 async def test_no_listener_error_names_address(daemon: Daemon) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         with pytest.raises(
             Library, match=r"nothing is listening on the abstract socket 'nobody-is-here'.*\{service\}"
         ):
@@ -112,5 +112,5 @@ async def test_filesystem_socket_by_path(start_daemon: StartDaemon, transport: s
 async def test_unknown_transport_is_not_supported(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     # Real libqb servers only use transports that we know, so we pretend not to know any.
     monkeypatch.setattr(votequorum_ipc.ipc.opening, "TRANSPORTS", {})
-    with nothing_left(), pytest.raises(NotSupported, match="uses unknown transport"):
+    with assert_no_leaks(), pytest.raises(NotSupported, match="uses unknown transport"):
         await Votequorum.initialize()

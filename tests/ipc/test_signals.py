@@ -23,7 +23,7 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.signals import signal_while_waiting
 from tests.ipc.test_processes import in_child
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BadHandle,
     Busy,
@@ -81,7 +81,7 @@ def signal_at(place: int, handler: Callable[[], object] | None = None) -> Iterat
         sys.setprofile(None)
 
 
-def raises(call: Callable[[], object], place: int) -> bool:
+def is_interrupted(call: Callable[[], object], place: int) -> bool:
     """Return whether the call was interrupted at the given point."""
     try:
         with signal_at(place):
@@ -98,7 +98,7 @@ def test_interrupted_connect_propagates_exception(daemon: Daemon) -> None:
     before = {*lifetime._open}
     for place in itertools.count(1, 3):
         handles: list[Votequorum] = []
-        was_raised = raises(lambda made=handles: made.append(Votequorum.initialize()), place)
+        was_raised = is_interrupted(lambda made=handles: made.append(Votequorum.initialize()), place)
         for handle in handles:
             handle.finalize()
         if not was_raised:
@@ -114,7 +114,7 @@ def test_interrupt_leaves_no_stale_response(daemon: Daemon, timeout: float | Non
     with Votequorum.initialize() as other:
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:
-                was_raised = raises(lambda: vq.getinfo(timeout=timeout), place)
+                was_raised = is_interrupted(lambda: vq.getinfo(timeout=timeout), place)
                 # A half-sent message must not stall corosync.
                 assert other.getinfo(timeout=DEADLINE).node_id
                 with pytest.raises((NotExist, Library)):
@@ -129,7 +129,7 @@ def test_interrupted_wait_consumes_no_event(daemon: Daemon) -> None:
     for place in itertools.count(1):
         with Votequorum.initialize() as vq:
             try:
-                was_raised = raises(lambda: vq.next_event(timeout=0.001), place)
+                was_raised = is_interrupted(lambda: vq.next_event(timeout=0.001), place)
             except Timeout:
                 was_raised = False
             with contextlib.suppress(Library):
@@ -152,7 +152,7 @@ def test_interrupted_watcher_query_recovers() -> None:
                 cluster.partition({1}, {2, 3})
             else:
                 cluster.heal()
-            was_raised = raises(watcher.current, place)
+            was_raised = is_interrupted(watcher.current, place)
             view = watcher.current()
             if isinstance(view.error, Library):
                 # The exception closed the connection. The watcher reports UNKNOWN once, then reconnects.
@@ -179,7 +179,7 @@ def test_call_in_handler_gets_response_or_busy(daemon):
 
 @pytest.mark.parametrize(("client", "call"), [(Votequorum, "getinfo"), (Cpg, "local_get")])
 def test_finalize_in_handler_at_any_point(daemon, client, call):
-    with nothing_left():
+    with assert_no_leaks():
         for place in itertools.count(1, 2):
             handled = []
             with client.initialize() as handle:
@@ -198,7 +198,7 @@ def test_finalize_in_handler_at_any_point(daemon, client, call):
 def test_finalize_in_real_handler_ends_dispatch(daemon, client):
     states = []
     with (
-        nothing_left(),
+        assert_no_leaks(),
         client.initialize() as handle,
         signal_while_waiting(handle, lambda: states.append(handle.finalize())),
     ):
@@ -221,7 +221,7 @@ def test_interrupt_loses_event_only_at_last_step(shm_daemon, method):
             events.clear()
             vq.trackstart(flags=TrackFlags.CURRENT)
             eventually(lambda: vq._handle.connection.queued_events() == 2)
-            was_raised = raises(take, place)
+            was_raised = is_interrupted(take, place)
             events.extend(iter(vq.next_event_nowait, None))
             if [type(event) for event in events] != [NodelistNotification, QuorumNotification]:
                 assert [type(event) for event in events] == [QuorumNotification]
@@ -239,7 +239,7 @@ def test_interrupt_does_not_strand_other_threads(daemon):
             with Votequorum.initialize() as vq:
                 waiting = pool.submit(vq.next_event, timeout=DEADLINE)
                 eventually(lambda: vq._lock.sleepers)
-                was_raised = raises(lambda: vq.getinfo(timeout=DEADLINE), place)
+                was_raised = is_interrupted(lambda: vq.getinfo(timeout=DEADLINE), place)
                 error = pool.submit(vq.trackstart, timeout=DEADLINE).exception()
                 if error is None:
                     assert isinstance(waiting.result(), NodelistNotification)
@@ -262,7 +262,7 @@ def test_interrupt_keeps_fileno_readable(shm_daemon, method):
             vq.getinfo()  # the notification bytes have been consumed too
             vq.next_event()
             vq.fileno()
-            was_raised = raises(take, place)
+            was_raised = is_interrupted(take, place)
             is_readable = bool(select.select([vq], [], [], 0)[0])
             if vq.next_event_nowait() is not None:
                 assert is_readable
@@ -276,7 +276,7 @@ def test_interrupt_keeps_fileno_readable(shm_daemon, method):
 def test_interrupted_close_can_be_repeated(daemon, client):
     for place in itertools.count(1):
         handle = client.initialize()
-        was_raised = raises(handle.close, place)
+        was_raised = is_interrupted(handle.close, place)
         handle.close()
         with pytest.raises(BadHandle):
             handle.next_event_nowait()
@@ -290,14 +290,14 @@ def test_interrupted_close_can_be_repeated(daemon, client):
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore:unclosed")
 def test_interrupted_wait_leaks_nothing(shm_daemon):
     """This is how a watcher waits between two queries."""
-    with nothing_left():
+    with assert_no_leaks():
 
         def wait():
             run_blocking(wait_for_any([vq._handle.connection], 0.001), None, vq._lock)
 
         for place in itertools.count(1):
             with Votequorum.initialize() as vq:
-                if not raises(wait, place):
+                if not is_interrupted(wait, place):
                     break
     assert place > 30
 
@@ -337,7 +337,7 @@ def test_timeout_at_any_point(shm_daemon, monkeypatch, method):
     clock = SimpleNamespace(offset=0, monotonic=lambda: time.monotonic() + clock.offset, sleep=time.sleep)
     monkeypatch.setattr(blocking_backend, "time", clock)
     arguments = [DispatchFlags.ALL] if method == "dispatch" else []
-    with nothing_left():
+    with assert_no_leaks():
         for place in itertools.count(1):
             events = []
             with Votequorum.initialize(nodelist_notify=events.append, quorum_notify=events.append) as vq:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import secrets
 import signal
 import socket
-import struct
 import threading
 from collections.abc import Callable
 
@@ -13,54 +12,15 @@ import pytest
 import trio
 import trio.testing
 
-from harness.backends import TASKS, all_backends, settled, task_group
+from harness.backends import TASKS, all_backends, fail_after, settled, task_group
 from harness.waiting import DEADLINE, eventually, eventually_async
-from tests.ipc import served as elsewhere
+from tests.ipc.server_thread import DEFERRED, DeferringService, request, serving_in_thread, threaded_server
 from votequorum_ipc import BadHandle, Library
 from votequorum_ipc._runtime import blocking_backend
-from votequorum_ipc.daemon import ServerConnection, Service, open_server
+from votequorum_ipc.daemon import open_server
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc import Connection, connect, wait_for_any
 from votequorum_ipc.types import TransportName
-from votequorum_ipc.wire import message_id
-
-AT_ONCE, LATER, EVENT = 1, 2, 3
-
-
-def request(id_: int) -> bytes:
-    return struct.pack("=i4xi4x", id_, 16)
-
-
-def response(id_: int) -> bytes:
-    return struct.pack("=i4xi4xi4x", id_, 24, 1)
-
-
-class Held(Service):
-    """A service that responds to `AT_ONCE` immediately, and to `LATER` on demand."""
-
-    name = "held"
-
-    def __init__(self) -> None:
-        self.clients: list[ServerConnection] = []
-        self.held: list[ServerConnection] = []
-
-    def connected(self, client: ServerConnection) -> None:
-        self.clients.append(client)
-
-    def process(self, client: ServerConnection, message: bytes) -> None:
-        if message_id(message) == LATER:
-            self.held.append(client)
-        else:
-            client.respond(response(AT_ONCE))
-
-    def answer(self) -> None:
-        """Respond to the oldest pending request."""
-        self.held.pop(0).respond(response(LATER))
-
-    def announce(self) -> None:
-        """Send an event to every client."""
-        for client in self.clients:
-            client.notify(response(EVENT))
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
@@ -68,21 +28,21 @@ async def test_served_io_successor_wakes_next_task(
     transport: TransportName,
 ) -> None:
     """The task that was woken to take over the I/O gets its response before it runs."""
-    service, address = Held(), f"@held-{secrets.token_hex(8)}"
+    service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
     done: list[str] = []
     async with open_server(transport=transport) as server:
         server.listen(service, address)
         async with await connect("held", address=address) as connection, trio.open_nursery() as nursery:
 
             async def io_task() -> None:
-                await connection.request(request(LATER), response_size=24)
+                await connection.request(request(DEFERRED), response_size=32)
                 # The next I/O task has been woken, but has not run.
-                service.answer()
+                service.respond()
                 connection.queued_events()
                 done.append("first")
 
             async def woken() -> None:
-                await connection.request(request(LATER), response_size=24)
+                await connection.request(request(DEFERRED), response_size=32)
                 done.append("second")
 
             async def suspended() -> None:
@@ -93,9 +53,9 @@ async def test_served_io_successor_wakes_next_task(
                 nursery.start_soon(task)
                 await trio.testing.wait_all_tasks_blocked()
             await eventually_async(lambda: len(service.held) == 2)
-            service.answer()
+            service.respond()
             await eventually_async(lambda: len(done) == 2)
-            service.announce()
+            service.notify_all()
             await eventually_async(lambda: len(done) == 3)
     assert done == ["first", "second", "event"]
 
@@ -105,13 +65,13 @@ async def test_deferred_response_after_consumed_edge(
     look: Callable[[Connection], object],
 ) -> None:
     """The response is still found if another task has consumed the epoll event."""
-    service, address = Held(), f"@held-{secrets.token_hex(8)}"
+    service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
     answered = trio.Event()
-    with elsewhere.serving_in_thread(service, address) as there:
+    with serving_in_thread(service, address) as server:
         async with await connect("held", address=address) as connection, trio.open_nursery() as nursery:
 
             async def late() -> None:
-                await connection.request(request(LATER), deferred=True)
+                await connection.request(request(DEFERRED), deferred=True)
                 answered.set()
 
             nursery.start_soon(connection.next_event)  # does the I/O, and expects no response
@@ -123,14 +83,14 @@ async def test_deferred_response_after_consumed_edge(
             eventually(connection._transport.needs_polling)
             look(connection)
             await trio.testing.wait_all_tasks_blocked()
-            there.run_sync_soon(service.answer)
+            server.run_sync_soon(service.respond)
             with trio.fail_after(DEADLINE):
                 await answered.wait()
             nursery.cancel_scope.cancel()
 
 
 async def test_cancel_during_close_uses_no_closed_fd() -> None:
-    service, address = Held(), f"@held-{secrets.token_hex(8)}"
+    service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
     async with open_server(transport="shm") as server:
         server.listen(service, address)
         connection: Connection = await connect("held", address=address)
@@ -140,7 +100,7 @@ async def test_cancel_during_close_uses_no_closed_fd() -> None:
             await trio.testing.wait_all_tasks_blocked()
             nursery.cancel_scope.cancel()
             # An event arrives just as the task is cancelled.
-            service.announce()
+            service.notify_all()
             connection.queued_events()
             await connection.aclose()
 
@@ -160,36 +120,28 @@ async def test_failed_connect_closes_given_socket(closed_before: bool) -> None:
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
+@pytest.mark.parametrize("waiter_is_first", [False, True])
 @all_backends(without={"blocking": TASKS}, uvloop=True)
-async def test_cancelled_io_task_wakes_event_waiter(
-    transport: TransportName,
-) -> None:
-    with elsewhere.served_elsewhere(transport) as there:
-        async with await connect("held", address=there.address) as connection, task_group() as waiting:
-            waiting.start(connection.next_event)
-            async with task_group() as io_task:
-                io_task.start(connection.request, elsewhere.request(elsewhere.LATER))
-                await settled()
-                io_task.cancel()
-            there.do(there.service.announce)
-    with elsewhere.served_elsewhere(transport) as there:
-        async with await connect("held", address=there.address) as connection, task_group() as waiting:
-            async with task_group() as io_task:
-                io_task.start(connection.request, elsewhere.request(elsewhere.LATER))
-                await settled()
-                waiting.start(connection.next_event)
-                await settled()
-                io_task.cancel()
-            there.do(there.service.announce)
+async def test_event_waiter_survives_cancelled_call(transport: TransportName, waiter_is_first: bool) -> None:
+    """The task that starts first does the I/O. If that task is cancelled, the other one must take over."""
+    with threaded_server(transport) as server, fail_after(DEADLINE):
+        async with await connect("held", address=server.address) as connection, task_group() as outer:
+            async with task_group() as inner:
+                tasks = [(outer, connection.next_event), (inner, connection.request, request(DEFERRED))]
+                for group, *call in tasks if waiter_is_first else reversed(tasks):
+                    group.start(*call)
+                    await settled()
+                inner.cancel()
+            server.do(server.service.notify_all)
 
 
 def test_other_thread_cannot_take_queued_event() -> None:
     errors: list[BadHandle] = []
 
     async def main() -> None:
-        with elsewhere.served_elsewhere("shm") as there:
-            async with await connect("held", address=there.address) as connection:
-                there.do(there.service.announce)
+        with threaded_server("shm") as server:
+            async with await connect("held", address=server.address) as connection:
+                server.do(server.service.notify_all)
                 eventually(connection.queued_events)
 
                 def take() -> None:
@@ -216,9 +168,9 @@ def test_ctrl_c_in_wait_for_any_is_not_grouped() -> None:
         signal.raise_signal(signal.SIGINT)
 
     async def main() -> None:
-        async with await connect("held", address=there.address) as connection:
+        async with await connect("held", address=server.address) as connection:
             trio.lowlevel.spawn_system_task(press_when_all_wait)
             await wait_for_any([connection], DEADLINE)
 
-    with elsewhere.served_elsewhere("shm") as there, pytest.raises(KeyboardInterrupt):
+    with threaded_server("shm") as server, pytest.raises(KeyboardInterrupt):
         trio.run(main)

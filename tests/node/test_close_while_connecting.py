@@ -6,7 +6,7 @@ import pytest
 
 from harness.backends import TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import BadHandle, blocking, watch_quorum
 from votequorum_ipc._runtime.backend import BLOCKING_RUNS, move_on_after
 
@@ -18,7 +18,7 @@ async def test_aclose_ends_connecting_call(shm_daemon):
             await watcher.current()
 
     watcher = watch_quorum(patience=None)
-    with nothing_left(), shm_daemon.frozen(), move_on_after(DEADLINE) as scope:
+    with assert_no_leaks(), shm_daemon.frozen(), move_on_after(DEADLINE) as scope:
         async with task_group() as group:
             group.start(call)
             await settled()
@@ -28,7 +28,7 @@ async def test_aclose_ends_connecting_call(shm_daemon):
 
 def test_close_ends_connecting_thread(shm_daemon):
     watcher = blocking.watch_quorum(patience=None)
-    with nothing_left(), shm_daemon.frozen(), ThreadPoolExecutor(1) as pool:
+    with assert_no_leaks(), shm_daemon.frozen(), ThreadPoolExecutor(1) as pool:
         call = pool.submit(watcher.current, timeout=DEADLINE)
         eventually(lambda: BLOCKING_RUNS and all(run.is_waiting for run in list(BLOCKING_RUNS.values())))
         watcher.close()

@@ -1,7 +1,7 @@
 """Checks that `cluster_status` and `watch_quorum` report the margin of a simulated cluster.
 
-These tests only run under trio, because computing the margin involves no I/O. `tests/node/test_watch_ways.py`
-covers the other backends.
+These tests only run under trio, because computing the margin involves no I/O.
+`tests/node/test_watch_backends.py` covers the other backends.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from harness.daemon import Daemon
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import Access, BadHandle, Cfg, InvalidParam, Library
 from votequorum_ipc.node.services import ReconnectBackoff, Reconnecting, Services
 from votequorum_ipc.testing import simulated_cluster
@@ -53,7 +53,7 @@ async def test_stalled_calls_retry_on_new_connection(
 
 
 async def test_concurrent_calls_share_connection(shm_daemon: Daemon) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         services = Services(None)
         async with trio.open_nursery() as nursery:
             for _ in range(5):

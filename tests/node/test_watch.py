@@ -19,7 +19,7 @@ from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
 from tests.conftest import StartCluster, StartDaemon
 from tests.qdevice.support import start_device, yes
-from tests.support import holdings, nothing_left
+from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import (
     Access,
     BadHandle,
@@ -112,7 +112,7 @@ async def test_unknown_during_daemon_restart(
     start_daemon: StartDaemon, transport: Literal["shm", "socket"]
 ) -> None:
     daemon = start_daemon(Config(nodes=FIVE_VOTES, transport=transport))
-    with nothing_left(), daemon.namespace():
+    with assert_no_leaks(), daemon.namespace():
         async with watch_quorum(patience=DEADLINE) as watcher:
             first = await anext(watcher)
             assert (first.state, first.expected_votes, first.changes) == (QUORATE, 5, (Connected(),))
@@ -205,7 +205,7 @@ async def test_missing_daemon_is_unknown_until_started(
 ) -> None:
     daemon = start_daemon(Config())
     daemon.kill()
-    with nothing_left(), daemon.namespace():
+    with assert_no_leaks(), daemon.namespace():
         async with watch_quorum(patience=DEADLINE) as watcher:
             view = await anext(watcher)
             assert view.state is UNKNOWN
@@ -283,7 +283,7 @@ async def test_hang_before_connect_is_unknown(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config())
-    with nothing_left(), daemon.namespace():
+    with assert_no_leaks(), daemon.namespace():
         async with watch_quorum(patience=2) as watcher:
             with daemon.frozen():
                 view = await anext(watcher)
@@ -423,7 +423,7 @@ async def until_current(watcher: QuorumWatcher, wanted: Callable[[QuorumView], b
 
 
 async def test_close_leaks_nothing(shm_daemon: Daemon) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         for _ in range(3):
             async with watch_quorum(patience=DEADLINE) as watcher:
                 await anext(watcher)
@@ -434,7 +434,7 @@ async def test_close_leaks_nothing(shm_daemon: Daemon) -> None:
         with trio.move_on_after(0.001):
             async with watch_quorum(patience=DEADLINE) as watcher:
                 await trio.sleep_forever()
-    await eventually_async(lambda: not holdings().files)
+    await eventually_async(lambda: not open_resources().files)
 
 
 async def test_no_background_tasks_or_threads(shm_daemon: Daemon) -> None:
@@ -454,12 +454,12 @@ async def test_no_background_tasks_or_threads(shm_daemon: Daemon) -> None:
 
 async def test_connection_and_request_counts(shm_daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     """A watcher holds four connections. A query costs one request per member, plus six."""
-    before = holdings()
+    before = open_resources()
     async with watch_quorum(patience=DEADLINE) as watcher, await Votequorum.initialize() as other:
         await other.getinfo()
-        idle = holdings().descriptors - before.descriptors
+        idle = open_resources().descriptors - before.descriptors
         await anext(watcher)
-        held = holdings().descriptors - before.descriptors - idle
+        held = open_resources().descriptors - before.descriptors - idle
         # Each shared memory connection holds 8 file descriptors, including those of its mappings.
         assert held <= 32
         requests = 0

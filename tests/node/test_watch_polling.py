@@ -10,7 +10,7 @@ import trio
 
 from harness.backends import all_backends
 from harness.waiting import DEADLINE, eventually
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BeingDecided,
     Connected,
@@ -205,7 +205,7 @@ async def test_close_while_half_connected(shm_daemon):
         scope.cancel()
         await trio.lowlevel.checkpoint()
 
-    with nothing_left():
+    with assert_no_leaks():
         async with watch_quorum(patience=DEADLINE) as watcher:
             with mock.patch.object(Follower, "_connect_cmap", cancel), trio.CancelScope() as scope:
                 await watcher.current()

@@ -11,7 +11,7 @@ import pytest
 from harness.backends import TASKS, all_backends, fail_after, settled, task_group
 from harness.config import Config, Node
 from harness.waiting import DEADLINE, eventually
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BadHandle,
     Busy,
@@ -236,7 +236,7 @@ def test_threads_see_fresh_state_and_all_changes(start_daemon, no_polling):
 
     started = threading.Event()
     with (
-        nothing_left(),
+        assert_no_leaks(),
         daemon.namespace(),
         blocking.watch_quorum(patience=DEADLINE) as watcher,
         blocking.Votequorum.initialize() as votequorum,
@@ -262,7 +262,7 @@ def test_threads_see_fresh_state_and_all_changes(start_daemon, no_polling):
 def test_timeout_and_close_with_blocked_thread(shm_daemon):
     """A timeout covers waiting for another thread's query, and `close` wakes that thread."""
     with (
-        nothing_left(),
+        assert_no_leaks(),
         concurrent.futures.ThreadPoolExecutor(1) as pool,
         blocking.watch_quorum(patience=None) as watcher,
     ):

@@ -22,7 +22,7 @@ import trio
 import trio.testing
 
 from harness.waiting import DEADLINE, eventually_async
-from tests.ipc.descriptors import room_for
+from tests.ipc.descriptors import limit_free_fds
 from votequorum_ipc import (
     Access,
     Cmap,
@@ -505,7 +505,7 @@ async def test_reconnect_after_fd_exhaustion(
     pair.kill(1)
     await running.until(None, "corosync cannot be reached")
     pair.up(1)
-    with room_for(descriptors):
+    with limit_free_fds(descriptors):
         count = len(running.ballots)
         await eventually_async(lambda: len(running.ballots) > count)
         await running.until(None, "corosync cannot be reached")

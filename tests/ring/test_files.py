@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from tests.cli.command import ENVIRONMENT
-from tests.ipc.descriptors import room_for
+from tests.ipc.descriptors import limit_free_fds
 from votequorum_ipc import CsError, MessageError, TryAgain, Votequorum
 from votequorum_ipc.daemon.shm import ServerShm
 from votequorum_ipc.ring.buffer import Ring
@@ -139,7 +139,7 @@ def test_fd_exhaustion_leaves_no_directory(descriptors: int) -> None:
     ours, theirs = socket.socketpair()
     client = Credentials(pid=os.getpid(), uid=os.getuid(), gid=os.getgid())
     directory = f"qb-{os.getpid()}-{os.getpid()}-{ours.fileno()}-*"
-    with ours, theirs, room_for(descriptors), contextlib.suppress(OSError, CsError):
+    with ours, theirs, limit_free_fds(descriptors), contextlib.suppress(OSError, CsError):
         ServerShm(ours, "quorum", client, MAX_MSG_SIZE).close()
     assert not list(Path("/dev/shm").glob(directory))
 

@@ -15,7 +15,7 @@ from harness.daemon import Daemon
 from harness.host import ROOT
 from harness.waiting import eventually
 from tests.conftest import StartDaemon
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import MessageError, Votequorum
 
 SHM_FILES = [
@@ -37,7 +37,7 @@ async def victim(
     """A daemon that the test may damage, a connection to it, and that file."""
     transport, name = file
     daemon = start_daemon(Config(transport=transport))  # type: ignore[arg-type]
-    with daemon.namespace(), nothing_left():
+    with daemon.namespace(), assert_no_leaks():
         async with await Votequorum.initialize() as handle:
             await handle.getinfo()
             [directory] = daemon.connections()

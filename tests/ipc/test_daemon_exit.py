@@ -17,7 +17,7 @@ from harness.daemon import Daemon
 from harness.waiting import eventually, eventually_async
 from tests.conftest import StartDaemon
 from tests.ipc.test_processes import in_child
-from tests.support import code_of, events_here, give_many_votes, nothing_left
+from tests.support import assert_no_leaks, error_code_of, give_many_votes, wait_for_queued_events
 from votequorum_ipc import CsErrorCode, ExpectedVotesNotification, Library, TrackFlags, Votequorum
 from votequorum_ipc.blocking import Votequorum as Blocking
 from votequorum_ipc.testing import SimulatedCluster, simulated_cluster, simulated_cluster_in_process
@@ -58,7 +58,7 @@ class Clients:
         await trio.testing.wait_all_tasks_blocked()
 
     async def _note(self, codes: list[int], call: Callable[[], object]) -> None:
-        codes.append(await code_of(call()))  # type: ignore[arg-type]
+        codes.append(await error_code_of(call()))  # type: ignore[arg-type]
 
     def told(self) -> bool:
         return (len(self.waits), len(self.calls)) == (3, 50)
@@ -66,8 +66,8 @@ class Clients:
     async def expect_the_end(self) -> None:
         """Later calls get the error too."""
         for handle in (self.idle, self.calling, self.tracking):
-            assert await code_of(handle.getinfo()) == LIBRARY
-            assert await code_of(handle.next_event()) == LIBRARY
+            assert await error_code_of(handle.getinfo()) == LIBRARY
+            assert await error_code_of(handle.next_event()) == LIBRARY
 
     async def close(self) -> None:
         for handle in (self.idle, self.calling, self.tracking):
@@ -79,13 +79,13 @@ async def test_daemon_exit_raises_library(start_daemon: StartDaemon, transport: 
     """This covers idle handles, calls in flight and queued events, and checks for leaks."""
     daemon = start_daemon(Config(transport=transport))
     pid = daemon.pid
-    with nothing_left(), daemon.namespace():
+    with assert_no_leaks(), daemon.namespace():
         clients = Clients(*[await Votequorum.initialize() for _ in range(3)])
         await give_many_votes(clients.tracking)
         await clients.tracking.trackstart(7, TrackFlags.CHANGES_ONLY)
         for votes in (102, 103, 104):
             await clients.tracking.setexpected(votes)
-        await events_here(clients.tracking, 3)
+        await wait_for_queued_events(clients.tracking, 3)
         async with trio.open_nursery() as nursery:
             daemon.signal(signal.SIGSTOP)
             await clients.wait(nursery)
@@ -105,7 +105,7 @@ async def test_leaked_handle_removes_dead_daemon_files(
     start_daemon: StartDaemon, transport: Transport
 ) -> None:
     daemon = start_daemon(Config(transport=transport))
-    with nothing_left(), daemon.namespace():
+    with assert_no_leaks(), daemon.namespace():
         forgotten = [await Votequorum.initialize()]
         daemon.kill()
         assert len(daemon.connections()) == 1
@@ -149,12 +149,12 @@ async def end_embedded(cluster: SimulatedCluster, end: str) -> None:
 
 @pytest.mark.parametrize("end", ["killed", "stopped"])
 async def test_embedded_daemon_exit_raises_library(transport: Transport, end: str) -> None:
-    with nothing_left():
+    with assert_no_leaks():
         async with simulated_cluster(1, transport=transport) as cluster:
             handles = [await cluster.connect(1) for _ in range(3)]
             clients = Clients(*handles)
             await clients.tracking.trackstart()
-            await events_here(clients.tracking, 2)
+            await wait_for_queued_events(clients.tracking, 2)
             async with trio.open_nursery() as nursery:
                 await clients.wait(nursery)
                 await end_embedded(cluster, end)

@@ -15,7 +15,7 @@ import trio
 from votequorum_ipc.daemon import ServerConnection, Service, TransportName, open_server
 from votequorum_ipc.wire import message_id
 
-AT_ONCE, LATER, EVENT, SILENT = 1, 2, 3, 4
+IMMEDIATE, DEFERRED, EVENT, SILENT = 1, 2, 3, 4
 
 
 def request(id_: int, number: int = 0) -> bytes:
@@ -33,8 +33,8 @@ def number_in(message: bytes) -> int:
     return int(struct.unpack("=i4x", message[-8:])[0])
 
 
-class Held(Service):
-    """A service that responds to `AT_ONCE` immediately, to `LATER` on demand, and never to `SILENT`.
+class DeferringService(Service):
+    """A service that responds to `IMMEDIATE` immediately, to `DEFERRED` on demand, and never to `SILENT`.
 
     Each response contains the number from its request.
     """
@@ -44,7 +44,7 @@ class Held(Service):
     def __init__(self) -> None:
         self.clients: list[ServerConnection] = []
         self.held: list[tuple[ServerConnection, int]] = []
-        self.came: list[tuple[int, int]] = []
+        self.received: list[tuple[int, int]] = []
 
     def connected(self, client: ServerConnection) -> None:
         """Record a new client."""
@@ -57,18 +57,18 @@ class Held(Service):
     def process(self, client: ServerConnection, message: bytes) -> None:
         """Respond to the request, or hold it for later."""
         id_, number = message_id(message), number_in(message)
-        self.came.append((id_, number))
-        if id_ == LATER:
+        self.received.append((id_, number))
+        if id_ == DEFERRED:
             self.held.append((client, number))
-        elif id_ == AT_ONCE:
-            client.respond(response(AT_ONCE, number))
+        elif id_ == IMMEDIATE:
+            client.respond(response(IMMEDIATE, number))
 
-    def answer(self) -> None:
-        """Respond to the oldest pending `LATER` request."""
+    def respond(self) -> None:
+        """Respond to the oldest pending `DEFERRED` request."""
         client, number = self.held.pop(0)
-        client.respond(response(LATER, number))
+        client.respond(response(DEFERRED, number))
 
-    def announce(self, count: int = 1) -> None:
+    def notify_all(self, count: int = 1) -> None:
         """Send this many events to every client, numbered from 0."""
         for number in range(count):
             for client in self.clients:
@@ -78,7 +78,7 @@ class Held(Service):
 class ServerThread:
     """The service, its address, and a way to call functions in its thread."""
 
-    def __init__(self, service: Held, address: str, token: trio.lowlevel.TrioToken) -> None:
+    def __init__(self, service: DeferringService, address: str, token: trio.lowlevel.TrioToken) -> None:
         self.service = service
         self.address = address
         self._token = token
@@ -120,8 +120,8 @@ def serving_in_thread(
 
 
 @contextlib.contextmanager
-def served_elsewhere(transport: TransportName) -> Iterator[ServerThread]:
-    """`Held` in another thread."""
-    service, address = Held(), f"@held-{secrets.token_hex(8)}"
+def threaded_server(transport: TransportName) -> Iterator[ServerThread]:
+    """`DeferringService` in another thread."""
+    service, address = DeferringService(), f"@held-{secrets.token_hex(8)}"
     with serving_in_thread(service, address, transport) as token:
         yield ServerThread(service, address, token)

@@ -15,7 +15,7 @@ from harness.config import Config, Node
 from harness.cref import CS_OK, CVotequorum
 from harness.waiting import DEADLINE
 from tests.conftest import StartDaemon
-from tests.support import nothing_left
+from tests.support import assert_no_leaks
 from votequorum_ipc import (
     Connected,
     ExpectedVotesChanged,
@@ -55,7 +55,7 @@ def test_watcher_reports_change_and_restart(
     start_daemon: StartDaemon, watching: Callable[[], contextlib.AbstractContextManager[tuple[Ask, Ask]]]
 ) -> None:
     daemon = start_daemon(Config(nodes=(Node(1, votes=5),)))
-    with nothing_left(), daemon.namespace(), watching() as (next_view, current):
+    with assert_no_leaks(), daemon.namespace(), watching() as (next_view, current):
         first = next_view()
         assert (first.state, first.changes) == (QuorumState.QUORATE, (Connected(),))
         assert current().status == first.status

@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from harness.waiting import eventually_async
-from tests.support import holdings
+from tests.support import open_resources
 from votequorum_ipc import DispatchFlags, Quorum, Votequorum
 
 Call = Callable[[], Awaitable[Any]]
 
-MOST_PAUSES = 8
+MAX_CHECKPOINTS = 8
 """The maximum number of times that any of these calls is suspended, not counting shielded waits."""
 
 CALLS: dict[str, Callable[[Votequorum], Awaitable[Any]]] = {
@@ -23,7 +23,7 @@ CALLS: dict[str, Callable[[Votequorum], Awaitable[Any]]] = {
 call waits in the same way as one of these.
 """
 
-TAKES: dict[str, Callable[[Votequorum], Call]] = {
+EVENT_READERS: dict[str, Callable[[Votequorum], Call]] = {
     "next_event": lambda handle: handle.next_event,
     "events": lambda handle: handle.events().__anext__,
     **{flags.name: lambda handle, flags=flags: lambda: handle.dispatch(flags) for flags in DispatchFlags},
@@ -31,24 +31,24 @@ TAKES: dict[str, Callable[[Votequorum], Call]] = {
 """The different ways to receive an event."""
 
 
-class AtEveryPause(Protocol):
+class CancelSweep(Protocol):
     """Cancels a call at each checkpoint in turn, and returns those where the cancellation took effect."""
 
     async def __call__(self, call: Call, after: Call) -> list[int]: ...
 
 
-async def connecting_and_leaving_leave_nothing(at_every_pause: AtEveryPause) -> list[int]:
-    """Connect and disconnect, cancelling at each checkpoint. Return the result of `at_every_pause`."""
+async def check_cancelled_connect(cancel_at_each_checkpoint: CancelSweep) -> list[int]:
+    """Connect and disconnect, cancelling at each checkpoint. Return the result of the sweep."""
 
     async def connect() -> None:
         async with await Quorum.initialize():  # it also makes a call
             pass
 
     async def nothing() -> None:
-        after = holdings()
+        after = open_resources()
         assert (after.descriptors, after.mappings) == (before.descriptors, before.mappings)
 
-    before = holdings()
-    effective = await at_every_pause(connect, nothing)
-    await eventually_async(lambda: not holdings().files, otherwise="the daemon has removed its files")
+    before = open_resources()
+    effective = await cancel_at_each_checkpoint(connect, nothing)
+    await eventually_async(lambda: not open_resources().files, otherwise="the daemon has removed its files")
     return effective

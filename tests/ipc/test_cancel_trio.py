@@ -15,14 +15,14 @@ import trio.testing
 import votequorum_ipc.daemon.services.cmap
 from harness.daemon import Daemon
 from harness.waiting import eventually_async
-from tests.ipc.cancelled import (
+from tests.ipc.cancellation import (
     CALLS,
-    MOST_PAUSES,
-    TAKES,
+    EVENT_READERS,
+    MAX_CHECKPOINTS,
     Call,
-    connecting_and_leaving_leave_nothing,
+    check_cancelled_connect,
 )
-from tests.support import events_here, holdings, nothing_left
+from tests.support import assert_no_leaks, open_resources, wait_for_queued_events
 from votequorum_ipc import (
     Cfg,
     Cmap,
@@ -69,7 +69,7 @@ async def cancelled_at(pause: int, call: Call) -> bool:
     return scope.cancelled_caught
 
 
-async def at_every_pause(call: Call, after: Call) -> list[int]:
+async def cancel_at_each_checkpoint(call: Call, after: Call) -> list[int]:
     """Cancel the call at each of its checkpoints in turn, and call `after` each time.
 
     Return the checkpoints where the cancellation took effect. A checkpoint is shielded if the call's outcome
@@ -79,7 +79,7 @@ async def at_every_pause(call: Call, after: Call) -> list[int]:
     for pause in itertools.count():
         if await cancelled_at(pause, call):
             effective.append(pause)
-        elif pause > MOST_PAUSES:
+        elif pause > MAX_CHECKPOINTS:
             return effective
         await after()
     raise AssertionError("unreachable")
@@ -87,10 +87,10 @@ async def at_every_pause(call: Call, after: Call) -> list[int]:
 
 @pytest.fixture
 async def handle(daemon: Daemon) -> AsyncIterator[Votequorum]:
-    with nothing_left():
+    with assert_no_leaks():
         async with await Votequorum.initialize() as handle:
             yield handle
-    await eventually_async(lambda: not holdings().files, otherwise="the daemon has removed its files")
+    await eventually_async(lambda: not open_resources().files, otherwise="the daemon has removed its files")
 
 
 @pytest.mark.parametrize("name", CALLS)
@@ -100,7 +100,7 @@ async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: 
         with pytest.raises(NotExist, match="node 99"):
             await handle.getinfo(99)
 
-    assert 0 in await at_every_pause(lambda: CALLS[name](handle), good)
+    assert 0 in await cancel_at_each_checkpoint(lambda: CALLS[name](handle), good)
 
 
 @pytest.mark.parametrize("name", CALLS)
@@ -135,14 +135,14 @@ async def test_cancelled_keys_frees_iterator(
 
         # We can cancel before the iteration starts, and before a read. There may be no other checkpoints,
         # because a fast daemon responds before we have to wait.
-        assert len(await at_every_pause(lambda: cmap.keys(prefix), nothing_left_over)) >= 2
+        assert len(await cancel_at_each_checkpoint(lambda: cmap.keys(prefix), nothing_left_over)) >= 2
 
 
 async def test_cancelled_connect_leaks_nothing(daemon: Daemon) -> None:
-    assert {0, 1} <= {*await connecting_and_leaving_leave_nothing(at_every_pause)}
+    assert {0, 1} <= {*await check_cancelled_connect(cancel_at_each_checkpoint)}
 
 
-@pytest.mark.parametrize("name", TAKES)
+@pytest.mark.parametrize("name", EVENT_READERS)
 @pytest.mark.parametrize("here", [0, 1, 3])
 async def test_cancelled_read_loses_no_events(name: str, here: int) -> None:
     """`here` events arrive before we start reading, and the rest arrive while we read."""
@@ -169,7 +169,7 @@ async def test_cancelled_read_loses_no_events(name: str, here: int) -> None:
                 instrument = CancelAt(pause, scope)
                 trio.lowlevel.add_instrument(instrument)
                 try:
-                    event = await TAKES[name](handle)()
+                    event = await EVENT_READERS[name](handle)()
                 except CsError:
                     pass
                 else:
@@ -180,7 +180,7 @@ async def test_cancelled_read_loses_no_events(name: str, here: int) -> None:
 
         for pause in range(8):
             await send(here)
-            await events_here(handle, len(sent) - len(taken))
+            await wait_for_queued_events(handle, len(sent) - len(taken))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(take, pause)
                 await trio.testing.wait_all_tasks_blocked()
@@ -225,8 +225,8 @@ async def test_random_cancels_spare_other_tasks(shm_daemon: Daemon) -> None:
 
 @pytest.mark.parametrize("client", [Votequorum, Cfg, Cpg])
 async def test_cancelled_close_releases_all(daemon, client):
-    for pause in range(MOST_PAUSES):
-        with nothing_left():
+    for pause in range(MAX_CHECKPOINTS):
+        with assert_no_leaks():
             handle = await client.initialize()
             await cancelled_at(pause, handle.aclose)
             assert "closed" in repr(handle)
@@ -238,6 +238,6 @@ async def test_cancelled_cfg_connect(daemon):
     async def connect():
         await (await Cfg.initialize()).aclose()
 
-    for pause in range(2 * MOST_PAUSES):
-        with nothing_left():
+    for pause in range(2 * MAX_CHECKPOINTS):
+        with assert_no_leaks():
             await cancelled_at(pause, connect)
