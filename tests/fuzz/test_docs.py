@@ -13,7 +13,7 @@ from harness.host import ROOT
 from votequorum_ipc.strategies import cases
 
 
-def test_the_reference_shows_the_case_that_its_test_fails_with() -> None:
+def test_counterexample_matches_reference() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
     [program] = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     [case] = re.findall(r"```python no-run\n(.*?)```", page, re.DOTALL)
@@ -27,7 +27,7 @@ def test_the_reference_shows_the_case_that_its_test_fails_with() -> None:
     assert eval(call, shown) == eval(case, shown)
 
 
-def test_the_reference_has_each_class_of_a_printed_case() -> None:
+def test_case_classes_documented() -> None:
     page = (ROOT / "docs" / "reference" / "api" / "strategies.md").read_text()
     documented = set(
         re.findall(r"^\.\. auto\w+:: votequorum_ipc\.strategies\.(?:cases\.)?(\w+)$", page, re.M)
@@ -37,7 +37,7 @@ def test_the_reference_has_each_class_of_a_printed_case() -> None:
     assert names - documented == set()
 
 
-def test_the_imports_that_the_guide_shows_replace_no_other_name() -> None:
+def test_guide_imports_do_not_shadow_path() -> None:
     page = (ROOT / "docs" / "howto" / "fuzz-your-own.md").read_text()
     names: dict[str, Any] = {"Path": Path}
     exec("\n".join(re.findall(r"^from .*", page, re.M)), names)

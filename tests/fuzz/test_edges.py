@@ -17,7 +17,7 @@ from fuzz.edges import EDGES, VARIABLE, Edges, Guide, edges_of_daemons
 from fuzz.runner import NoCoverage, fuzz
 from fuzz.target import Target
 
-WARDS = 16
+CASE_SIZE = 16
 """The number of bytes in a case. Without guidance, only one case in 65,536 opens the lock."""
 
 
@@ -46,19 +46,19 @@ def lock() -> Iterator[Lock]:
 LOCK = Target(
     name="lock",
     property="It cannot be opened.",
-    cases=st.binary(min_size=WARDS, max_size=WARDS),
+    cases=st.binary(min_size=CASE_SIZE, max_size=CASE_SIZE),
     session=lock,
 )
 
 
 @pytest.mark.parametrize("guided", [True, False])
-def test_only_a_guided_run_finds_a_deeply_nested_bug(tmp_path: Path, guided: bool) -> None:
+def test_deep_bug_requires_guidance(tmp_path: Path, guided: bool) -> None:
     report = fuzz(LOCK, minutes=1, cases=1000, first_seed=1, directory=tmp_path, guided=guided)
     assert len(report.failures) == guided
     assert (tmp_path / "lock" / "guided").exists() == guided
 
 
-def test_a_guided_run_starts_with_its_saved_inputs(tmp_path: Path) -> None:
+def test_guided_run_replays_corpus_first(tmp_path: Path) -> None:
     (tmp_path / "one").write_bytes(b"first")
     tried: list[bytes] = []
 
@@ -70,7 +70,7 @@ def test_a_guided_run_starts_with_its_saved_inputs(tmp_path: Path) -> None:
     assert tried == [b"first"]
 
 
-def test_a_target_without_coverage_cannot_be_guided(tmp_path: Path) -> None:
+def test_guided_run_requires_coverage(tmp_path: Path) -> None:
     with pytest.raises(NoCoverage, match="set COROSYNC to an instrumented daemon"):
         fuzz(
             Target("plain", "", st.none(), lambda: contextlib.nullcontext(SimpleNamespace(check=print))),
@@ -80,14 +80,14 @@ def test_a_target_without_coverage_cannot_be_guided(tmp_path: Path) -> None:
         )
 
 
-def test_the_command_says_what_a_guided_run_needs(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_guided_without_coverage_usage_error(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     with pytest.raises(SystemExit) as exit_:
         command.main(["client", "--guided", "--corpus", str(tmp_path)])
     assert exit_.value.code == command.USAGE
     assert "set COROSYNC to an instrumented daemon" in capsys.readouterr().err
 
 
-def test_edges_are_read_from_the_file_named_in_the_environment() -> None:
+def test_edges_read_from_shared_file() -> None:
     with edges_of_daemons() as edges:
         with Path(os.environ[VARIABLE]).open("r+b") as file:
             file.seek(EDGES - 1)

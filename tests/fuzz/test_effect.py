@@ -32,7 +32,7 @@ from votequorum_ipc.wire.setup import CONNECTION_RESPONSE
 SEED = 1
 
 
-def fails(module: Any, examples: int = 400, seed: int = SEED) -> BaseException:
+def failure_of(module: Any, examples: int = 400, seed: int = SEED) -> BaseException:
     """Run a target, and return the exception that it raises. The tests choose seeds that fail quickly."""
     [target] = module.TARGETS
     with target.session() as session, pytest.raises(BaseException) as caught:  # noqa: PT011
@@ -40,7 +40,7 @@ def fails(module: Any, examples: int = 400, seed: int = SEED) -> BaseException:
     return caught.value
 
 
-def test_codec_notices_a_string_that_is_not_validated(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_codec_finds_unvalidated_string(monkeypatch: pytest.MonkeyPatch) -> None:
     getinfo = MESSAGES["votequorum", "getinfo response"]
     decode = getinfo.decode
 
@@ -49,7 +49,7 @@ def test_codec_notices_a_string_that_is_not_validated(monkeypatch: pytest.Monkey
 
     monkeypatch.setitem(getinfo.__dict__, "decode", careless)
     monkeypatch.setattr(codec, "TARGETS", [_of_one_message(getinfo)])
-    assert isinstance(fails(codec), AssertionError)
+    assert isinstance(failure_of(codec), AssertionError)
 
 
 def _of_one_message(layout: Layout) -> Any:
@@ -57,13 +57,13 @@ def _of_one_message(layout: Layout) -> Any:
     return replace(target, cases=almost_valid(frames_of("votequorum", layout)))
 
 
-def test_ring_notices_a_writer_that_leaves_no_word_free(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ring_finds_missing_margin(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ring_module, "_MARGIN", ring_module._MARGIN - 4)
     monkeypatch.setattr(ring, "TARGETS", [replace(ring.TARGETS[0], cases=ring_scripts())])
-    assert isinstance(fails(ring, seed=7), AssertionError | MessageError)
+    assert isinstance(failure_of(ring, seed=7), AssertionError | MessageError)
 
 
-def test_ring_notices_a_reader_that_trusts_a_length(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ring_finds_unchecked_length(monkeypatch: pytest.MonkeyPatch) -> None:
     read = ring_module.Ring.read
 
     def credulous(self: ring_module.Ring) -> bytes | None:
@@ -73,12 +73,14 @@ def test_ring_notices_a_reader_that_trusts_a_length(monkeypatch: pytest.MonkeyPa
             raise IndexError("read what is not there") from None
 
     monkeypatch.setattr(ring_module.Ring, "read", credulous)
-    assert isinstance(fails(ring, seed=8), IndexError)
+    assert isinstance(failure_of(ring, seed=8), IndexError)
 
 
-def test_hostile_server_notices_a_client_that_crashes_on_an_unexpected_response(
+def test_hostile_server_finds_client_crash(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """The injected bug is a crash on an unsolicited response."""
+
     class Unexpected(Exception):
         pass
 
@@ -92,7 +94,7 @@ def test_hostile_server_notices_a_client_that_crashes_on_an_unexpected_response(
     monkeypatch.setattr(exchange.Exchange, "_deliver", careless)
     scripts = st.builds(ServerScript, actions=st.tuples(st.sampled_from(Act)))
     monkeypatch.setattr(hostile_server, "TARGETS", [replace(hostile_server.TARGETS[0], cases=scripts)])
-    assert {type(error) for error in leaves(fails(hostile_server, seed=6))} == {Unexpected}
+    assert {type(error) for error in leaves(failure_of(hostile_server, seed=6))} == {Unexpected}
 
 
 def leaves(error: BaseException) -> list[BaseException]:
@@ -107,30 +109,30 @@ def bursts_of_nodelists(monkeypatch: pytest.MonkeyPatch, decode: Callable[[bytes
     bursts = st.builds(FrameBurst, frames_of("votequorum", layout), st.integers(0, 99))
     monkeypatch.setattr(client, "TARGETS", [replace(client.TARGETS[0], cases=bursts)])
     monkeypatch.setitem(client.EVENT_DECODERS["votequorum"], layout.id, decode)
-    return fails(client, examples=3)
+    return failure_of(client, examples=3)
 
 
-def test_client_notices_an_unexpected_exception(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_finds_unexpected_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     def unchecked(data: bytes) -> Any:
         return struct.unpack_from("=I", data, struct.unpack_from("=I", data, 48)[0])
 
     assert "error: unpack_from requires" in str(bursts_of_nodelists(monkeypatch, unchecked))
 
 
-def test_client_notices_an_unchecked_count(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_finds_unchecked_count(monkeypatch: pytest.MonkeyPatch) -> None:
     def believing(data: bytes) -> Any:
         return bytes(min(int.from_bytes(data[48:52], sys.byteorder), 1 << 24))
 
     assert "bytes were allocated for" in str(bursts_of_nodelists(monkeypatch, believing))
 
 
-def test_client_notices_a_memory_leak(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_finds_memory_leak(monkeypatch: pytest.MonkeyPatch) -> None:
     kept: list[bytes] = []
     caught = bursts_of_nodelists(monkeypatch, lambda data: kept.append(bytes(200)))
     assert "bytes are still allocated after the burst" in str(caught)
 
 
-def test_client_notices_an_unchecked_chunk_length(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_finds_unchecked_chunk_size(monkeypatch: pytest.MonkeyPatch) -> None:
     bursts = st.builds(RingBurst, st.just(4083), st.just((24,)), st.integers(0, 99))
     monkeypatch.setattr(client, "TARGETS", [replace(client.TARGETS[0], cases=bursts)])
 
@@ -138,11 +140,11 @@ def test_client_notices_an_unchecked_chunk_length(monkeypatch: pytest.MonkeyPatc
         return bytes(8)[ring._data[0]]
 
     monkeypatch.setattr(client, "use", believing)
-    assert "IndexError" in str(fails(client, examples=3))
+    assert "IndexError" in str(failure_of(client, examples=3))
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_requests_succeed_with_an_empty_script(transport: Any) -> None:
+def test_empty_script_serves_requests(transport: Any) -> None:
     for service in hostile_server.USES:
         outcomes = hostile_server.run_client(ServerScript(transport), service)
         # This server sends no events, so each call to `next_event` times out.
@@ -151,13 +153,13 @@ def test_requests_succeed_with_an_empty_script(transport: Any) -> None:
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_a_call_times_out_if_the_server_never_responds(transport: Any) -> None:
+def test_silent_server_causes_timeout(transport: Any) -> None:
     outcomes = hostile_server.run_client(ServerScript(transport, actions=(Act.NEVER,)), "votequorum")
     assert outcomes[0] == "deadline"
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_a_connection_response_that_comes_in_two_pieces_is_read_whole(transport: Any) -> None:
+def test_split_handshake_is_reassembled(transport: Any) -> None:
     # The server sends the whole response and disconnects, sometimes before the client has opened the files.
     script = ServerScript(transport, cut=CONNECTION_RESPONSE.fixed_size)
     assert any(set(hostile_server.run_client(script, "votequorum")) == {"Library"} for _ in range(30))
@@ -165,7 +167,7 @@ def test_a_connection_response_that_comes_in_two_pieces_is_read_whole(transport:
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
 @pytest.mark.parametrize("way", ["request", "response", "event"])
-def test_calls_fail_after_the_server_truncates_a_file(transport: Any, way: str) -> None:
+def test_truncated_file_fails_calls(transport: Any, way: str) -> None:
     [target] = hostile_server.TARGETS
     cut = Damage(way, RingLie("length", "data", 0))
     with target.session():
@@ -200,7 +202,7 @@ def opcodes(layout: Layout, data: bytes) -> int:
     return count
 
 
-def memory(layout: Layout, data: bytes) -> int:
+def peak_memory(layout: Layout, data: bytes) -> int:
     """Return the peak memory use in bytes while decoding a message, including the result."""
     decode = layout.decode
     decode(data)  # Fill any caches before we measure.
@@ -223,14 +225,14 @@ of_any_length = pytest.mark.parametrize(
 
 
 @of_any_length
-def test_decoding_twice_as_much_takes_at_most_twice_as_many_steps(layout: Layout) -> None:
+def test_decode_time_is_linear(layout: Layout) -> None:
     steps = {size: opcodes(layout, message(layout, size)) for size in (30, 60, 120)}
     assert steps[120] - steps[60] <= 2 * (steps[60] - steps[30]) + 10
 
 
 @of_any_length
-def test_decoding_twice_as_much_takes_at_most_twice_as_much_memory(layout: Layout) -> None:
-    held = {size: memory(layout, message(layout, size)) for size in (30, 60, 120)}
+def test_decode_memory_is_linear(layout: Layout) -> None:
+    held = {size: peak_memory(layout, message(layout, size)) for size in (30, 60, 120)}
     assert held[120] - held[60] <= 2 * (held[60] - held[30]) + 100
 
 

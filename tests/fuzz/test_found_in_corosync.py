@@ -61,7 +61,7 @@ ATTEMPTS = {
         for name, finding in findings(transport).items()
     ],
 )
-def test_each_reproducer_has_its_documented_outcome(
+def test_reproducer_has_documented_outcome(
     start_daemon: StartDaemon, finding: ModuleType, transport: str
 ) -> None:
     daemon = start_daemon(Config(transport="shm" if transport == "shm" else "socket"))
@@ -84,7 +84,7 @@ def has_sanitizers(daemon: Daemon) -> bool:
     return "libasan" in Path(f"/proc/{daemon.pid}/maps").read_text()
 
 
-def test_a_cmap_value_longer_than_its_message_is_read_from_the_daemons_heap(
+def test_cmap_set_overreads_daemon_heap(
     start_daemon: StartDaemon,
 ) -> None:
     daemon = start_daemon(Config(transport="socket"))
@@ -105,9 +105,8 @@ def test_a_cmap_value_longer_than_its_message_is_read_from_the_daemons_heap(
     assert len(answer.value) == length
 
 
-def test_a_failure_that_depends_on_earlier_cases_includes_their_steps(
-    start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failure_includes_earlier_steps(start_daemon: StartDaemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A failure that depends on earlier cases must be reported with their steps."""
     monkeypatch.setattr(corosync, "TRIALS", 1)  # This bug doesn't depend on timing.
     session = Corosync(start_daemon(Config()))
     twice = truncated_file_twice.STEPS
@@ -120,7 +119,7 @@ def test_a_failure_that_depends_on_earlier_cases_includes_their_steps(
     assert report.startswith("looks like: truncated_file_twice\n")
 
 
-def test_the_table_of_versions_has_a_column_for_the_daemon_of_these_tests(real_corosync: None) -> None:
+def test_findings_cover_installed_version(real_corosync: None) -> None:
     version = installation.version_text()
     wanted = "main" if version.endswith("+main") else f"{version}, "
     assert f"| {wanted}" in next(
@@ -128,7 +127,7 @@ def test_the_table_of_versions_has_a_column_for_the_daemon_of_these_tests(real_c
     )
 
 
-AS_A_USER = """
+AS_NOBODY = """
 import os
 from fuzz.findings.corosync_3_1_7 import truncated_file
 from votequorum_ipc.fuzzing import attack
@@ -148,13 +147,11 @@ print(attack("@{service}", truncated_file.STEPS, patience=30))
     ids=["listed in uidgid", "not listed"],
 )
 @pytest.mark.real_root
-def test_only_an_authorized_user_can_crash_the_daemon(
-    start_daemon: StartDaemon, uids: tuple[int, ...], seen: str
-) -> None:
+def test_crash_requires_authorized_user(start_daemon: StartDaemon, uids: tuple[int, ...], seen: str) -> None:
     daemon = start_daemon(Config(uids=uids))
     # The script imports everything before it drops privileges, because the new user may not be able to read
     # the Python installation.
-    result = daemon.run([sys.executable, "-c", AS_A_USER])
+    result = daemon.run([sys.executable, "-c", AS_NOBODY])
     assert result.stdout.splitlines()[-1].startswith(seen), result
     # A dying daemon closes its sockets before it exits.
     eventually(lambda: daemon.alive == (not uids), otherwise=daemon.log_tail)

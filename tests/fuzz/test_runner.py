@@ -31,7 +31,7 @@ from fuzz.targets.corosync import Corosync
 from fuzz.targets.together import Together, TwoClients
 from votequorum_ipc.strategies.steps import Connect, Send
 
-MOMENT = 0.02
+SHORT_LIMIT = 0.02
 """A short time limit, in minutes (1.2 seconds). Tests that don't rely on the time limit use a full minute."""
 
 
@@ -64,12 +64,12 @@ class Learning(Bounded):
         return "known: it is large" if case >= self.bound else ""
 
 
-class Sturdy:
+class Passing:
     def check(self, case: int) -> None:
         assert case >= 0
 
 
-class Measuring(Sturdy):
+class Measuring(Passing):
     def __init__(self) -> None:
         self.largest = 0
 
@@ -99,10 +99,10 @@ def expire(deadline: clock.Deadline) -> None:
     deadline._arm()
 
 
-def test_a_run_without_failures_counts_its_cases(tmp_path: Path) -> None:
+def test_passing_run_counts_cases(tmp_path: Path) -> None:
     seen: list[int] = []
     report = fuzz(
-        target(Sturdy),
+        target(Passing),
         minutes=1,
         cases=100,
         directory=tmp_path,
@@ -114,13 +114,13 @@ def test_a_run_without_failures_counts_its_cases(tmp_path: Path) -> None:
     assert report.rate > 0
 
 
-def test_the_report_includes_the_session_summary(tmp_path: Path) -> None:
+def test_report_includes_session_summary(tmp_path: Path) -> None:
     report = fuzz(target(Measuring), minutes=1, cases=100, directory=tmp_path)
     assert report.summary.startswith("the largest was ")
     assert report.summary != "the largest was 0"
 
 
-def test_a_failure_is_shrunk_stored_and_replayed_by_its_name(tmp_path: Path) -> None:
+def test_failure_shrunk_stored_and_replayed(tmp_path: Path) -> None:
     report = fuzz(target(Bounded), minutes=1, directory=tmp_path)
     [name] = report.failures
     text = failures.path_of("numbers", name, tmp_path).read_text()
@@ -129,12 +129,12 @@ def test_a_failure_is_shrunk_stored_and_replayed_by_its_name(tmp_path: Path) -> 
     again = replay(target(Bounded), name, tmp_path)
     assert str(again.error) == "1000 is too much"
     assert (str(again.now), str(again.saved)) == ("5 of 5 times", "5 of 5 times")
-    assert replay(target(Sturdy), name, tmp_path).error is None
+    assert replay(target(Passing), name, tmp_path).error is None
     with pytest.raises(FileNotFoundError, match="no failure 'other' of numbers"):
         replay(target(Bounded), "other", tmp_path)
 
 
-def test_a_stored_failure_that_uses_old_names_is_replayed(tmp_path: Path) -> None:
+def test_replay_with_legacy_names(tmp_path: Path) -> None:
     path = failures.path_of("numbers", "old", tmp_path)
     path.parent.mkdir(parents=True)
     path.write_text(
@@ -145,14 +145,14 @@ def test_a_stored_failure_that_uses_old_names_is_replayed(tmp_path: Path) -> Non
     assert str(again.saved) == "0 of 0 times"
 
 
-def test_a_learning_session_continues_after_a_failure(tmp_path: Path) -> None:
+def test_learning_session_survives_failure(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=300, directory=tmp_path)
     assert len(report.failures) > 1
     text = failures.path_of("numbers", report.failures[0], tmp_path).read_text()
     assert text.startswith("# from now on 1000 is known\n")
 
 
-def test_a_replay_does_not_skip_known_failures(tmp_path: Path) -> None:
+def test_replay_includes_known_failures(tmp_path: Path) -> None:
     report = fuzz(target(Learning), minutes=1, cases=100, directory=tmp_path)
     session = Learning()
     session.known.update(range(10_001))
@@ -161,7 +161,7 @@ def test_a_replay_does_not_skip_known_failures(tmp_path: Path) -> None:
     assert again.label == "known: it is large"
 
 
-class Keeping(Learning):
+class Persistent(Learning):
     """Like `Learning`, but it saves the known failures for later runs."""
 
     def keep_in(self, directory: Path) -> None:
@@ -175,9 +175,9 @@ class Keeping(Learning):
         return learnt
 
 
-def test_known_failures_are_saved_in_the_corpus(tmp_path: Path) -> None:
+def test_known_failures_saved_in_corpus(tmp_path: Path) -> None:
     def first_failure(corpus: str) -> str:
-        report = fuzz(target(Keeping), minutes=1, directory=tmp_path / corpus, cases=20, first_seed=1)
+        report = fuzz(target(Persistent), minutes=1, directory=tmp_path / corpus, cases=20, first_seed=1)
         return failures.path_of("numbers", report.failures[0], tmp_path / corpus).read_text()
 
     assert first_failure("one").endswith("CASE = 1000\n")
@@ -185,7 +185,7 @@ def test_known_failures_are_saved_in_the_corpus(tmp_path: Path) -> None:
     assert first_failure("another").endswith("CASE = 1000\n")
 
 
-def test_the_corosync_session_loads_known_failures_from_the_corpus(tmp_path: Path) -> None:
+def test_corosync_loads_known_failures(tmp_path: Path) -> None:
     case = (Connect(0, "votequorum"), Send(0, b"", posts=0))
     features = sorted(signature(case))
     (tmp_path / FILE).write_text(json.dumps([features]))
@@ -196,7 +196,7 @@ def test_the_corosync_session_loads_known_failures_from_the_corpus(tmp_path: Pat
     assert session.unknown_part(case) != case
 
 
-def test_a_known_bug_that_involves_both_clients_is_avoided(tmp_path: Path) -> None:
+def test_known_two_client_bug_is_avoided(tmp_path: Path) -> None:
     connect = Connect(0, "votequorum")
     ask, stop = (Send(0, b"", about=f"votequorum {name} request") for name in ("getinfo", "trackstop"))
     (tmp_path / FILE).write_text(json.dumps([[ask.about, stop.about]]))
@@ -208,29 +208,27 @@ def test_a_known_bug_that_involves_both_clients_is_avoided(tmp_path: Path) -> No
     assert session.label(case) == "known: votequorum getinfo request and votequorum trackstop request"
 
 
-class Moody:
+class Flaky:
     """A session that fails every other time."""
 
     calls = 0
 
     def check(self, case: int) -> None:
-        Moody.calls += 1
-        if case >= 1000 and Moody.calls % 2:
+        Flaky.calls += 1
+        if case >= 1000 and Flaky.calls % 2:
             raise ValueError("not today")
 
 
-def test_a_flaky_failure_reports_how_often_it_reproduced(tmp_path: Path) -> None:
-    [name] = fuzz(target(Moody), minutes=1, directory=tmp_path).failures
-    Moody.calls = 0
-    again = replay(target(Moody), name, tmp_path, times=7)
+def test_flaky_failure_reports_frequency(tmp_path: Path) -> None:
+    [name] = fuzz(target(Flaky), minutes=1, directory=tmp_path).failures
+    Flaky.calls = 0
+    again = replay(target(Flaky), name, tmp_path, times=7)
     assert str(again.now) == "4 of 7 times"
     assert again.saved.times == 5
     assert again.saved.failed in (2, 3)
 
 
-def test_a_run_ends_at_its_deadline_whatever_a_session_is_doing(
-    tmp_path: Path, deadline: clock.Deadline
-) -> None:
+def test_deadline_interrupts_learning(tmp_path: Path, deadline: clock.Deadline) -> None:
     class Dawdling(Learning):
         def learn(self, case: int, until: float) -> tuple[int, str]:
             expire(deadline)
@@ -244,19 +242,19 @@ def test_a_run_ends_at_its_deadline_whatever_a_session_is_doing(
     assert replay(target(Bounded), name, tmp_path).error is not None
 
 
-def test_a_run_ends_at_its_deadline_while_a_session_starts(tmp_path: Path) -> None:
+def test_deadline_interrupts_session_start(tmp_path: Path) -> None:
     def start() -> Any:
         while True:
             time.sleep(0.01)
 
-    report = fuzz(target(start), minutes=MOMENT, directory=tmp_path)
+    report = fuzz(target(start), minutes=SHORT_LIMIT, directory=tmp_path)
     assert (report.cases, report.failures) == (0, [])
 
 
-def test_a_run_ends_although_the_alarm_was_swallowed(
+def test_deadline_survives_swallowed_alarm(
     tmp_path: Path, deadline: clock.Deadline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    class Deaf(Sturdy):
+    class Deaf(Passing):
         def check(self, case: int) -> None:
             with contextlib.suppress(clock.OutOfTime):
                 expire(deadline)
@@ -271,11 +269,11 @@ def test_a_run_ends_although_the_alarm_was_swallowed(
     assert (report.cases, report.failures) == (1, [])
 
 
-def test_a_run_may_be_bounded_by_its_cases(tmp_path: Path) -> None:
-    assert fuzz(target(Sturdy), minutes=math.inf, cases=250, directory=tmp_path).cases == 250
+def test_case_limit_stops_run(tmp_path: Path) -> None:
+    assert fuzz(target(Passing), minutes=math.inf, cases=250, directory=tmp_path).cases == 250
 
 
-def test_an_interrupted_run_reports_what_it_has_done(tmp_path: Path) -> None:
+def test_ctrl_c_returns_partial_report(tmp_path: Path) -> None:
     class Interrupted(Measuring):
         def check(self, case: int) -> None:
             super().check(case)
@@ -288,7 +286,7 @@ def test_an_interrupted_run_reports_what_it_has_done(tmp_path: Path) -> None:
     assert report.summary.startswith("the largest was ")
 
 
-DEADLY = """
+FATAL_TARGET = """
 import os, sys
 from hypothesis import strategies as st
 
@@ -301,13 +299,13 @@ def check(case: int) -> None:
 """
 
 
-def test_a_case_that_kills_the_process_is_found_by_the_next_run(tmp_path: Path) -> None:
+def test_fatal_case_reported_by_next_run(tmp_path: Path) -> None:
     own = tmp_path / "deadly.py"
-    own.write_text(DEADLY)
+    own.write_text(FATAL_TARGET)
     argv = [sys.executable, "-m", "fuzz", str(own), "--corpus", str(tmp_path)]
     first = subprocess.run(argv, capture_output=True, text=True, check=False)
     assert first.returncode == 7, first.stderr
-    own.write_text(DEADLY.replace("os._exit(7)", "pass"))
+    own.write_text(FATAL_TARGET.replace("os._exit(7)", "pass"))
     second = run(str(own), "--corpus", str(tmp_path), "--cases", "1")
     assert second.exit_code == 1, second.stderr
     [line] = [line for line in second.stdout.splitlines() if line.startswith("failed: ")]
@@ -316,20 +314,20 @@ def test_a_case_that_kills_the_process_is_found_by_the_next_run(tmp_path: Path) 
     assert int(text.rpartition("CASE = ")[2]) >= 1000
 
 
-def test_a_case_that_another_process_is_checking_is_left_to_it(tmp_path: Path) -> None:
+def test_case_of_live_process_is_skipped(tmp_path: Path) -> None:
     directory = tmp_path / "numbers"
     directory.mkdir()
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as other:
         file = directory / f"under_way.{other.pid}"
         file.write_text("7\n")
-        assert fuzz(target(Sturdy), minutes=math.inf, cases=1, directory=tmp_path).failures == []
+        assert fuzz(target(Passing), minutes=math.inf, cases=1, directory=tmp_path).failures == []
         assert file.exists()
         other.communicate(b"\n")
-    assert len(fuzz(target(Sturdy), minutes=math.inf, cases=1, directory=tmp_path).failures) == 1
+    assert len(fuzz(target(Passing), minutes=math.inf, cases=1, directory=tmp_path).failures) == 1
     assert not file.exists()
 
 
-def test_a_case_that_hangs_is_a_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hanging_case_is_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Endless:
         def check(self, case: int) -> None:
             if case >= 100:
@@ -343,7 +341,7 @@ def test_a_case_that_hangs_is_a_failure(tmp_path: Path, monkeypatch: pytest.Monk
     assert "Hangs: timed out after 0.05 seconds" in failures.path_of("numbers", name, tmp_path).read_text()
 
 
-def test_the_same_seed_gives_the_same_cases() -> None:
+def test_same_seed_gives_same_cases() -> None:
     class Recording:
         def __init__(self) -> None:
             self.cases: list[int] = []
@@ -374,7 +372,7 @@ def machine(session: Bounded, ended: Callable[[Any], None]) -> type[RuleBasedSta
     return Machine
 
 
-def test_the_steps_of_a_state_machine_are_a_case(tmp_path: Path) -> None:
+def test_state_machine_steps_are_stored(tmp_path: Path) -> None:
     whole = Target(
         "steps",
         "Numbers are small.",
@@ -406,13 +404,13 @@ def run(*arguments: str) -> Any:
     return CliRunner().invoke(invoked, arguments)
 
 
-def test_the_command_lists_the_targets_with_their_properties(only_numbers: None) -> None:
+def test_cli_lists_targets(only_numbers: None) -> None:
     result = run()
     assert result.exit_code == 0
     assert result.output == "numbers\n    Numbers are small.\n"
 
 
-def test_the_command_names_what_failed_and_replays_it(only_numbers: None, tmp_path: Path) -> None:
+def test_cli_reports_and_replays_failure(only_numbers: None, tmp_path: Path) -> None:
     result = run("numbers", "--minutes", "1", "--seed", "5", "--corpus", str(tmp_path))
     assert result.exit_code == 1
     assert "numbers, seed 5" in result.stderr
@@ -434,20 +432,20 @@ def test_the_command_names_what_failed_and_replays_it(only_numbers: None, tmp_pa
         (("numbers", "--minutes", "0"), "Invalid value for '--minutes'"),
     ],
 )
-def test_a_usage_error_exits_with_64(only_numbers: None, arguments: tuple[str, ...], complaint: str) -> None:
+def test_usage_error_exits_64(only_numbers: None, arguments: tuple[str, ...], complaint: str) -> None:
     result = run(*arguments)
     assert result.exit_code == 64
     assert complaint in result.stderr
 
 
-def test_a_machine_without_corosync_is_exit_code_64(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_corosync_exits_64(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     result = run("corosync-shm", "--cases", "1")
     assert result.exit_code == 64
     assert "corosync-shm needs a real corosync; run tools/install-test-deps as root" in result.stderr
 
 
-def test_the_command_says_what_it_will_do_to_an_address(tmp_path: Path) -> None:
+def test_address_option_prints_warning(tmp_path: Path) -> None:
     with embedded("shm", tmp_path) as daemon:
         result = run("--address", daemon.address, "--cases", "1", "--corpus", str(tmp_path))
     assert result.exit_code == 0
@@ -456,7 +454,7 @@ def test_the_command_says_what_it_will_do_to_an_address(tmp_path: Path) -> None:
     )
 
 
-def test_an_address_where_nothing_listens_is_exit_code_64() -> None:
+def test_unreachable_address_exits_64() -> None:
     result = run("--address", "@nobody-{service}")
     assert (result.exit_code, "nothing is listening at @nobody-" in result.stderr) == (64, True)
 
@@ -482,7 +480,7 @@ def check(case: Number) -> None:
 """
 
 
-def test_a_custom_target_is_loaded_from_a_file(tmp_path: Path) -> None:
+def test_custom_target_from_file(tmp_path: Path) -> None:
     own = tmp_path / "my_target.py"
     own.write_text(OWN_TARGET)
     arguments = (str(own), "--corpus", str(tmp_path))
@@ -496,7 +494,7 @@ def test_a_custom_target_is_loaded_from_a_file(tmp_path: Path) -> None:
     assert again.exit_code == 1, again.output
 
 
-def test_the_error_for_a_file_without_a_check_says_what_a_target_needs(tmp_path: Path) -> None:
+def test_custom_target_requires_check(tmp_path: Path) -> None:
     own = tmp_path / "half.py"
     own.write_text("CASES = None\n")
     result = run(str(own))
@@ -504,6 +502,6 @@ def test_the_error_for_a_file_without_a_check_says_what_a_target_needs(tmp_path:
     assert "does not define check" in result.stderr
 
 
-def test_a_report_has_a_rate() -> None:
+def test_report_rate() -> None:
     assert Report("numbers", cases=10, seconds=4.0).rate == 2.5
     assert Report("numbers").rate == 0.0

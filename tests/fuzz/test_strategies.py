@@ -56,13 +56,13 @@ from votequorum_ipc.wire import Kind, votequorum
 
 many = settings(max_examples=60, deadline=None)
 some = settings(max_examples=20, deadline=None)
-patient = settings(max_examples=3_000, deadline=None, database=None)
+exhaustive = settings(max_examples=3_000, deadline=None, database=None)
 
 
 def shrunk(strategy: st.SearchStrategy[Any], holds: Callable[[Any], bool], beginning: int = 4) -> Any:
     """Return the smallest example for which `holds` is true, as hypothesis would report it for a failure."""
     # Use a fixed seed, because with some seeds the shrinker stops before it reaches the smallest example.
-    return find(strategy, holds, settings=patient, random=random.Random(beginning), database_key=None)
+    return find(strategy, holds, settings=exhaustive, random=random.Random(beginning), database_key=None)
 
 
 # --- messages ---
@@ -70,14 +70,14 @@ def shrunk(strategy: st.SearchStrategy[Any], holds: Callable[[Any], bool], begin
 
 @given(valid())
 @many
-def test_a_valid_message_says_what_it_is(frame: Frame) -> None:
+def test_valid_frame_round_trip(frame: Frame) -> None:
     assert MESSAGES[frame.service, frame.message] is frame.layout
     assert frame.layout.decode(frame.data)._asdict() == frame.fields
 
 
 @given(almost_valid())
 @many
-def test_an_almost_valid_message_differs_in_one_place_only(case: AlmostValid) -> None:
+def test_almost_valid_has_one_mutation(case: AlmostValid) -> None:
     true, false = case.frame.data, case.data
     if case.lie is Lie.LENGTH:
         assert len(false) == case.value != len(true)
@@ -94,7 +94,7 @@ def test_an_almost_valid_message_differs_in_one_place_only(case: AlmostValid) ->
 
 
 @pytest.mark.thorough
-def test_every_kind_of_mutation_is_generated() -> None:
+def test_all_mutation_kinds_generated() -> None:
     told: set[Lie] = set()
 
     @settings(max_examples=1000, deadline=None, database=None)
@@ -106,7 +106,7 @@ def test_every_kind_of_mutation_is_generated() -> None:
     assert told == set(Lie)
 
 
-def refused(case: AlmostValid) -> bool:
+def fails_to_decode(case: AlmostValid) -> bool:
     try:
         case.layout.decode(case.data)
     except MessageError:
@@ -115,9 +115,9 @@ def refused(case: AlmostValid) -> bool:
 
 
 @pytest.mark.parametrize("beginning", range(4))
-def test_a_failure_shrinks_to_the_one_field_that_matters(beginning: int) -> None:
+def test_shrinks_to_single_field(beginning: int) -> None:
     # Pretend that a decoder fails whenever the size field is wrong. Everything else should shrink away.
-    case = shrunk(almost_valid(), lambda case: case.lie is Lie.SIZE and refused(case), beginning)
+    case = shrunk(almost_valid(), lambda case: case.lie is Lie.SIZE and fails_to_decode(case), beginning)
     assert repr(case) == (
         "AlmostValid(frame=Frame(service='votequorum', message='trackstop request', fields={}), "
         "lie=Lie.SIZE, field='size', value=0)"
@@ -125,7 +125,7 @@ def test_a_failure_shrinks_to_the_one_field_that_matters(beginning: int) -> None
 
 
 @pytest.mark.thorough
-def test_a_failure_in_one_message_type_shrinks_to_a_minimal_message() -> None:
+def test_shrinks_to_minimal_message() -> None:
     case = shrunk(
         frames(services=("votequorum",), kinds=(Kind.EVENT,)),
         lambda case: (
@@ -140,23 +140,23 @@ def test_a_failure_in_one_message_type_shrinks_to_a_minimal_message() -> None:
     assert case.field == "node_list_entries"
 
 
-def test_arbitrary_bytes_shrink_to_none() -> None:
+def test_arbitrary_shrinks_to_empty() -> None:
     assert shrunk(arbitrary(), lambda data: True) == b""
 
 
 @pytest.mark.parametrize("services", [("quorum",), ("cmap", "cfg")])
 @pytest.mark.parametrize("kind", Kind)
-def test_messages_can_be_selected_by_service_and_kind(services: tuple[str, ...], kind: Kind) -> None:
+def test_select_by_service_and_kind(services: tuple[str, ...], kind: Kind) -> None:
     for service, layout in layouts(services=services, kinds=(kind,)):
         assert service.name in services
         assert layout.kind is kind
 
 
-def test_messages_can_be_selected_by_name() -> None:
+def test_select_by_message_name() -> None:
     assert {str(layout) for _, layout in layouts(messages=["getinfo response"])} == {"getinfo response"}
 
 
-def test_a_string_selects_a_single_name() -> None:
+def test_select_with_single_string() -> None:
     assert {service.name for service, _ in layouts(services="votequorum")} == {"votequorum"}
     quick = settings(phases=[Phase.generate], database=None)
     assert find(calls(services="votequorum", methods="getinfo"), bool, settings=quick).method == "getinfo"
@@ -188,16 +188,14 @@ def test_a_string_selects_a_single_name() -> None:
         ),
     ],
 )
-def test_the_error_for_an_unknown_name_suggests_similar_names(
-    draw: Callable[[], Any], complaint: str
-) -> None:
+def test_unknown_name_has_suggestions(draw: Callable[[], Any], complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         draw()
 
 
 @given(frames())
 @some
-def test_each_message_gives_its_bytes(message: Frame | AlmostValid | bytes) -> None:
+def test_frames_convert_to_bytes(message: Frame | AlmostValid | bytes) -> None:
     assert bytes(message) == (message if isinstance(message, bytes) else message.data)
 
 
@@ -206,12 +204,12 @@ def test_each_message_gives_its_bytes(message: Frame | AlmostValid | bytes) -> N
 
 @given(ring_lies() | ring_cuts() | control_lies())
 @some
-def test_shared_memory_corruptions_fit_in_a_word(lie: Any) -> None:
+def test_shm_corruptions_fit_32_bits(lie: Any) -> None:
     assert -(1 << 31) <= lie.value < 1 << 32
 
 
 @pytest.mark.thorough
-def test_a_ring_failure_shrinks_to_the_message_that_is_too_large() -> None:
+def test_ring_script_shrinks_to_large_write() -> None:
     script = shrunk(
         ring_scripts(),
         lambda script: any(isinstance(step, Write) and step.size > 24 for step in script.steps),
@@ -221,7 +219,7 @@ def test_a_ring_failure_shrinks_to_the_message_that_is_too_large() -> None:
     assert large == [script.steps[-1]]
 
 
-def test_no_two_words_of_a_message_in_a_ring_are_alike() -> None:
+def test_ring_payload_words_are_distinct() -> None:
     data = Write(size=4096, fill=7).data
     words = [data[index : index + 4] for index in range(0, len(data), 4)]
     assert len(set(words)) == len(words)
@@ -229,14 +227,14 @@ def test_no_two_words_of_a_message_in_a_ring_are_alike() -> None:
 
 
 @pytest.mark.thorough
-def test_a_server_script_shrinks_to_the_one_action_that_matters() -> None:
+def test_server_script_shrinks_to_one_action() -> None:
     script = shrunk(server_scripts(), lambda script: any(isinstance(a, Damage) for a in script.actions), 1)
     assert len(script.actions) == 1
     assert script == ServerScript("shm", actions=script.actions)
 
 
 @pytest.mark.thorough
-def test_an_attack_shrinks_to_the_one_step_that_matters() -> None:
+def test_attack_shrinks_to_relevant_step() -> None:
     attack = shrunk(attacks(4), lambda steps: any(isinstance(step, Truncate) for step in steps), 6)
     # Irrelevant steps may remain in between. `fuzz.targets.corosync` has its own shrinker to remove those.
     assert (type(attack[0]), type(attack[-1])) == (Connect, Truncate)
@@ -244,14 +242,15 @@ def test_an_attack_shrinks_to_the_one_step_that_matters() -> None:
 
 @given(attacks())
 @some
-def test_an_attack_never_sends_a_shutdown_request(steps: tuple[Step, ...]) -> None:
+def test_attacks_omit_shutdown_requests(steps: tuple[Step, ...]) -> None:
     assert isinstance(steps[0], Connect)
     assert without_excluded(steps) == steps
 
 
 @given(attacks(damage=False))
 @some
-def test_an_attack_without_damage_does_what_clients_of_libqb_can_do(steps: tuple[Step, ...]) -> None:
+def test_damage_false_attack_obeys_libqb(steps: tuple[Step, ...]) -> None:
+    """Without damage, an attack does only what a libqb client can do."""
     sizes = {}
     for step in steps:
         match step:
@@ -267,7 +266,7 @@ def test_an_attack_without_damage_does_what_clients_of_libqb_can_do(steps: tuple
 
 @given(server_scripts(damage=False))
 @many
-def test_a_script_without_damage_leaves_the_transport_intact(script: ServerScript) -> None:
+def test_damage_false_script_spares_transport(script: ServerScript) -> None:
     assert (script.paths, script.cut) == (ServerScript().paths, None)
     for action in script.actions:
         if isinstance(action, Act):
@@ -279,13 +278,14 @@ def test_a_script_without_damage_leaves_the_transport_intact(script: ServerScrip
             assert len(data) == len(bytes(original)) == int.from_bytes(data[8:12], sys.byteorder)
 
 
-def test_shutdown_ids_are_only_excluded_for_cfg() -> None:
+def test_shutdown_excluded_only_for_cfg() -> None:
     kill = Send(0, (2).to_bytes(4, sys.byteorder))
     assert without_excluded((Connect(0, "cfg"), kill)) == (Connect(0, "cfg"),)
     assert without_excluded((Connect(0, "cmap"), kill)) == (Connect(0, "cmap"), kill)
 
 
-def test_known_combinations_of_features_are_left_out_by_their_last_step() -> None:
+def test_known_bug_drops_triggering_step() -> None:
+    """The step that completes a known combination of features is removed."""
     steps: tuple[Step, ...] = (
         Connect(0, "votequorum"),
         Poke(0, "request", "read_pt", 1),
@@ -299,7 +299,7 @@ def test_known_combinations_of_features_are_left_out_by_their_last_step() -> Non
     assert known.unknown_part(steps) == (steps[0], steps[1], steps[4])
 
 
-def test_a_request_for_another_service_is_described_by_its_id() -> None:
+def test_foreign_request_described_by_id() -> None:
     request = Send(0, b"\7\0\0\0", about="cmap track_add request")
     assert features([Connect(0, "cfg"), request])[1] == {"cfg request 7"}
     assert features([Connect(0, "cmap"), request])[1] == {"cmap track_add request"}
@@ -307,7 +307,7 @@ def test_a_request_for_another_service_is_described_by_its_id() -> None:
 
 @given(call_sequences())
 @some
-def test_calls_are_methods_of_the_clients(sequence: tuple[Call, ...]) -> None:
+def test_calls_match_client_signatures(sequence: tuple[Call, ...]) -> None:
     import votequorum_ipc
 
     for call in sequence:
@@ -318,7 +318,7 @@ def test_calls_are_methods_of_the_clients(sequence: tuple[Call, ...]) -> None:
 
 @given(st.data())
 @some
-def test_fault_schedules_can_be_applied_to_any_cluster(data: st.DataObject) -> None:
+def test_fault_schedules_fit_any_cluster(data: st.DataObject) -> None:
     config: ClusterConfig = data.draw(cluster_configs())
     assert starts(config)
     cluster = Cluster(config)
@@ -346,7 +346,7 @@ ANY: st.SearchStrategy[Any] = st.one_of(
 
 @given(ANY)
 @some
-def test_a_printed_case_evaluates_to_the_same_case(case: Any) -> None:
+def test_pretty_printed_case_round_trip(case: Any) -> None:
     printer = RepresentationPrinter(context=current_build_context())
     printer.pretty(case)
     assert eval(printer.getvalue(), vars(cases)) == case
@@ -354,28 +354,28 @@ def test_a_printed_case_evaluates_to_the_same_case(case: Any) -> None:
 
 @given(ANY)
 @many
-def test_the_repr_of_a_case_evaluates_to_the_same_case(case: Any) -> None:
+def test_case_repr_round_trip(case: Any) -> None:
     assert eval(repr(case), vars(cases)) == case
 
 
-def test_a_printed_case_omits_defaults_and_has_short_lines() -> None:
+def test_pretty_omits_defaults_and_wraps() -> None:
     assert pretty(Send(0, b"", bells=0)) == "Send(0, b'', bells=0)"
     assert pretty(ServerScript()) == "ServerScript()"
     answer = Frame("votequorum", "getinfo response", dict.fromkeys(votequorum.GETINFO_RESPONSE.fields, 0))
     assert max(map(len, pretty((Say(answer),)).splitlines())) < 80
 
 
-def test_long_runs_are_printed_as_products() -> None:
+def test_pretty_compresses_repeated_bytes() -> None:
     assert pretty(Send(0, b"ab" + bytes(8000) + b"c")) == "Send(0, b'ab' + b'\\x00' * 8000 + b'c')"
 
 
-def test_acts_have_short_names() -> None:
+def test_act_repr_round_trip() -> None:
     assert eval(repr(Act.LATE), vars(cases)) is Act.LATE
 
 
 @given(frame_bursts(), ring_bursts())
 @some
-def test_a_burst_gives_the_same_variants_each_time(frames: FrameBurst, ring: RingBurst) -> None:
+def test_burst_variants_are_deterministic(frames: FrameBurst, ring: RingBurst) -> None:
     assert list(frames.variants()) == list(frames.variants())
     assert list(ring.variants(3072)) == list(ring.variants(3072))
     assert len(set(frames.variants())) > frames.count / 2
@@ -384,7 +384,7 @@ def test_a_burst_gives_the_same_variants_each_time(frames: FrameBurst, ring: Rin
 # --- installation ---
 
 
-def test_without_hypothesis_the_error_says_how_to_get_it() -> None:
+def test_missing_hypothesis_install_hint() -> None:
     code = "import sys; sys.modules['hypothesis'] = None; from votequorum_ipc.strategies import valid"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert "needs hypothesis: pip install 'votequorum-ipc[fuzz]'" in done.stderr

@@ -50,12 +50,12 @@ def run(target: Target, session: Session, seed: int, examples: int) -> None:
     ],
 )
 @pytest.mark.filterwarnings("ignore:Generating overly large repr")  # Failing cases can be very long.
-def test_the_property_holds(target: Target, session: Session, seed: int, share: int) -> None:
+def test_target_property_holds(target: Target, session: Session, seed: int, share: int) -> None:
     print(f"seed {seed}")  # pytest shows this output if the test fails.
     run(target, session, seed, target.examples // share)
 
 
-def test_a_run_stops_when_an_external_daemon_exits(tmp_path: Path) -> None:
+def test_external_daemon_exit_stops_run(tmp_path: Path) -> None:
     with embedded("shm", tmp_path) as daemon:
         target = target_at(daemon.address)
 

@@ -65,7 +65,7 @@ def info(**fields):
 
 @both_transports
 @pytest.mark.parametrize("last", [CONNECT, Close(0)])
-def test_a_fatal_request_is_reported_although_the_client_then_disconnects(c_server, transport, last):
+def test_crash_reported_after_disconnect(c_server, transport, last):
     for _ in range(3):
         with pytest.raises(ProgramFailed, match="server was killed by SIGABRT"):
             check_server(
@@ -74,7 +74,7 @@ def test_a_fatal_request_is_reported_although_the_client_then_disconnects(c_serv
 
 
 @both_transports
-def test_a_disconnect_is_processed_before_the_next_step(c_server, transport):
+def test_disconnect_precedes_next_step(c_server, transport):
     register = Send(0, votequorum.QDEVICE_REGISTER.encode(name="a"))
     unregister = Send(1, votequorum.QDEVICE_UNREGISTER.encode(name="a"))
     steps = (CONNECT, Connect(1, "votequorum"), register, Close(0), unregister)
@@ -87,7 +87,7 @@ def test_a_disconnect_is_processed_before_the_next_step(c_server, transport):
 
 
 @both_transports
-def test_a_crashed_server_leaves_nothing_in_shared_memory(c_server, transport, monkeypatch):
+def test_crashed_server_shm_is_removed(c_server, transport, monkeypatch):
     monkeypatch.setenv("UBSAN_OPTIONS", "halt_on_error=1")
     before = our_files()
     with serving(command(c_server, transport, "ignored-error"), ADDRESS):
@@ -97,7 +97,7 @@ def test_a_crashed_server_leaves_nothing_in_shared_memory(c_server, transport, m
 
 
 @both_transports
-def test_a_correct_server_passes(c_server, transport):
+def test_correct_server_passes(c_server, transport):
     @few
     @given(attacks(services=["votequorum"], damage=False))
     def check(steps):
@@ -106,12 +106,13 @@ def test_a_correct_server_passes(c_server, transport):
     check()
 
 
-def test_a_correct_server_passes_although_libqb_misaligns_a_request(c_server):
+def test_misaligned_request_is_tolerated(c_server):
+    """libqb itself misaligns a request that follows one with an odd size."""
     odd_size = Send(0, GETINFO.data + bytes(4))
     check_server(command(c_server, "shm", "none"), ADDRESS, (CONNECT, odd_size, GETINFO))
 
 
-def test_a_server_that_hangs_is_reported():
+def test_hung_server_is_reported():
     listen = (
         "import signal, socket; listener = socket.socket(socket.AF_UNIX); "
         f"listener.bind('\\0{NAME}'.ljust(108, '\\0')); listener.listen(); signal.pause()"
@@ -141,9 +142,7 @@ def test_a_server_that_hangs_is_reported():
         ("stale-state", [SendEvent(NODELIST), Act.ANSWER_LAST], "use-after-free"),
     ],
 )
-def test_a_script_fails_only_the_client_with_the_bug(
-    c_client, private_network, transport, bug, actions, report
-):
+def test_script_fails_only_buggy_client(c_client, private_network, transport, bug, actions, report):
     script = ServerScript(transport, actions=tuple(actions))
     before = our_files()
     check_client([c_client, "none"], script)
@@ -154,7 +153,7 @@ def test_a_script_fails_only_the_client_with_the_bug(
 
 
 @both_transports
-def test_a_correct_client_passes(c_client, private_network, transport):
+def test_correct_client_passes(c_client, private_network, transport):
     @few
     @given(server_scripts(transport, services=["votequorum"], damage=False))
     def check(script):
@@ -171,12 +170,12 @@ def test_a_correct_client_passes(c_client, private_network, transport):
         ("kill -TERM $$", ProgramFailed, "sh was killed by SIGTERM"),
     ],
 )
-def test_how_a_client_exited_is_reported(shell, error, message):
+def test_client_exit_status_is_reported(shell, error, message):
     with pytest.raises(error, match=message):
         check_client(["sh", "-c", shell], ServerScript(), address=ADDRESS)
 
 
-def test_the_reported_failure_is_symbolized_but_shrinking_is_not(monkeypatch):
+def test_only_final_failure_is_symbolized(monkeypatch):
     monkeypatch.delenv("ASAN_OPTIONS")
     outputs = []
 
@@ -196,6 +195,6 @@ def test_the_reported_failure_is_symbolized_but_shrinking_is_not(monkeypatch):
     assert any("symbolize=0" in output for output in outputs)
 
 
-def test_a_client_that_hangs_is_reported():
+def test_hung_client_is_reported():
     with pytest.raises(ProgramFailed, match=r"sleep did not exit within 0\.01 seconds"):
         check_client(["sleep", "60"], ServerScript(), address=ADDRESS, timeout=0.01)

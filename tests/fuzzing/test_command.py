@@ -27,7 +27,7 @@ def program(text: str) -> list[str]:
     return [sys.executable, "-IS", "-c", LISTEN + text + WAIT]
 
 
-def test_a_server_that_exits_immediately_is_reported_with_its_exit_code() -> None:
+def test_early_exit_reports_status() -> None:
     with (
         pytest.raises(RuntimeError, match="exited with status 3 before listening"),
         serving(program("sys.exit(3)\n"), f"@{NAME}"),
@@ -35,7 +35,7 @@ def test_a_server_that_exits_immediately_is_reported_with_its_exit_code() -> Non
         pass
 
 
-def test_another_server_at_the_address_is_not_taken_for_the_new_one() -> None:
+def test_address_in_use_raises() -> None:
     with (
         serving(program(""), f"@{NAME}"),
         pytest.raises(RuntimeError, match=f"another server is already listening at @{NAME}"),
@@ -44,7 +44,7 @@ def test_another_server_at_the_address_is_not_taken_for_the_new_one() -> None:
         pass
 
 
-def test_a_failure_shows_the_beginning_and_the_end_of_what_the_server_printed() -> None:
+def test_failure_note_abridges_output() -> None:
     long = "print('ERROR: first', 'x' * 100_000, 'line\\n' * 14_000, '\\x1b[2Jlast', flush=True)\n"
     with pytest.raises(ZeroDivisionError) as failure, serving(program(long), f"@{NAME}"):
         raise ZeroDivisionError
@@ -55,14 +55,14 @@ def test_a_failure_shows_the_beginning_and_the_end_of_what_the_server_printed() 
     assert len(note) < 1000
 
 
-def test_a_server_may_exit_by_itself() -> None:
+def test_server_exits_cleanly_on_sigterm() -> None:
     tidy = "signal.signal(signal.SIGTERM, lambda *_: sys.exit(5))\n"
     with serving(program(tidy), f"@{NAME}") as process:
         pass
     assert process.returncode == 5
 
 
-def test_a_server_that_does_not_exit_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_server_ignoring_sigterm_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command, "STOP_TIMEOUT", 0.05)
     deaf = "signal.signal(signal.SIGTERM, signal.SIG_IGN)\n"
     with serving(program(deaf), f"@{NAME}") as process:
@@ -71,7 +71,7 @@ def test_a_server_that_does_not_exit_is_killed(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize("services", [None, [ServiceMessages("shop")]])
-def test_a_server_may_offer_a_service_that_is_not_one_of_corosyncs(services) -> None:
+def test_server_with_custom_service(services) -> None:
     source = LISTEN.replace(NAME, f"{NAME}-shop") + WAIT
     with (
         serving([sys.executable, "-IS", "-c", source], f"@{NAME}-{{service}}", services=services),

@@ -72,7 +72,7 @@ FIELDS = {
 
 
 @pytest.mark.parametrize("kind", FIELDS)
-def test_derived_values_survive_a_round_trip_through_plain_construct(kind):
+def test_generated_fields_round_trip(kind):
     service = wire.ServiceMessages("service")
     service.request("only", 1, *FIELDS[kind])
 
@@ -88,7 +88,7 @@ def test_derived_values_survive_a_round_trip_through_plain_construct(kind):
     check()
 
 
-def test_mutations_follow_the_types_of_the_fields():
+def test_mutations_match_field_types():
     sites = mutation_sites(ORDER, ORDER.encode(**ORDER_FIELDS))
     assert [(site.name, site.kind, site.start, site.size) for site in sites if site.start >= 16] == [
         ("name", Lie.TERMINATOR, 16, 4),
@@ -100,7 +100,7 @@ def test_mutations_follow_the_types_of_the_fields():
     assert big_endian_count.data[20:22] == b"\1\2"
 
 
-def test_the_error_for_an_unsupported_field_says_how_to_supply_a_strategy():
+def test_unsupported_field_error_has_hint():
     currency = c.OneOf(c.Int16ub, [840, 978])
     bank = wire.ServiceMessages("bank")
     bank.request("pay", 1, "sum" / c.Struct("currency" / currency))
@@ -110,7 +110,7 @@ def test_the_error_for_an_unsupported_field_says_how_to_supply_a_strategy():
     assert first(valid(services=[bank])).data[16:] == b"\x03\xd2"
 
 
-def test_a_strategy_can_be_supplied_for_a_whole_message():
+def test_register_strategy_for_message():
     bank = wire.ServiceMessages("bank")
     pay = bank.request("pay", 1, "kind" / c.Byte, "value" / c.Switch(c.this.kind, {1: c.Int16ub}))
     register_strategy(pay, fields_of(pay, kind=st.just(1), value=st.just(2)))
@@ -119,12 +119,12 @@ def test_a_strategy_can_be_supplied_for_a_whole_message():
 
 @few
 @given(attacks(services=[shop], damage=False, exclude=[STOP]))
-def test_attacks_use_the_declared_service_and_omit_excluded_requests(steps):
+def test_attacks_honor_services_and_exclude(steps):
     assert {step.service for step in steps if isinstance(step, Connect)} == {"shop"}
     assert not any(step.data[:4] == STOP.encode()[:4] for step in steps if isinstance(step, Send))
 
 
-def test_a_service_without_events_gets_scripts_that_name_it():
+def test_scripts_for_service_without_events():
     for damage in (False, True):
         script = first(server_scripts(services=[shop], damage=damage), lambda script: script.actions)
         assert script.services == (shop,)
@@ -132,7 +132,7 @@ def test_a_service_without_events_gets_scripts_that_name_it():
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_a_reply_waits_for_the_request_that_expects_it(transport):
+async def test_reply_waits_for_matching_request(transport):
     expensive = Reply(Frame(shop, "order response", {"price": 99}))
     with hostile_server(ServerScript(transport, actions=(expensive,)), services=[shop]) as address:
         async with ipc.connect(shop, address=address) as connection:
@@ -142,7 +142,7 @@ async def test_a_reply_waits_for_the_request_that_expects_it(transport):
     assert [PRICE.decode(data).price for data in prices] == [99, 0]
 
 
-def test_attack_sends_the_given_probe():
+def test_attack_sends_custom_probe():
     silent = ServerScript(actions=(cases.Act.NEVER,), services=(shop,))
     with hostile_server(silent) as address:
         assert attack(address, (Connect(0, shop),), patience=30) == "served"
@@ -177,7 +177,7 @@ def sent(steps):
         (0, -22, "refused: the probe failed with error -22"),
     ],
 )
-def test_attack_requires_the_declared_probe_to_succeed(success_code, error, expected):
+def test_attack_checks_probe_result(success_code, error, expected):
     store = store_with(
         probe=lambda m: m.ping.encode(),
         success_code=lambda m: success_code,
@@ -188,7 +188,7 @@ def test_attack_requires_the_declared_probe_to_succeed(success_code, error, expe
         assert re.match(expected, attack(address, steps, patience=30))
 
 
-def test_an_attack_that_starts_with_a_conversation_has_the_declaration():
+def test_conversation_keeps_declaration():
     recorded = (Connect(0, "shop"), Send(0, STOP.encode(), about="recorded"))
     strategy = attacks(services=[shop], conversations=[recorded], damage=False)
     steps = first(strategy, lambda steps: steps[:2] == recorded)
@@ -196,20 +196,20 @@ def test_an_attack_that_starts_with_a_conversation_has_the_declaration():
     assert dataclasses.replace(steps[0], service="cmap").declaration is None
 
 
-def test_a_custom_declaration_of_a_corosync_service_inherits_its_probe():
+def test_redeclared_service_inherits_probe():
     mine = wire.ServiceMessages("quorum")
     failure = Reply(Frame("quorum", "getquorate response", {"error": 12, "quorate": 0}))
     with hostile_server(ServerScript(actions=(failure,))) as address:
         assert attack(address, (Connect(0, mine),), patience=30).startswith("refused: ")
 
 
-def test_a_printed_counterexample_keeps_the_declaration_and_its_probe():
+def test_printed_case_keeps_declaration():
     step = eval(pretty(Connect(0, shop)), vars(cases) | {"shop": shop})
     assert (step.service, step.declaration) == ("shop", shop)
     assert pretty(Connect(0, wire.cmap.MESSAGES)) == "Connect(0, 'cmap')"
 
 
-def test_attacks_omit_the_requests_that_the_hints_exclude():
+def test_hints_exclude_requests():
     def shuts_down(steps):
         return any(data[:4] == struct.pack("=i", 3) for data in sent(steps))
 
@@ -219,7 +219,8 @@ def test_attacks_omit_the_requests_that_the_hints_exclude():
         first(attacks(services=[store], damage=False), shuts_down, examples=50)
 
 
-def test_attacks_use_known_values_with_a_matching_count():
+def test_hints_supply_known_values():
+    """The count field must match the length of the known value."""
     store = store_with(known_values=lambda m: {"layout": [b"open sesame"]})
     expected = struct.pack("=i4xi4xB", 2, 28, 11) + b"open sesame"
     assert first(attacks(services=[store], damage=False), lambda steps: expected in sent(steps))
@@ -234,13 +235,13 @@ def test_attacks_use_known_values_with_a_matching_count():
         ({"exclude": lambda m: [m.pong]}, "exclude may only contain requests"),
     ],
 )
-def test_hints_that_do_not_match_the_service_are_rejected(hints, message):
+def test_invalid_hints_are_rejected(hints, message):
     with pytest.raises(ValueError, match=message):
         attacks(services=[store_with(**hints)])
 
 
 @pytest.mark.parametrize("seed", [3, 6])
-def test_shrinking_removes_the_requests_that_do_not_matter(seed):
+def test_shrinking_drops_irrelevant_requests(seed):
     counter = wire.ServiceMessages("counter")
     counter.request("add", 1, "a" / c.Byte, "b" / c.Byte, "c" / c.Byte)
 

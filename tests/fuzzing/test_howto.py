@@ -41,7 +41,7 @@ def without_symbols(monkeypatch):
     monkeypatch.setenv("ASAN_OPTIONS", "symbolize=0")  # Symbolizing takes most of the time.
 
 
-def test_the_counterexample_for_a_server_fails(c_server):
+def test_server_counterexample_fails(c_server):
     recipe = load_recipe(c_server, "integer-overflow")
     with pytest.raises(ProgramFailed):
         recipe["test_server"].hypothesis.inner_test(counterexample(OWN_PAGE))
@@ -49,7 +49,7 @@ def test_the_counterexample_for_a_server_fails(c_server):
 
 @pytest.mark.parametrize("program", ["server", "client"])
 @pytest.mark.thorough
-def test_the_recipe_finds_and_shrinks_a_bug(request, host, program):
+def test_example_finds_and_shrinks_bug(request, host, program):
     recipe = load_recipe(request.getfixturevalue(f"c_{program}"), "ignored-error")
     with host.namespace(), pytest.raises(ProgramFailed) as failure:
         planted.seeded(recipe, program, 1)()
@@ -64,7 +64,7 @@ def shm_directory():
         yield directory
 
 
-def test_the_comparison_with_corosync_fails_for_the_calls_that_the_page_shows(shm_directory):
+def test_differential_counterexample_fails(shm_directory):
     name = f"own-{os.getpid()}"
     names = dict(vars(cases))
     exec(block(OWN_PAGE, "def test_same_results") + block(OWN_PAGE, "calls = ("), names)
@@ -90,7 +90,7 @@ def shop(c_server, host, tmp_path, monkeypatch):
         yield module.shop
 
 
-def test_a_declared_service_is_called_and_its_counterexample_fails(shop, capsys):
+def test_shop_examples_match_page(shop, capsys):
     exec(block(SERVICE_PAGE, "trio.run"), {})
     assert f"This prints `{capsys.readouterr().out.strip()}`" in SERVICE_PAGE
 
@@ -103,7 +103,7 @@ def test_a_declared_service_is_called_and_its_counterexample_fails(shop, capsys)
 
 
 @pytest.mark.thorough
-def test_the_bug_in_a_declared_service_is_found(shop):
+def test_shop_bug_is_found(shop):
     names = {}
     exec(block(SERVICE_PAGE, "def test_shop"), names)
     with pytest.raises(ProgramFailed):

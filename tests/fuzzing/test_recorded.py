@@ -18,19 +18,19 @@ from votequorum_ipc.wire import message_id, votequorum
 TOOL = conversations(DIRECTORY / "quorumtool.pcap.gz")
 
 
-def test_each_client_connects_and_sends_what_it_sent() -> None:
+def test_recording_converts_to_steps() -> None:
     steps = next(steps for steps in TOOL if steps[0] == Connect(0, "votequorum"))
     assert isinstance(steps[1], Send)
     assert message_id(steps[1].data) == votequorum.TRACKSTART.id
     assert steps[1].about == "votequorum trackstart request"
 
 
-def test_a_server_survives_recorded_requests() -> None:
+def test_server_survives_recorded_requests() -> None:
     with simulated_cluster_in_thread(1) as cluster:
         assert {attack(cluster.address(1), steps, patience=30) for steps in TOOL} == {"served"}
 
 
-def test_attacks_can_start_with_a_recorded_conversation() -> None:
+def test_attacks_start_from_recording() -> None:
     steps = next(steps for steps in TOOL if steps[0] == Connect(0, "votequorum"))
     beginnings = set()
 
@@ -43,7 +43,7 @@ def test_attacks_can_start_with_a_recorded_conversation() -> None:
     assert beginnings == {True, False}
 
 
-def test_a_recording_without_conversations_is_refused(tmp_path: Path) -> None:
+def test_empty_recording_is_rejected(tmp_path: Path) -> None:
     Recorder(tmp_path / "talk").close()
     with pytest.raises(ValueError, match="contains no requests"):
         conversations(tmp_path / "talk")

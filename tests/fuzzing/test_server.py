@@ -11,18 +11,18 @@ from votequorum_ipc.fuzzing.calling import Refusal
 from votequorum_ipc.strategies.cases import Call, Frame, Reply, ServerScript
 from votequorum_ipc.types import TransportName
 
-ASK = Call(0, "quorum", "getquorate")
+GETQUORATE = Call(0, "quorum", "getquorate")
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-def test_the_script_restarts_for_each_client(transport: TransportName) -> None:
+def test_script_restarts_per_client(transport: TransportName) -> None:
     yes = Reply(Frame("quorum", "getquorate response", {"error": 1, "quorate": 1}))
     with hostile_server(ServerScript(transport, actions=(yes,))) as address:
-        assert [answers(address, [ASK, ASK]) for _ in range(2)] == [[True, False]] * 2
+        assert [answers(address, [GETQUORATE, GETQUORATE]) for _ in range(2)] == [[True, False]] * 2
 
 
-def test_a_server_at_a_custom_address_leaves_no_files_behind(tmp_path: Path) -> None:
+def test_custom_address_closed_on_exit(tmp_path: Path) -> None:
     with hostile_server(ServerScript(), f"{tmp_path}/{{service}}") as address:
-        assert answers(address, [ASK]) == [False]
+        assert answers(address, [GETQUORATE]) == [False]
         assert answers(address, [Call(0, "votequorum", "setvotes", {"nodeid": 1, "votes": 1})]) == [None]
-    assert answers(address, [ASK]) == [Refusal("Library")]
+    assert answers(address, [GETQUORATE]) == [Refusal("Library")]
