@@ -15,24 +15,31 @@ from .qnetd import Qnetd, why_unavailable
 
 TIES = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST, "2": 2}
 
+QUICK_STEPS = 25
+"""This many steps don't reach any known difference, so the votes must match exactly."""
 
-def random_rings(chance: random.Random, nodes: int) -> Groups:
+
+def random_rings(rng: random.Random, nodes: int) -> Groups:
     """Return a random subset of the nodes, split into random rings."""
-    up = [nodeid for nodeid in range(1, nodes + 1) if chance.random() < 0.85]
+    up = [nodeid for nodeid in range(1, nodes + 1) if rng.random() < 0.85]
     parts: dict[int, list[int]] = {}
     for nodeid in up:
-        parts.setdefault(chance.choice((0, 0, 1, 1, 2)), []).append(nodeid)
+        parts.setdefault(rng.choice((0, 0, 1, 1, 2)), []).append(nodeid)
     return tuple(sorted(map(tuple, parts.values())))
 
 
-DIFFERENCE = pytest.mark.xfail(
-    strict=False,
-    reason="corosync-qnetd may prefer the half that forms first, or refuse only some of the nodes that join",
-)
-"""Longer runs found these two cases, which the check does not model."""
+def is_known_difference(
+    kind: str, rings: Groups, votes: frozenset[int], expected: set[frozenset[int]]
+) -> bool:
+    """Return whether the votes differ from the model in one of the two ways that long runs have found."""
+    if kind == "ffsplit":
+        # In an even split, corosync-qnetd may prefer the half that forms first.
+        return [len(ring) for ring in rings] == [2, 2] and votes in map(frozenset, rings)
+    # It may refuse only some of the nodes that join a partition.
+    return bool(votes) and any(votes < choice for choice in expected)
 
 
-@pytest.mark.parametrize("steps", [25, pytest.param(400, marks=[pytest.mark.thorough, DIFFERENCE])])
+@pytest.mark.parametrize("steps", [QUICK_STEPS, pytest.param(400, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("tie_breaker", TIES)
 @pytest.mark.parametrize(
     ("kind", "nodes", "keeps"), [("ffsplit", 4, True), ("ffsplit", 4, False), ("lms", 5, True)]
@@ -44,15 +51,17 @@ def test_qnetd_votes_match_model(
         skip_unavailable(why_unavailable)
     nodeids = tuple(range(1, nodes + 1))
     model = DeviceModel(DeviceKind(kind), nodeids, TIES[tie_breaker], keeps_active=keeps)
-    chance = random.Random(f"{kind} {tie_breaker} {keeps}")
+    rng = random.Random(f"{kind} {tie_breaker} {keeps}")
     rings: Groups = (nodeids,)
-    story: list[object] = []
+    history: list[object] = []
     with Qnetd(tmp_path, nodeids, kind, tie_breaker, keeps) as qnetd:
         votes = frozenset(qnetd.votes_in(rings))
         assert votes == set(nodeids)
         for _ in range(steps):
-            after = random_rings(chance, nodes) or rings
+            after = random_rings(rng, nodes) or rings
             expected = set(model.choices(after, True, votes, rings))
             votes, rings = frozenset(qnetd.votes_in(after)), after
-            story.append((rings, sorted(votes)))
-            assert votes in expected, (story[-3:], expected)
+            history.append((rings, sorted(votes)))
+            if steps > QUICK_STEPS and is_known_difference(kind, rings, votes, expected):
+                continue
+            assert votes in expected, (history[-3:], expected)
