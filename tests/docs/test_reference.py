@@ -95,12 +95,19 @@ def test_constant_names_match_c(prefix: str, flags: type[enum.Enum]) -> None:
 
 
 def test_error_table_matches_classes() -> None:
+    """Each class has a row with its code, or is listed as unused."""
     text = (REFERENCE / "errors.md").read_text()
     rows = re.findall(r"^\| `(\w+)` \| .* \| `CS_ERR_(\w+)` \| (\d+) \|$", text, re.MULTILINE)
-    assert len(rows) > 15
     for name, code, number in rows:
         cls = getattr(errors, name)
         assert (cls.code.name, int(cls.code)) == (code, int(number))
+    unused = re.findall(r"`(\w+)`", re.search(r"The remaining classes are ([^.]*)", text)[1])
+    classes = [
+        name
+        for name, value in vars(errors).items()
+        if name in errors.__all__ and isinstance(value, type) and errors.CsError in value.__mro__[1:]
+    ]
+    assert sorted([name for name, _, _ in rows] + unused) == sorted(classes)
 
 
 LIMITS = re.findall(
