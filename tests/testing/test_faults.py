@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from tests.testing.test_proxy import connected, each_place, quorate
+from tests.testing.support import connected, quorate, thread_and_process
 from votequorum_ipc import Access, Cmap, InfoFlags, Library, Timeout, TrackType, TryAgain, blocking
 from votequorum_ipc.strategies import Happening
 from votequorum_ipc.testing import (
@@ -17,7 +17,7 @@ from votequorum_ipc.testing import (
 )
 
 
-@each_place
+@thread_and_process
 def test_faults_work_through_proxy(open_cluster):
     with open_cluster(nodes=3, detection_delay=True) as cluster, connected(cluster, 1) as votequorum:
         cluster.pause(1)

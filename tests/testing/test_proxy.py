@@ -8,8 +8,6 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
-from contextlib import AbstractContextManager
 from types import SimpleNamespace
 from typing import Any
 
@@ -32,25 +30,7 @@ from votequorum_ipc.testing import (
     simulated_cluster_in_thread,
 )
 
-Open = Callable[..., AbstractContextManager[SimulatedClusterProxy]]
-
-thread_and_process = pytest.mark.parametrize(
-    "open_cluster",
-    [
-        pytest.param(simulated_cluster_in_thread, id="thread"),
-        pytest.param(simulated_cluster_in_process, id="process"),
-    ],
-)
-"""Runs a test with both a thread and a process. Most tests don't need this, because the code is shared."""
-
-
-def connected(cluster: SimulatedClusterProxy, node: int) -> Votequorum:
-    return Votequorum.initialize(address=cluster.address(node), timeout=30)
-
-
-def quorate(cluster: SimulatedClusterProxy, node: int) -> bool:
-    with connected(cluster, node) as votequorum:
-        return votequorum.getinfo(timeout=30).quorate
+from .support import Open, connected, quorate, thread_and_process
 
 
 @thread_and_process
