@@ -59,9 +59,10 @@ ifdef MINIMAL_PYTHON
 PYTEST := PYTHONPATH="$$PWD/tools/minimal-python" $(PYTEST)
 endif
 
-QUICK_TESTS := tests/wire tests/ring tests/blocking tests/test_cfg.py tests/test_cmap.py tests/test_cpg.py \
-	tests/test_errors.py tests/test_handle.py tests/test_retry.py tests/ipc/test_connection.py \
-	tests/ipc/test_daemon_exit.py tests/against_corosync/test_calls.py tests/node/test_watch_backends.py
+QUICK_TESTS := tests/wire tests/ring tests/ipc tests/blocking tests/test_votequorum.py tests/test_quorum.py \
+	tests/test_cmap.py tests/test_cfg.py tests/test_cpg.py tests/test_handle.py tests/test_errors.py \
+	tests/test_retry.py tests/node/test_watch_backends.py
+QUICK_MARKERS ?= not corosync and not slow
 
 # These use most of each dependency in the least time.
 LOWEST_TESTS := tests/against_corosync/test_c_headers.py tests/ipc/test_connection.py tests/ring/test_buffer.py \
@@ -82,7 +83,7 @@ tests: $(VENV)/.installed deps
 	$(PYTEST) $(PYTEST_ARGS)
 
 quick: $(VENV)/.installed-test
-	$(PYTEST) --quiet $(QUICK_TESTS) $(PYTEST_ARGS)
+	$(PYTEST) --quiet -m "$(QUICK_MARKERS)" $(QUICK_TESTS) $(PYTEST_ARGS)
 
 lowest: $(VENV)-lowest/.installed deps
 	tools/with-namespaces $(VENV)-lowest/bin/python -m pytest --numprocesses $(WORKERS) $(LOWEST_TESTS) $(PYTEST_ARGS)

@@ -10,6 +10,7 @@ Each daemon runs on its own simulated host, which cleans up after itself.
 - `host` is the interface that tests use to control a host.
 - `daemon` runs one corosync daemon on a host.
 - `cluster` connects several daemons through a network that tests can partition.
+- `simulator` runs the simulator in place of a one-node daemon.
 - `cref` wraps corosync's C libraries, which we use as a reference.
 - `requirements` checks whether this machine can run real daemons.
 - `skipping` skips the tests that this machine cannot run.

@@ -1,10 +1,19 @@
-"""Fixtures for all tests: real corosync daemons, started on first use.
+"""Fixtures for all tests: real and simulated daemons, started on first use.
+
+Use these unless the test is about corosync itself. Default addresses reach the daemon.
+
+  any_daemon                  one node: the simulator, then corosync with each transport
+  any_shm_daemon              the simulator, then corosync: for tests where the transport makes no difference
+  any_many_votes_daemon       as `any_daemon`, on a node with `MANY_VOTES` votes: to change expected votes
+  every_daemon                the simulator and corosync, both with each transport: to test the transports
+
+These need a real corosync, and give the test the marker `corosync`:
 
   shm_daemon, socket_daemon   a one-node corosync, shared between tests, in its configured state; the test
                               runs in its network namespace, so that default addresses reach it
   daemon                      each of the two in turn: the test runs once for each transport
   knet_daemon                 as `shm_daemon`, with a link, which `cfg` and the statistics describe
-  many_votes_daemon           as `daemon`, on a node with `MANY_VOTES` votes: for changes of expected votes
+  many_votes_daemon           as `daemon`, on a node with `MANY_VOTES` votes
   cluster3                    three nodes, shared between tests: healed, running, quorate, as configured
   host                        a host without a daemon; the test runs in its network namespace
   start_daemon                a function that starts one node from a `Config`, for this test alone
@@ -39,12 +48,19 @@ from harness.config import MANY_VOTES, Config
 from harness.daemon import Daemon, one_node
 from harness.host import Host
 from harness.pool import DaemonPool
+from harness.simulator import SimulatedDaemon, SimulatorPool
 from harness.skipping import require_real_root, skip_unavailable, write_summary
 from harness.switch import SwitchError
 from harness.waiting import DEADLINE
 
 StartDaemon = Callable[[Config], Daemon]
 StartCluster = Callable[[Config], Cluster]
+AnyDaemon = Daemon | SimulatedDaemon
+
+SIMULATOR_SHM = pytest.param(("simulator", "shm"), id="simulator")
+SIMULATOR_SOCKET = pytest.param(("simulator", "socket"), id="simulator_socket")
+COROSYNC_SHM = pytest.param(("corosync", "shm"), id="shm", marks=pytest.mark.corosync)
+COROSYNC_SOCKET = pytest.param(("corosync", "socket"), id="socket", marks=pytest.mark.corosync)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -87,6 +103,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--thorough", action="store_true", help="run the tests marked `thorough` too")
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if "real_corosync" in getattr(item, "fixturenames", ()):
+        item.add_marker(pytest.mark.corosync)
+
+
+@pytest.hookimpl(trylast=True)  # Divide the tests among the workers after -m and -k have selected them.
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if not config.getoption("--thorough"):
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("thorough")])
@@ -103,7 +125,9 @@ def _for_workers(items: Sequence[pytest.Item], workers: int) -> list[pytest.Item
     """
 
     def rank(item: pytest.Item) -> int:
-        return sum(name not in getattr(item, "fixturenames", ()) for name in ("cluster3", "real_corosync"))
+        if "cluster3" in getattr(item, "fixturenames", ()):
+            return 0
+        return 1 if item.get_closest_marker("corosync") else 2
 
     waiting = sorted((item for item in items if rank(item) < 2), key=rank)
     computing = [item for item in items if rank(item) == 2]
@@ -186,6 +210,47 @@ def many_votes_daemon(request: pytest.FixtureRequest, daemon_pool: DaemonPool) -
     We can restore the expected votes for the next test, but we couldn't restore a node's votes.
     """
     yield from _visited(daemon_pool, request.param, MANY_VOTES)
+
+
+@pytest.fixture(scope="session")
+def simulator_pool() -> Iterator[SimulatorPool]:
+    """The simulators that tests share."""
+    with contextlib.closing(SimulatorPool()) as pool:
+        yield pool
+
+
+def _requested_daemon(request: pytest.FixtureRequest, votes: int | None = None) -> Iterator[AnyDaemon]:
+    kind, transport = request.param
+    if kind == "corosync":
+        yield from _visited(request.getfixturevalue("daemon_pool"), transport, votes)
+    else:
+        simulator = request.getfixturevalue("simulator_pool").one_node(transport)
+        with simulator.restarted(votes or 1):
+            yield simulator
+
+
+@pytest.fixture(params=[SIMULATOR_SHM, COROSYNC_SHM, COROSYNC_SOCKET])
+def any_daemon(request: pytest.FixtureRequest) -> Iterator[AnyDaemon]:
+    """One node at the default address: the simulator, then corosync with each transport."""
+    yield from _requested_daemon(request)
+
+
+@pytest.fixture(params=[SIMULATOR_SHM, COROSYNC_SHM])
+def any_shm_daemon(request: pytest.FixtureRequest) -> Iterator[AnyDaemon]:
+    """Like `any_daemon`, but only with the default transport."""
+    yield from _requested_daemon(request)
+
+
+@pytest.fixture(params=[SIMULATOR_SHM, COROSYNC_SHM, COROSYNC_SOCKET])
+def any_many_votes_daemon(request: pytest.FixtureRequest) -> Iterator[AnyDaemon]:
+    """Like `any_daemon`, but the node has `MANY_VOTES` votes."""
+    yield from _requested_daemon(request, MANY_VOTES)
+
+
+@pytest.fixture(params=[SIMULATOR_SHM, SIMULATOR_SOCKET, COROSYNC_SHM, COROSYNC_SOCKET])
+def every_daemon(request: pytest.FixtureRequest) -> Iterator[AnyDaemon]:
+    """Like `any_daemon`, but the simulator also uses each transport in turn."""
+    yield from _requested_daemon(request)
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""cmap with a real corosync: corosync's own client reads what we write, and we read what it writes."""
+"""Tests for `Cmap`. corosync's own clients read what we write, and we read what they write."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from harness.config import Config
 from harness.cref import CMap
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE
-from votequorum_ipc import Access, InvalidParam, MessageError, NameTooLong, NotExist, NotSupported
+from tests.conftest import AnyDaemon
+from tests.support import give_many_votes
+from votequorum_ipc import Access, InvalidParam, MessageError, NameTooLong, NotExist, NotSupported, Votequorum
 from votequorum_ipc import cmap as cmap_module
 from votequorum_ipc._runtime.backend import move_on_after, sleep
 from votequorum_ipc.cmap import Cmap, KeyChange, TrackType, TypedValue, Value
@@ -77,7 +79,7 @@ async def test_get_reads_values_set_by_cmapctl(
 
 @pytest.mark.parametrize("size", [0, 1, 255, 256, 257, 16 << 10])
 @all_backends()
-async def test_binary_value_round_trip(shm_daemon: Daemon, size: int) -> None:
+async def test_binary_value_round_trip(any_shm_daemon: AnyDaemon, size: int) -> None:
     value = bytes(range(256)) * (size // 256) + bytes(range(size % 256))
     async with await Cmap.initialize() as cmap:
         await cmap.set("example.key", value)
@@ -88,7 +90,7 @@ async def test_binary_value_round_trip(shm_daemon: Daemon, size: int) -> None:
 
 
 @pytest.mark.parametrize("kind", [None, ValueType.BINARY])
-async def test_set_measures_buffer_in_bytes(shm_daemon, kind):
+async def test_set_measures_buffer_in_bytes(any_shm_daemon, kind):
     words = array.array("I", [1, 2, 3, 4])
     async with Cmap.initialize() as cmap:
         await cmap.set("example.key", words, kind)
@@ -98,13 +100,13 @@ async def test_set_measures_buffer_in_bytes(shm_daemon, kind):
             await cmap.set("example.key", words * 1025, kind)
 
 
-async def test_set_rejects_float_out_of_range(shm_daemon):
+async def test_set_rejects_float_out_of_range(any_shm_daemon):
     async with Cmap.initialize() as cmap:
         with pytest.raises(InvalidParam, match=r"FLOAT"):
             await cmap.set("example.key", 1e40, ValueType.FLOAT)
 
 
-async def test_tracked_empty_value_is_not_none(shm_daemon):
+async def test_tracked_empty_value_is_not_none(any_shm_daemon):
     with fail_after(DEADLINE):
         async with Cmap.initialize() as cmap:
             await cmap.track_add("example.key", ALL)
@@ -117,7 +119,7 @@ async def test_tracked_empty_value_is_not_none(shm_daemon):
 
 
 @all_backends()
-async def test_inc_and_dec_wrap_around(shm_daemon: Daemon) -> None:
+async def test_inc_and_dec_wrap_around(any_shm_daemon: AnyDaemon) -> None:
     async with await Cmap.initialize() as cmap:
         await cmap.set("example.key", 254, ValueType.UINT8)
         for step, value in ((cmap.inc, 255), (cmap.inc, 0), (cmap.dec, 255)):
@@ -133,7 +135,7 @@ async def test_inc_and_dec_wrap_around(shm_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_refused_write_error_messages(shm_daemon: Daemon) -> None:
+async def test_refused_write_error_messages(any_shm_daemon: AnyDaemon) -> None:
     async with await Cmap.initialize() as cmap:
         for call in (
             cmap.set("totem.cluster_name", "another"),
@@ -223,7 +225,25 @@ async def test_user_string_key():
         await cmap.delete(key)
 
 
-# --- following ---
+# --- tracking ---
+
+
+@all_backends()
+async def test_cmap_changes_arrive_as_events(any_daemon: AnyDaemon) -> None:
+    async with await Cmap.initialize() as cmap, await Votequorum.initialize() as votequorum:
+        track = await cmap.track_add("runtime.votequorum.", ALL | TrackType.PREFIX)
+        await give_many_votes(votequorum)
+        await votequorum.setexpected(104)
+        barrier = "runtime.votequorum.ev_barrier"
+        assert await cmap.next_event() == KeyChange(track, barrier, TrackType.MODIFY, 1, 104)
+        await cmap.track_delete(track)
+        await votequorum.setexpected(105)
+        with fail_after(DEADLINE):
+            while await cmap.get(barrier) != 105:
+                await sleep(0.001)
+        assert cmap.connection.queued_events() == 0
+        with pytest.raises(InvalidParam, match="unknown tracker"):
+            await cmap.track_delete(track)
 
 
 @all_backends()
@@ -249,13 +269,13 @@ async def test_track_prefix_ignores_other_keys(shm_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_cancelled_track_add_leaks_no_tracker(shm_daemon: Daemon) -> None:
+async def test_cancelled_track_add_leaks_no_tracker(any_shm_daemon: AnyDaemon) -> None:
     """We cancel while the daemon is stopped, so that its response arrives much later.
 
     Each leaked tracker would report the key once.
     """
     async with await Cmap.initialize() as cmap:
-        with shm_daemon.frozen():
+        with any_shm_daemon.frozen():
             for _ in range(3):
                 with move_on_after(0.02) as scope:
                     await cmap.track_add("example.", ALL | TrackType.PREFIX)
@@ -321,7 +341,7 @@ async def test_replace_key_during_iteration(start_daemon):
 
 
 @all_backends()
-async def test_keys_at_batch_boundary(shm_daemon: Daemon) -> None:
+async def test_keys_at_batch_boundary(any_shm_daemon: AnyDaemon) -> None:
     # Names are requested 32 at a time. Test the counts on either side of that boundary.
     for count in (31, 32, 33):
         names = [f"example.{number:03}" for number in range(count)]
@@ -336,7 +356,7 @@ async def test_keys_at_batch_boundary(shm_daemon: Daemon) -> None:
 
 @all_backends()
 async def test_get_all_omits_missing_keys(
-    shm_daemon: Daemon,
+    any_shm_daemon: AnyDaemon,
 ) -> None:
     async with await Cmap.initialize() as cmap:
         await cmap.set("example.long", "x" * 5000)

@@ -1,4 +1,4 @@
-"""cpg with a real corosync, over both transports, and with members that use corosync's own C library."""
+"""Tests for `Cpg`, against corosync and the simulator, and with members that use corosync's C library."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from harness.backends import TASKS, all_backends, fail_after, settled, task_grou
 from harness.config import Config, Device
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually
+from tests.conftest import AnyDaemon
 from votequorum_ipc import (
     Cmap,
     Cpg,
@@ -130,7 +131,7 @@ async def test_groups_match_cpgtool(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_groups_spanning_several_batches(shm_daemon: Daemon) -> None:
+async def test_groups_spanning_several_batches(any_shm_daemon: AnyDaemon) -> None:
     """Each group is listed exactly once."""
     names = {f"group {number}" for number in range(40)}
     async with contextlib.AsyncExitStack() as stack:
@@ -144,7 +145,7 @@ async def test_groups_spanning_several_batches(shm_daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_misuse_raises_specific_errors(daemon: Daemon) -> None:
+async def test_misuse_raises_specific_errors(any_daemon: AnyDaemon) -> None:
     async with await Cpg.initialize() as cpg:
         for call in (cpg.mcast(b"x"), cpg.leave()):
             with pytest.raises(NotExist):
@@ -192,7 +193,7 @@ async def test_mcast_round_trip_with_libcpg(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_fragments_dropped_when_sender_leaves(daemon: Daemon) -> None:
+async def test_fragments_dropped_when_sender_leaves(any_daemon: AnyDaemon) -> None:
     async with member() as cpg:
         async with other_member() as other:
             assert isinstance(await cpg.next_event(), CpgConfchg)
@@ -207,7 +208,7 @@ async def test_fragments_dropped_when_sender_leaves(daemon: Daemon) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_fragmented_mcast_restarts_on_confchg(daemon: Daemon) -> None:
+async def test_fragmented_mcast_restarts_on_confchg(any_daemon: AnyDaemon) -> None:
     message = random.Random(0).randbytes(5 * WHOLE)
     joins = 0
     async with member() as cpg, task_group() as group:
@@ -247,7 +248,7 @@ async def test_mcast_waits_for_frozen_daemon(daemon: Daemon) -> None:
 
 
 @all_backends()
-async def test_unread_messages_are_kept(daemon: Daemon) -> None:
+async def test_unread_messages_are_kept(any_daemon: AnyDaemon) -> None:
     message = bytes(WHOLE)
     count = MAX_UNREAD_EVENT_BYTES // WHOLE * 2
     async with member() as cpg:
@@ -290,7 +291,7 @@ async def test_mcast_before_close_is_delivered(
 
 
 @pytest.mark.parametrize("items", [4, WHOLE // 4 + 1])
-async def test_mcast_measures_buffer_in_bytes(shm_daemon, items):
+async def test_mcast_measures_buffer_in_bytes(any_shm_daemon, items):
     words = array.array("I", range(items))
     async with member() as cpg:
         await cpg.mcast(words)
@@ -363,9 +364,9 @@ async def test_daemon_death_reports_loss_once(start_daemon):
             raise ZeroDivisionError
 
 
-async def test_mcast_rejected_during_leave(shm_daemon):
+async def test_mcast_rejected_during_leave(any_shm_daemon):
     async with member() as cpg, trio.open_nursery() as nursery:
-        with shm_daemon.frozen():
+        with any_shm_daemon.frozen():
             nursery.start_soon(cpg.leave)
             await settled()
             with pytest.raises(NotExist):
@@ -388,7 +389,7 @@ async def test_second_concurrent_join_fails(shm_daemon):
 
 
 @all_backends()
-async def test_join_resolves_pid_collision(daemon: Daemon):
+async def test_join_resolves_pid_collision(any_daemon: AnyDaemon):
     """Processes in two containers can have the same pid, but must be distinct members."""
     async with await connect("cpg") as elsewhere, Cpg.initialize() as cpg:
         join = wire.JOIN.encode(group_name="group", pid=ME.pid, flags=0)
@@ -418,7 +419,7 @@ def cancelled_before_response(cpg):
 
 
 @all_backends()
-async def test_cancelled_join_and_leave_are_retryable(daemon: Daemon):
+async def test_cancelled_join_and_leave_are_retryable(any_daemon: AnyDaemon):
     async with Cpg.initialize() as cpg:
         with cancelled_before_response(cpg):
             await cpg.join("group")
@@ -432,7 +433,7 @@ async def test_cancelled_join_and_leave_are_retryable(daemon: Daemon):
 
 
 @all_backends()
-async def test_join_after_leave_fails(daemon: Daemon):
+async def test_join_after_leave_fails(any_daemon: AnyDaemon):
     async with member() as cpg:
         await cpg.leave()
         with pytest.raises(Exist):
@@ -440,15 +441,15 @@ async def test_join_after_leave_fails(daemon: Daemon):
 
 
 @all_backends()
-async def test_close_does_not_wait_for_hung_daemon(daemon: Daemon, monkeypatch):
+async def test_close_does_not_wait_for_hung_daemon(any_daemon: AnyDaemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg._CLOSE_TIMEOUT", 0.01)
     with fail_after(DEADLINE), contextlib.ExitStack() as stack:
         async with Cpg.initialize():
-            stack.enter_context(daemon.frozen())
+            stack.enter_context(any_daemon.frozen())
 
 
 @all_backends()
-async def test_fragment_memory_is_bounded(daemon: Daemon, monkeypatch):
+async def test_fragment_memory_is_bounded(any_daemon: AnyDaemon, monkeypatch):
     monkeypatch.setattr("votequorum_ipc.cpg.MAX_UNFINISHED_SIZE", 10_000)
     fields = {"group_name": "group", "nodeid": 1, "msglen": 2000, "type": wire.PARTIAL_FIRST}
     async with Cpg.initialize() as cpg:

@@ -10,12 +10,11 @@ import pytest
 
 from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_group
 from harness.config import MANY_VOTES
-from harness.daemon import Daemon
-from harness.waiting import DEADLINE, eventually_async
-from tests.support import give_many_votes, wait_for_queued_events
+from harness.waiting import eventually_async
+from tests.conftest import AnyDaemon
+from tests.support import wait_for_queued_events
 from votequorum_ipc import (
     BadHandle,
-    Cmap,
     DispatchFlags,
     ExpectedVotesNotification,
     InvalidParam,
@@ -25,12 +24,11 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
-from votequorum_ipc._runtime.backend import checkpoint, current, move_on_after, sleep
-from votequorum_ipc.cmap import KeyChange, TrackType
+from votequorum_ipc._runtime.backend import checkpoint, current
 
 
 @pytest.fixture
-def tracked(many_votes_daemon: Daemon) -> AsyncFixture:
+def tracked(any_many_votes_daemon: AnyDaemon) -> AsyncFixture:
     """A handle that tracks changes only, and the arguments that its callbacks were called with."""
     return AsyncFixture(_tracked)
 
@@ -124,7 +122,7 @@ async def test_dispatch_validates_integer_flags(tracked: tuple[Votequorum, list[
 
 
 @all_backends()
-async def test_finalize_in_callback_raises_bad_handle(daemon: Daemon) -> None:
+async def test_finalize_in_callback_raises_bad_handle(any_daemon: AnyDaemon) -> None:
     async def finalize(_: NodelistNotification) -> None:
         await handle.finalize()
 
@@ -137,7 +135,7 @@ async def test_finalize_in_callback_raises_bad_handle(daemon: Daemon) -> None:
 
 @all_backends()
 async def test_callback_exception_propagates(
-    daemon: Daemon,
+    any_daemon: AnyDaemon,
 ) -> None:
     """The exception reaches the caller of `dispatch`, and consumes only one event."""
 
@@ -152,7 +150,7 @@ async def test_callback_exception_propagates(
 
 
 @all_backends()
-async def test_event_without_callback_is_dropped(daemon: Daemon) -> None:
+async def test_event_without_callback_is_dropped(any_daemon: AnyDaemon) -> None:
     """The dropped event still counts for `DispatchFlags.ONE`."""
     called: list[object] = []
     async with await Votequorum.initialize(quorum_notify=called.append) as handle:
@@ -255,7 +253,7 @@ async def test_fileno_wakes_on_later_event(
 
 
 @all_backends()
-async def test_context_is_preserved(daemon: Daemon) -> None:
+async def test_context_is_preserved(any_daemon: AnyDaemon) -> None:
     async with await Votequorum.initialize() as handle:
         assert handle.context is None
         handle.context = marker = object()
@@ -263,27 +261,8 @@ async def test_context_is_preserved(daemon: Daemon) -> None:
         assert handle.context is marker
 
 
-@all_backends()
-async def test_cmap_changes_arrive_as_events(daemon: Daemon) -> None:
-    async with await Cmap.initialize() as cmap, await Votequorum.initialize() as votequorum:
-        every = TrackType.ADD | TrackType.MODIFY | TrackType.DELETE
-        track = await cmap.track_add("runtime.votequorum.", every | TrackType.PREFIX)
-        await give_many_votes(votequorum)
-        await votequorum.setexpected(104)
-        barrier = "runtime.votequorum.ev_barrier"
-        assert await cmap.next_event() == KeyChange(track, barrier, TrackType.MODIFY, 1, 104)
-        await cmap.track_delete(track)
-        await votequorum.setexpected(105)
-        with move_on_after(DEADLINE):
-            while await cmap.get(barrier) != 105:
-                await sleep(0.001)
-        assert cmap.connection.queued_events() == 0
-        with pytest.raises(InvalidParam, match="unknown tracker"):
-            await cmap.track_delete(track)
-
-
 @all_backends(without={"blocking": TASKS})
-async def test_dispatch_races_with_finalize(shm_daemon):
+async def test_dispatch_races_with_finalize(any_shm_daemon):
     """`dispatch` returns normally if the handle is finalized at its first checkpoint."""
 
     async def dispatch():

@@ -8,7 +8,6 @@ import pytest
 
 from harness.backends import all_backends
 from harness.waiting import eventually_async
-from tests.test_votequorum import address, simulated_address  # noqa: F401
 from votequorum_ipc import (
     DispatchFlags,
     Quorum,
@@ -23,7 +22,7 @@ from votequorum_ipc import (
     [(0, [QuorumV0Notification]), (1, [QuorumNodelistNotification, QuorumV1Notification])],
 )
 @all_backends()
-async def test_callbacks_of_each_model(address, model, expected):  # noqa: F811
+async def test_callbacks_of_each_model(any_daemon, model, expected):
     """The callbacks return a value, which `dispatch` ignores."""
 
     def record(event):
@@ -31,7 +30,7 @@ async def test_callbacks_of_each_model(address, model, expected):  # noqa: F811
         return len(events)
 
     events = []
-    options = {"address": address, "quorum_notify": record, "nodelist_notify": record}
+    options = {"quorum_notify": record, "nodelist_notify": record}
     async with Quorum.initialize(model=model, **options) as quorum:
         assert await quorum.getquorate()
         await quorum.trackstart()
@@ -40,9 +39,9 @@ async def test_callbacks_of_each_model(address, model, expected):  # noqa: F811
     assert events == expected
 
 
-async def test_version_check_disconnects(daemon):
+async def test_version_check_disconnects(any_daemon):
     async with Quorum.initialize():
-        await eventually_async(lambda: len(daemon.connections()) == 1)
+        await eventually_async(lambda: len(any_daemon.connections()) == 1)
 
 
 TYPED_PROGRAM = """\

@@ -23,23 +23,7 @@ from votequorum_ipc import (
     types,
 )
 from votequorum_ipc._runtime.backend import move_on_after
-from votequorum_ipc.testing import simulated_cluster_in_process, simulated_cluster_in_thread
-
-
-@pytest.fixture(scope="module")
-def simulated_address():
-    # Another process, so that the simulator's file descriptors don't count as leaks.
-    with simulated_cluster_in_process(nodes=1) as cluster:
-        yield cluster.address(1)
-
-
-@pytest.fixture(params=["simulator", "shm_daemon", "socket_daemon"])
-def address(request):
-    """The address of a one-node cluster."""
-    if request.param == "simulator":
-        return request.getfixturevalue("simulated_address")
-    request.getfixturevalue(request.param)
-    return None
+from votequorum_ipc.testing import simulated_cluster_in_thread
 
 
 def is_readable(handle):
@@ -56,17 +40,17 @@ def track(vq):
 
 
 @all_backends()
-async def test_aclose_twice(address):
+async def test_aclose_twice(any_daemon):
     with assert_no_leaks():
-        async with contextlib.aclosing(await Votequorum.initialize(address=address)) as vq:
+        async with contextlib.aclosing(await Votequorum.initialize()) as vq:
             await vq.aclose()
     for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.finalize):
         with pytest.raises(BadHandle):
             await call()
 
 
-def test_close_twice(address):
-    with assert_no_leaks(), contextlib.closing(blocking.Votequorum.initialize(address=address)) as vq:
+def test_close_twice(any_daemon):
+    with assert_no_leaks(), contextlib.closing(blocking.Votequorum.initialize()) as vq:
         vq.close()
     for call in (vq.getinfo, vq.next_event, vq.dispatch, vq.fileno, vq.finalize):
         with pytest.raises(BadHandle):
@@ -75,9 +59,9 @@ def test_close_twice(address):
 
 @pytest.mark.parametrize("name", ["Votequorum", "Quorum", "Cmap", "Cfg", "Cpg"])
 @all_backends(without={"blocking": TASKS})
-async def test_concurrent_closes(address, name):
+async def test_concurrent_closes(any_daemon, name):
     with assert_no_leaks():
-        handle = await getattr(votequorum_ipc, name).initialize(address=address)
+        handle = await getattr(votequorum_ipc, name).initialize()
         async with task_group() as group:
             for _ in range(3):
                 group.start(handle.aclose)
@@ -85,18 +69,18 @@ async def test_concurrent_closes(address, name):
     assert "closed" in repr(handle)
 
 
-def test_finalize_ignores_registration(daemon):
+def test_finalize_ignores_registration(any_daemon):
     """A hung daemon and a pending registration don't delay `finalize`."""
     vq = blocking.Votequorum.initialize()
-    with daemon.frozen():
+    with any_daemon.frozen():
         with pytest.raises(Timeout):
             vq.qdevice_register("device", timeout=0.02)
         vq.finalize(timeout=DEADLINE)
-    eventually(lambda: blocking.Votequorum.initialize().close() or not daemon.connections())
+    eventually(lambda: blocking.Votequorum.initialize().close() or not any_daemon.connections())
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_close_ends_version_check(daemon):
+async def test_close_ends_version_check(any_daemon):
     """The first call for extra info connects to cmap, and the other calls wait for that one."""
 
     async def call():
@@ -105,7 +89,7 @@ async def test_close_ends_version_check(daemon):
 
     with assert_no_leaks(), move_on_after(DEADLINE) as scope:
         vq = await Votequorum.initialize()
-        with daemon.frozen():
+        with any_daemon.frozen():
             async with task_group() as group:
                 for _ in range(3):
                     group.start(call)
@@ -117,13 +101,13 @@ async def test_close_ends_version_check(daemon):
 # --- events ---
 
 
-def test_fileno_after_dispatch_timeout(address):
+def test_fileno_after_dispatch_timeout(any_daemon):
     """The event that `dispatch` had no time for keeps the file descriptor readable."""
 
     def outlast_timeout(_):
         time.sleep(0.002)
 
-    with blocking.Votequorum.initialize(address=address, nodelist_notify=outlast_timeout) as vq:
+    with blocking.Votequorum.initialize(nodelist_notify=outlast_timeout) as vq:
         track(vq)
         with pytest.raises(Timeout, match="dispatch"):
             vq.dispatch(DispatchFlags.ALL, timeout=0.001)
@@ -132,7 +116,7 @@ def test_fileno_after_dispatch_timeout(address):
 
 
 @all_backends()
-async def test_dispatch_uses_next_event(address):
+async def test_dispatch_uses_next_event(any_daemon):
     class Logging(Votequorum):
         async def next_event(self):
             logged.append(await super().next_event())
@@ -145,7 +129,7 @@ async def test_dispatch_uses_next_event(address):
 
     logged, delivered = [], []
     callbacks = {"nodelist_notify": delivered.append, "quorum_notify": delivered.append}
-    async with Logging.initialize(address=address, **callbacks) as vq:
+    async with Logging.initialize(**callbacks) as vq:
         await vq.trackstart()
         await vq.dispatch(DispatchFlags.ONE)
         await vq.dispatch(DispatchFlags.ONE)
@@ -153,10 +137,8 @@ async def test_dispatch_uses_next_event(address):
     assert logged == delivered
 
 
-def test_callback_raises_stop_iteration(simulated_address):
-    with blocking.Votequorum.initialize(
-        address=simulated_address, quorum_notify=lambda _: next(iter(()))
-    ) as vq:
+def test_callback_raises_stop_iteration(any_shm_daemon):
+    with blocking.Votequorum.initialize(quorum_notify=lambda _: next(iter(()))) as vq:
         track(vq)
         with pytest.raises(StopIteration):
             vq.dispatch(DispatchFlags.ALL)
@@ -191,15 +173,15 @@ def test_timeout_messages():
         assert "usable" not in str(raised.value)
 
 
-async def test_plain_with_suggests_blocking_client(simulated_address):
+async def test_plain_with_suggests_blocking_client(any_shm_daemon):
     with pytest.raises(TypeError, match=r"votequorum_ipc\.blocking"), Votequorum.initialize():
         pass
-    async with Votequorum.initialize(address=simulated_address) as vq:
+    async with Votequorum.initialize() as vq:
         with pytest.raises(TypeError, match="async with"), vq:
             pass
 
 
-def test_blocking_retry(simulated_address):
+def test_blocking_retry(any_shm_daemon):
     refusals = [TryAgain("busy")] * 2
 
     def getinfo(nodeid):
@@ -207,7 +189,7 @@ def test_blocking_retry(simulated_address):
             raise refusals.pop()
         return vq.getinfo(nodeid)
 
-    with blocking.Votequorum.initialize(address=simulated_address) as vq:
+    with blocking.Votequorum.initialize() as vq:
         with pytest.raises(TryAgain, match="busy"):
             blocking.retry(getinfo, 1, timeout=0)
         assert blocking.retry(getinfo, 1).node_id == 1

@@ -23,6 +23,7 @@ from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
 from harness.config import MANY_VOTES
 from harness.daemon import Daemon
 from harness.waiting import eventually
+from tests.conftest import AnyDaemon
 from tests.ipc.signals import signal_while_waiting
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
@@ -48,7 +49,7 @@ ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture
-def vq(daemon: Daemon) -> Iterator[Votequorum]:
+def vq(any_daemon: AnyDaemon) -> Iterator[Votequorum]:
     """A handle on each transport in turn."""
     with assert_no_leaks(), Votequorum.initialize(timeout=30) as handle:
         yield handle
@@ -96,14 +97,14 @@ def test_events_iterator_resumes_after_timeout(vq: Votequorum) -> None:
     assert isinstance(next(events), NodelistNotification)
 
 
-def test_events_before_trackstart_warns(daemon: Daemon) -> None:
+def test_events_before_trackstart_warns(any_daemon: AnyDaemon) -> None:
     with Votequorum.initialize() as vq, Quorum.initialize() as quorum, Cmap.initialize() as cmap:
         for handle, call in ((vq, "trackstart"), (quorum, "trackstart"), (cmap, "track_add")):
             with pytest.warns(UserWarning, match=f"before {call}"), pytest.raises(Timeout):
                 next(handle.events(timeout=0.01))
 
 
-def test_callback_may_call_handle(daemon: Daemon) -> None:
+def test_callback_may_call_handle(any_daemon: AnyDaemon) -> None:
     called: list[Any] = []
 
     def nodelist(event: NodelistNotification) -> None:
@@ -120,22 +121,22 @@ def test_callback_may_call_handle(daemon: Daemon) -> None:
             handle.dispatch(DispatchFlags.BLOCKING, timeout=0.01)
 
 
-def test_handle_usable_after_timeout(vq: Votequorum, daemon: Daemon) -> None:
+def test_handle_usable_after_timeout(vq: Votequorum, any_daemon: AnyDaemon) -> None:
     for timeout in (0.0, 0.001, 0.02):
-        with daemon.frozen(), pytest.raises(Timeout, match="still usable"):
+        with any_daemon.frozen(), pytest.raises(Timeout, match="still usable"):
             vq.getinfo(99, timeout=timeout)
         assert vq.getinfo(1).node_id == 1
         with pytest.raises(NotExist):
             vq.getinfo(99)
 
 
-def test_connect_timeout_leaks_nothing(daemon: Daemon) -> None:
+def test_connect_timeout_leaks_nothing(any_daemon: AnyDaemon) -> None:
     for initialize in (Votequorum.initialize, Quorum.initialize, Cmap.initialize, Cfg.initialize):
-        with assert_no_leaks(), daemon.frozen(), pytest.raises(Timeout):
+        with assert_no_leaks(), any_daemon.frozen(), pytest.raises(Timeout):
             initialize(timeout=0.01)
 
 
-def test_one_handle_per_thread(daemon: Daemon) -> None:
+def test_one_handle_per_thread(any_daemon: AnyDaemon) -> None:
     wrong: list[object] = []
 
     def ask() -> None:
@@ -153,9 +154,9 @@ def test_one_handle_per_thread(daemon: Daemon) -> None:
     assert wrong == []
 
 
-def test_signal_handler_reentry_raises_busy(vq: Votequorum, daemon: Daemon) -> None:
+def test_signal_handler_reentry_raises_busy(vq: Votequorum, any_daemon: AnyDaemon) -> None:
     with (
-        daemon.frozen(),
+        any_daemon.frozen(),
         signal_while_waiting(vq, vq.getinfo),
         pytest.raises(Busy, match="one call at a time"),
     ):
@@ -184,13 +185,13 @@ def test_signal_handler_call_has_own_deadline(
     assert answers == [1]
 
 
-def test_callback_call_has_own_timeout(daemon: Daemon) -> None:
+def test_callback_call_has_own_timeout(any_daemon: AnyDaemon) -> None:
     answers: list[object] = []
 
     def nodelist(_: NodelistNotification) -> None:
         time.sleep(0.2)  # until the deadline of dispatch has passed
         answers.append(handle.getinfo(timeout=30).node_id)
-        with daemon.frozen(), pytest.raises(Timeout, match=r"within 0\.02 s"):
+        with any_daemon.frozen(), pytest.raises(Timeout, match=r"within 0\.02 s"):
             handle.getinfo(timeout=0.02)
 
     with Votequorum.initialize(nodelist_notify=nodelist) as handle:
@@ -201,7 +202,7 @@ def test_callback_call_has_own_timeout(daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
-def test_callback_may_start_event_loop(daemon: Daemon, run: Callable[..., object]) -> None:
+def test_callback_may_start_event_loop(any_daemon: AnyDaemon, run: Callable[..., object]) -> None:
     went_on = []
 
     async def react() -> None:
@@ -244,7 +245,7 @@ handles[0].fileno()
     eventually(lambda: daemon.connections() == [])
 
 
-def test_cmap_tracking(daemon: Daemon) -> None:
+def test_cmap_tracking(any_daemon: AnyDaemon) -> None:
     with Cmap.initialize() as cmap, Votequorum.initialize() as vq:
         track = cmap.track_add("runtime.votequorum.ev_barrier", TrackType.MODIFY)
         vq.setvotes(1, MANY_VOTES)

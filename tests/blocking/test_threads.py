@@ -39,7 +39,7 @@ def wait_for_sleepers(lock, count):
 
 
 @pytest.mark.parametrize("rounds", [60, pytest.param(3000, marks=pytest.mark.thorough)])
-def test_threads_get_own_responses(daemon, pool, rounds):
+def test_threads_get_own_responses(any_daemon, pool, rounds):
     prefix = f"threads.{os.urandom(4).hex()}."
     seen = {f"{prefix}{thread}": [] for thread in range(THREADS)}
 
@@ -73,7 +73,7 @@ def test_threads_get_own_responses(daemon, pool, rounds):
     assert seen == {key: list(range(rounds)) for key in seen}
 
 
-def test_cpg_message_reaches_one_thread(daemon, pool):
+def test_cpg_message_reaches_one_thread(any_daemon, pool):
     messages = [b"%d" % number for number in range(200)]
 
     def receive(count):
@@ -91,7 +91,7 @@ def test_cpg_message_reaches_one_thread(daemon, pool):
 
 
 @pytest.mark.parametrize("client", [Votequorum, Quorum, Cmap, Cfg, Cpg])
-def test_finalize_wakes_waiting_threads(daemon, pool, client):
+def test_finalize_wakes_waiting_threads(any_daemon, pool, client):
     """`dispatch` returns, and `next_event` raises `BadHandle`."""
     with assert_no_leaks():
         handle = pool.submit(client.initialize).result()
@@ -103,7 +103,7 @@ def test_finalize_wakes_waiting_threads(daemon, pool, client):
         assert isinstance(waiting.exception(DEADLINE), BadHandle)
 
 
-def test_running_callback_blocks_no_calls(daemon, pool):
+def test_running_callback_blocks_no_calls(any_daemon, pool):
     in_callback, may_return = threading.Event(), threading.Event()
 
     def notify(_):
@@ -120,16 +120,16 @@ def test_running_callback_blocks_no_calls(daemon, pool):
     assert dispatching.result(DEADLINE) is None
 
 
-def test_finalize_in_callback_raises_bad_handle(shm_daemon):
+def test_finalize_in_callback_raises_bad_handle(any_shm_daemon):
     vq = Votequorum.initialize(quorum_notify=lambda _: vq.finalize())
     vq.trackstart()
     with pytest.raises(BadHandle, match="by a callback"):
         vq.dispatch(timeout=DEADLINE)
 
 
-def test_timeout_behind_other_threads_call(daemon, pool):
+def test_timeout_behind_other_threads_call(any_daemon, pool):
     with Votequorum.initialize() as vq:
-        with daemon.frozen():
+        with any_daemon.frozen():
             slow = pool.submit(vq.getinfo)
             wait_for_sleepers(vq._lock, 1)
             with pytest.raises(Timeout):
@@ -137,7 +137,7 @@ def test_timeout_behind_other_threads_call(daemon, pool):
         assert slow.result(DEADLINE).node_id == vq.getinfo().node_id == 1
 
 
-def test_timeout_while_waiting_for_lock(shm_daemon, pool):
+def test_timeout_while_waiting_for_lock(any_shm_daemon, pool):
     with Votequorum.initialize() as vq:
         vq._lock.acquire()
         error = pool.submit(vq.getinfo, timeout=0.01).exception(DEADLINE)
@@ -147,7 +147,7 @@ def test_timeout_while_waiting_for_lock(shm_daemon, pool):
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
-def test_fork_with_lock_held_raises_bad_handle(shm_daemon):
+def test_fork_with_lock_held_raises_bad_handle(any_shm_daemon):
     with Votequorum.initialize() as vq, ThreadPoolExecutor(1) as pool:
         pool.submit(vq._lock.acquire).result()
         pid = os.fork()
@@ -218,7 +218,7 @@ def test_wait_for_any_woken_by_other_thread(pool, cause):
 
 
 @pytest.mark.parametrize("failure", [None, PermissionError(errno.EPERM, "seccomp")])
-def test_fallback_without_eventfd(shm_daemon, pool, monkeypatch, failure):
+def test_fallback_without_eventfd(any_shm_daemon, pool, monkeypatch, failure):
     if failure is None:
         monkeypatch.delattr(os, "eventfd", raising=False)
     else:
@@ -234,7 +234,7 @@ def test_fallback_without_eventfd(shm_daemon, pool, monkeypatch, failure):
 
 
 @pytest.mark.parametrize("module", ["asyncio", "asyncio.events", "logging", "trio", "gevent.monkey"])
-def test_calls_with_partly_imported_module(shm_daemon, monkeypatch, module):
+def test_calls_with_partly_imported_module(any_shm_daemon, monkeypatch, module):
     """Another thread may be in the middle of importing the module."""
     with monkeypatch.context() as patch:
         patch.setitem(sys.modules, module, types.ModuleType(module))

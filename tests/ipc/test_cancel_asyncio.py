@@ -18,6 +18,7 @@ import pytest
 from harness.backends import AsyncFixture, all_backends, settled
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually, eventually_async
+from tests.conftest import AnyDaemon
 from tests.ipc.cancellation import (
     CALLS,
     EVENT_READERS,
@@ -108,7 +109,7 @@ async def cancel_at_each_checkpoint(call: Call, after: Call, *, woken: bool) -> 
 
 
 @pytest.fixture
-def handle(daemon: Daemon) -> AsyncFixture:
+def handle(any_daemon: AnyDaemon) -> AsyncFixture:
     """A handle that leaves nothing behind."""
 
     @contextlib.asynccontextmanager
@@ -137,9 +138,9 @@ async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: 
 
 @pytest.mark.parametrize("name", CALLS)
 @all_backends(without=ASYNCIO_ONLY)
-async def test_cancel_call_to_frozen_daemon(handle: Votequorum, daemon: Daemon, name: str) -> None:
+async def test_cancel_call_to_frozen_daemon(handle: Votequorum, any_daemon: AnyDaemon, name: str) -> None:
     for pause in range(5):
-        with daemon.frozen():
+        with any_daemon.frozen():
             task = asyncio.create_task(cancelled_at(pause, lambda: CALLS[name](handle), woken=False))
             await settled()
             task.cancel()
@@ -149,7 +150,7 @@ async def test_cancel_call_to_frozen_daemon(handle: Votequorum, daemon: Daemon, 
 
 @pytest.mark.parametrize("woken", [False, True])
 @all_backends(without=ASYNCIO_ONLY)
-async def test_cancelled_connect_leaks_nothing(daemon: Daemon, woken: bool) -> None:
+async def test_cancelled_connect_leaks_nothing(any_daemon: AnyDaemon, woken: bool) -> None:
     assert await check_cancelled_connect(partial(cancel_at_each_checkpoint, woken=woken))
 
 

@@ -13,8 +13,8 @@ import trio
 import trio.testing
 
 import votequorum_ipc.daemon.services.cmap
-from harness.daemon import Daemon
 from harness.waiting import eventually_async
+from tests.conftest import AnyDaemon
 from tests.ipc.cancellation import (
     CALLS,
     EVENT_READERS,
@@ -86,7 +86,7 @@ async def cancel_at_each_checkpoint(call: Call, after: Call) -> list[int]:
 
 
 @pytest.fixture
-async def handle(daemon: Daemon) -> AsyncIterator[Votequorum]:
+async def handle(any_daemon: AnyDaemon) -> AsyncIterator[Votequorum]:
     with assert_no_leaks():
         async with await Votequorum.initialize() as handle:
             yield handle
@@ -104,9 +104,9 @@ async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: 
 
 
 @pytest.mark.parametrize("name", CALLS)
-async def test_cancel_call_to_frozen_daemon(handle: Votequorum, daemon: Daemon, name: str) -> None:
+async def test_cancel_call_to_frozen_daemon(handle: Votequorum, any_daemon: AnyDaemon, name: str) -> None:
     for pause in range(5):
-        with daemon.frozen():
+        with any_daemon.frozen():
             async with trio.open_nursery() as nursery:
 
                 async def call(pause: int = pause) -> None:
@@ -138,7 +138,7 @@ async def test_cancelled_keys_frees_iterator(
         assert len(await cancel_at_each_checkpoint(lambda: cmap.keys(prefix), nothing_left_over)) >= 2
 
 
-async def test_cancelled_connect_leaks_nothing(daemon: Daemon) -> None:
+async def test_cancelled_connect_leaks_nothing(any_daemon: AnyDaemon) -> None:
     assert {0, 1} <= {*await check_cancelled_connect(cancel_at_each_checkpoint)}
 
 
@@ -193,14 +193,14 @@ async def test_cancelled_read_loses_no_events(name: str, here: int) -> None:
         assert (await handle.getinfo()).node_id == 1
 
 
-async def test_calls_are_checkpoints(daemon: Daemon) -> None:
+async def test_calls_are_checkpoints(any_daemon: AnyDaemon) -> None:
     handle = await Votequorum.initialize()
     for call in (handle.getinfo, handle.trackstart, handle.next_event, handle.trackstop, handle.finalize):
         with trio.testing.assert_checkpoints():
             await call()
 
 
-async def test_random_cancels_spare_other_tasks(shm_daemon: Daemon) -> None:
+async def test_random_cancels_spare_other_tasks(any_shm_daemon: AnyDaemon) -> None:
     chance = random.Random(21)
     answers = 0
 
@@ -224,7 +224,7 @@ async def test_random_cancels_spare_other_tasks(shm_daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("client", [Votequorum, Cfg, Cpg])
-async def test_cancelled_close_releases_all(daemon, client):
+async def test_cancelled_close_releases_all(any_daemon, client):
     for pause in range(MAX_CHECKPOINTS):
         with assert_no_leaks():
             handle = await client.initialize()
@@ -232,7 +232,7 @@ async def test_cancelled_close_releases_all(daemon, client):
             assert "closed" in repr(handle)
 
 
-async def test_cancelled_cfg_connect(daemon):
+async def test_cancelled_cfg_connect(any_daemon):
     """`Cfg.initialize` opens two connections."""
 
     async def connect():

@@ -1,4 +1,4 @@
-"""Tests for the low-level libqb client, against a real corosync daemon."""
+"""Tests for the low-level libqb client, against corosync and the simulator."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ import trio.testing
 from harness.backends import TASKS, AsyncFixture, all_backends, settled, task_group
 from harness.daemon import Daemon
 from harness.waiting import eventually_async
+from tests.conftest import AnyDaemon
 from tests.support import assert_no_leaks, open_resources
 from votequorum_ipc import DispatchFlags, NodelistNotification, QuorumNotification, TrackFlags
 from votequorum_ipc._runtime.backend import move_on_after
@@ -36,12 +37,12 @@ async def _connection() -> AsyncIterator[Connection]:
 
 
 @pytest.fixture
-def connection(daemon: Daemon) -> AsyncFixture:
+def connection(every_daemon: AnyDaemon) -> AsyncFixture:
     """A connection to the votequorum service, over each transport in turn."""
     return AsyncFixture(_connection)
 
 
-def set_flow_control(daemon: Daemon, level: int) -> None:
+def set_flow_control(daemon: AnyDaemon, level: int) -> None:
     """Set the flow control level in shared memory, as the daemon does when it can't accept requests."""
     [directory] = daemon.connections()
     for path in directory.iterdir():
@@ -57,18 +58,18 @@ def set_flow_control(daemon: Daemon, level: int) -> None:
 
 
 @all_backends()
-async def test_raw_request_to_each_service(daemon: Daemon) -> None:
+async def test_raw_request_to_each_service(every_daemon: AnyDaemon) -> None:
     for service in ("votequorum", "quorum", "cmap", "cfg", "cpg"):
         async with await connect(service) as connection:
-            assert connection.server_pid == daemon.pid
-            assert connection.transport == daemon.config.transport
+            assert connection.server_pid == every_daemon.pid
+            assert connection.transport == every_daemon.config.transport
             assert connection.max_msg_size == 8192
             answer = await connection.request(struct.pack("=i4xi4x", 1000, 16))
             assert reply_error(answer) == CsErrorCode.INVALID_PARAM
 
 
 @all_backends()
-async def test_larger_max_msg_size_is_granted(daemon: Daemon) -> None:
+async def test_larger_max_msg_size_is_granted(every_daemon: AnyDaemon) -> None:
     async with await connect("quorum", max_msg_size=1 << 20) as connection:
         assert connection.max_msg_size == 1 << 20
         answer = await connection.request(quorum.GETQUORATE.encode())
@@ -90,7 +91,7 @@ async def test_oversized_request_raises_too_big(connection: Connection) -> None:
 
 
 @all_backends(without={"blocking": TASKS})
-async def test_pipelining_respects_response_capacity(connection: Connection, daemon: Daemon) -> None:
+async def test_pipelining_respects_response_capacity(connection: Connection, every_daemon: AnyDaemon) -> None:
     # If there is no space for a response, corosync drops it, and the caller would wait forever.
     answers: list[int] = []
 
@@ -99,7 +100,7 @@ async def test_pipelining_respects_response_capacity(connection: Connection, dae
 
     for response_size in (GETINFO_SIZE, None):
         async with task_group() as group:
-            with daemon.frozen():
+            with every_daemon.frozen():
                 for _ in range(300):
                     group.start(ask, response_size)
                 await settled()
@@ -158,12 +159,12 @@ async def test_request_after_cancelled_deferred_call(connection: Connection) -> 
 
 
 @all_backends()
-async def test_only_flow_control_1_raises_try_again(connection: Connection, daemon: Daemon) -> None:
-    set_flow_control(daemon, 1)
+async def test_only_flow_control_1_raises_try_again(connection: Connection, every_daemon: AnyDaemon) -> None:
+    set_flow_control(every_daemon, 1)
     with pytest.raises(TryAgain, match="flow control"):
         await connection.request(GETINFO)
     for level in (2, 0):
-        set_flow_control(daemon, level)
+        set_flow_control(every_daemon, level)
         assert len(await connection.request(GETINFO)) == GETINFO_SIZE
 
 
@@ -183,27 +184,29 @@ async def test_send_ignores_words_beside_counter(socket_daemon: Daemon, noise: i
 
 
 @all_backends()
-async def test_shared_counters_return_to_zero(connection: Connection, daemon: Daemon) -> None:
-    start = votequorum.TRACKSTART.encode(context=1, track_flags=1)
-    for _ in range(300):
-        await connection.request(start)
-        for _ in range(2):
-            await connection.next_event()
-    [directory] = daemon.connections()
-    if daemon.config.transport == "socket":
-        control = directory / "qb-control-votequorum"
-        # The daemon counts a response after sending it, so the count may briefly be -1.
-        await eventually_async(lambda: CONTROL_BLOCK.parse(control.read_bytes()).response.sent == 0)
-        block = CONTROL_BLOCK.parse(control.read_bytes())
-        assert [block.request.sent, block.request.flow_control, block.event.sent] == [0, 0, 0]
-    else:
-        for ring in ("request", "response", "event"):
-            header = RING_HEADER.parse((directory / f"qb-{ring}-votequorum-header").read_bytes())
-            assert int.from_bytes(header.posted_sem[:4], "little") == 0
+async def test_shared_counters_return_to_zero(any_daemon: AnyDaemon) -> None:
+    """The simulator doesn't count the datagrams that it sends, so it only takes part with shared memory."""
+    async with await connect("votequorum") as connection:
+        start = votequorum.TRACKSTART.encode(context=1, track_flags=1)
+        for _ in range(300):
+            await connection.request(start)
+            for _ in range(2):
+                await connection.next_event()
+        [directory] = any_daemon.connections()
+        if any_daemon.config.transport == "socket":
+            control = directory / "qb-control-votequorum"
+            # The daemon counts a response after sending it, so the count may briefly be -1.
+            await eventually_async(lambda: CONTROL_BLOCK.parse(control.read_bytes()).response.sent == 0)
+            block = CONTROL_BLOCK.parse(control.read_bytes())
+            assert [block.request.sent, block.request.flow_control, block.event.sent] == [0, 0, 0]
+        else:
+            for ring in ("request", "response", "event"):
+                header = RING_HEADER.parse((directory / f"qb-{ring}-votequorum-header").read_bytes())
+                assert int.from_bytes(header.posted_sem[:4], "little") == 0
 
 
 @all_backends(without=dict.fromkeys(["asyncio", "blocking"], "trio counts its tasks' steps"))
-async def test_idle_wait_uses_no_thread_or_timer(daemon: Daemon, connection: Connection) -> None:
+async def test_idle_wait_uses_no_thread_or_timer(every_daemon: AnyDaemon, connection: Connection) -> None:
     threads = {path.name for path in Path("/proc/self/task").iterdir()}
     ticks = []
 
@@ -230,23 +233,23 @@ async def test_idle_wait_uses_no_thread_or_timer(daemon: Daemon, connection: Con
 
 
 @all_backends()
-async def test_many_connections_leak_nothing(daemon: Daemon) -> None:
+async def test_many_connections_leak_nothing(every_daemon: AnyDaemon) -> None:
     with assert_no_leaks():
         for _ in range(10):
             connections = [await connect("quorum") for _ in range(10)]
             for connection in connections:
                 await connection.request(quorum.GETQUORATE.encode())
                 await connection.aclose()
-    await eventually_async(lambda: daemon.connections() == [])
+    await eventually_async(lambda: every_daemon.connections() == [])
     assert not open_resources().files
 
 
 @all_backends()
 async def test_daemon_close_detected_before_send(
-    shm_daemon: Daemon,
+    any_shm_daemon: AnyDaemon,
 ) -> None:
     async with await connect("votequorum") as connection:
-        [directory] = shm_daemon.connections()
+        [directory] = any_shm_daemon.connections()
         with (directory / "qb-request-votequorum-header").open("r+b") as header:
             header.seek(offset_of(RING_HEADER, "ref_count"))
             header.write(struct.pack("=i", 1))
