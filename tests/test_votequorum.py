@@ -158,7 +158,7 @@ def test_timeout_messages():
                 (vq.next_event, f"next_event received nothing from corosync within 0.01 s{usable}"),
                 (
                     lambda timeout: blocking.cluster_status(address, timeout=timeout),
-                    "corosync did not respond to cluster_status within 0.01 s",
+                    "corosync did not respond within 0.01 s; it is hung, stopped, or still deciding quorum",
                 ),
                 (
                     lambda timeout: blocking.Quorum.initialize(address=address, timeout=timeout),
