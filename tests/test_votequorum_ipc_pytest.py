@@ -81,7 +81,7 @@ PYTEST_ASYNCIO = (
 PYTEST_ANYIO = ("-p", "anyio.pytest_plugin")
 
 
-EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "embedded-daemon.md").read_text(), re.DOTALL)
+EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "simulator.md").read_text(), re.DOTALL)
 
 
 @pytest.mark.parametrize(

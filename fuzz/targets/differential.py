@@ -1,4 +1,4 @@
-"""Check that the embedded daemon gives the same results and events as corosync for any sequence of calls.
+"""Check that the simulator gives the same results and events as corosync for any sequence of calls.
 
 A state machine makes each call, valid or not, on both daemons and compares the results or errors. Once both
 daemons have settled, it also compares their `getinfo` results and the sequence of events on each connection.
@@ -51,7 +51,7 @@ The two daemons have different ring ids, so we substitute this value before we c
 
 
 class Disagreement(AssertionError):
-    """The embedded daemon behaved differently from corosync."""
+    """The simulator behaved differently from corosync."""
 
 
 class Side(Caller):
@@ -94,9 +94,9 @@ def _queued_events(client: AnyClient) -> int:
 
 
 class Differential:
-    """A fuzzing session that compares the embedded daemon with a real corosync daemon.
+    """A fuzzing session that compares the simulator with a real corosync daemon.
 
-    Each test case gets a fresh embedded daemon.
+    Each test case gets a fresh simulator.
     """
 
     def __init__(self, daemon: Daemon) -> None:
@@ -114,17 +114,17 @@ class Differential:
             self.finish()
 
     def begin(self) -> None:
-        """Start an embedded daemon, and connect to both daemons."""
+        """Start a simulator, and connect to both daemons."""
         config = ClusterConfig.of(1, device=DeviceConfig(votes=1))
         cluster = self._stack.enter_context(
             simulated_cluster_in_thread(config=config, transport=self.daemon.config.transport)
         )
         address = cluster.address(1)
         self.real = self._stack.enter_context(contextlib.closing(Side(self._connect_real)))
-        self.embedded = self._stack.enter_context(
+        self.simulated = self._stack.enter_context(
             contextlib.closing(Side(lambda service: client_of(service, address)))
         )
-        self._pristine, _ = self.embedded.state()
+        self._pristine, _ = self.simulated.state()
         self._settle("the start")
 
     def _connect_real(self, service: str) -> AnyClient:
@@ -137,29 +137,28 @@ class Differential:
             votes = max(step.arguments.get("votes", 0), step.arguments.get("expected_votes", 0))
             if votes > MAX_VOTES:
                 return
-            results = [side.make(step) for side in (self.real, self.embedded)]
+            results = [side.make(step) for side in (self.real, self.simulated)]
             if results[0] != results[1]:
                 raise Disagreement(
-                    f"{step}: corosync returned {results[0]!r}, "
-                    f"but the embedded daemon returned {results[1]!r}"
+                    f"{step}: corosync returned {results[0]!r}, but the simulator returned {results[1]!r}"
                 )
         else:
-            for side in (self.real, self.embedded):
+            for side in (self.real, self.simulated):
                 side.hang_up(*step)
         self._settle(step)
 
     def _settle(self, step: object) -> None:
         until = time.monotonic() + SETTLE_TIMEOUT
-        while (real := self.real.state()) != (embedded := self.embedded.state()):
+        while (real := self.real.state()) != (simulated := self.simulated.state()):
             if time.monotonic() > until:
                 raise Disagreement(
-                    f"after {step}:\ncorosync reports {real},\nbut the embedded daemon reports {embedded}"
+                    f"after {step}:\ncorosync reports {real},\nbut the simulator reports {simulated}"
                 )
             time.sleep(0.002)
-        events = [side.events() for side in (self.real, self.embedded)]
+        events = [side.events() for side in (self.real, self.simulated)]
         if events[0] != events[1]:
             raise Disagreement(
-                f"after {step}:\ncorosync sent {events[0]},\nbut the embedded daemon sent {events[1]}"
+                f"after {step}:\ncorosync sent {events[0]},\nbut the simulator sent {events[1]}"
             )
 
     def finish(self) -> None:

@@ -1,4 +1,4 @@
-"""Check that a client can't crash the embedded daemon, block it for more than 5 s, or make it leak resources.
+"""Check that a client can't crash the simulator, block it for more than 5 s, or make it leak resources.
 
 The cases are the same as for the real corosync (`fuzz/targets/corosync.py`). After each sequence of steps,
 a well-behaved client sends two queries: one while the attacker's connections are open, and one when they have
@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from fuzz.embedded import Embedded, embedded
+from fuzz.simulator import SimulatorProcess, simulator_process
 from fuzz.target import Gone, NoTarget, Target
 from protocol_specs import conversations
 from votequorum_ipc.daemon.server import TRANSPORTS
@@ -69,7 +69,7 @@ class OwnDaemon:
 
 
 class HostileClient:
-    """A fuzzing session that attacks an embedded daemon, and restarts the daemon if it dies."""
+    """A fuzzing session that attacks a simulator, and restarts the daemon if it dies."""
 
     def __init__(self, transport: str, directory: Path) -> None:
         self._transport = transport
@@ -81,7 +81,9 @@ class HostileClient:
     def start(self) -> None:
         """Start a new daemon, stopping the previous one."""
         self._stack.close()
-        self.daemon: Embedded = self._stack.enter_context(embedded(self._transport, self._directory))
+        self.daemon: SimulatorProcess = self._stack.enter_context(
+            simulator_process(self._transport, self._directory)
+        )
         self._probe()
         self._descriptors = self.daemon.descriptors()
 
@@ -133,7 +135,7 @@ class HostileClient:
 
 @contextlib.contextmanager
 def _session(transport: str) -> Iterator[HostileClient]:
-    with tempfile.TemporaryDirectory(prefix="fuzz-embedded-") as directory:
+    with tempfile.TemporaryDirectory(prefix="fuzz-simulator-") as directory:
         session = HostileClient(transport, Path(directory))
         with contextlib.closing(session):
             yield session

@@ -22,10 +22,10 @@ from hypothesis.stateful import RuleBasedStateMachine, rule
 
 from fuzz import __main__ as command
 from fuzz import clock, failures, runner
-from fuzz.embedded import embedded
 from fuzz.failures import replay
 from fuzz.known import FILE, signature
 from fuzz.runner import Report, fuzz, run_examples
+from fuzz.simulator import simulator_process
 from fuzz.target import Target
 from fuzz.targets.corosync import Corosync
 from fuzz.targets.together import Together, TwoClients
@@ -446,7 +446,7 @@ def test_missing_corosync_exits_64(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_address_option_prints_warning(tmp_path: Path) -> None:
-    with embedded("shm", tmp_path) as daemon:
+    with simulator_process("shm", tmp_path) as daemon:
         result = run("--address", daemon.address, "--cases", "1", "--corpus", str(tmp_path))
     assert result.exit_code == 0
     assert result.stderr.startswith(

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from fuzz.embedded import embedded
 from fuzz.failures import path_of, replay
 from fuzz.runner import Report, fuzz, run_examples
+from fuzz.simulator import simulator_process
 from fuzz.target import Session, Target, find_targets
 from fuzz.targets.corosync import CorosyncFailed
 from fuzz.targets.hostile_client import target_at
@@ -56,7 +56,7 @@ def test_target_property_holds(target: Target, session: Session, seed: int, shar
 
 
 def test_external_daemon_exit_stops_run(tmp_path: Path) -> None:
-    with embedded("shm", tmp_path) as daemon:
+    with simulator_process("shm", tmp_path) as daemon:
         target = target_at(daemon.address)
 
         def progress(report: Report) -> None:

@@ -1,4 +1,4 @@
-"""The simulated cluster: the embedded daemon, extended to record the model's state and to simulate hangs.
+"""The simulator, extended to record the model's state and to simulate hangs.
 
 A node's state only changes when the engine delivers the model's outputs, so that's where we record it. A
 `Fact` holds everything that a query could return, and is valid until the node's next `Fact`. We also record

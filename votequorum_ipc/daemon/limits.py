@@ -1,4 +1,4 @@
-"""Resource limits of the embedded daemon, per client and in total."""
+"""Resource limits of the simulator, per client and in total."""
 
 from __future__ import annotations
 

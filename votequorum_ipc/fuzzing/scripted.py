@@ -1,6 +1,6 @@
 """Serve a connection according to a script from `strategies.server_scripts`.
 
-We reuse the embedded daemon's handshake and transports. A `Responder` supplies the normal responses and
+We reuse the simulator's handshake and transports. A `Responder` supplies the normal responses and
 events, and the script says where to deviate from them. Each connection follows the script's actions from the
 start, whereas its faults count the messages of all connections.
 """

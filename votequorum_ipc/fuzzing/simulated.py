@@ -1,6 +1,6 @@
 """The normal behavior of a hostile server for corosync's services: that of node 1 in a simulated cluster.
 
-We use the embedded daemon's services without its listeners, so that the script can intercept every message.
+We use the simulator's services without its listeners, so that the script can intercept every message.
 """
 
 from __future__ import annotations

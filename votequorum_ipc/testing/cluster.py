@@ -1,6 +1,6 @@
 """A simulated cluster that runs in the caller's trio event loop.
 
-Each cluster runs the embedded daemon (`votequorum_ipc.daemon`) and listens on its own addresses, so any
+Each cluster runs the simulator (`votequorum_ipc.daemon`) and listens on its own addresses, so any
 number of clusters can run concurrently. Time is virtual and only passes when the test advances it. Timeouts
 therefore take no real time, and nothing happens unless the test causes it.
 """

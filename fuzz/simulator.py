@@ -1,6 +1,6 @@
-"""Run the embedded daemon in a separate process, so that a crash can be observed.
+"""Run the simulator in a separate process, so that a crash can be observed.
 
-`python -m fuzz.embedded shm|socket` starts a one-node cluster, prints the node's address, and runs until its
+`python -m fuzz.simulator shm|socket` starts a one-node cluster, prints the node's address, and runs until its
 standard input is closed.
 """
 
@@ -28,8 +28,8 @@ IDLE_TIMEOUT: Final = 5.0
 """How long to wait for the daemon to process all pending input, in seconds."""
 
 
-class Embedded:
-    """A running embedded daemon."""
+class SimulatorProcess:
+    """A running simulator."""
 
     def __init__(self, process: subprocess.Popen[str], log: Path) -> None:
         self.process = process
@@ -51,22 +51,22 @@ class Embedded:
         """Wait until the process is sleeping. It sleeps only when it is waiting for input."""
         until = time.monotonic() + IDLE_TIMEOUT
         while self.alive and process_state(self.process.pid) != "S":
-            assert time.monotonic() < until, f"the embedded daemon is still busy after {IDLE_TIMEOUT} s"
+            assert time.monotonic() < until, f"the simulator is still busy after {IDLE_TIMEOUT} s"
             time.sleep(0)
 
     def log_tail(self) -> str:
         """Return the daemon's state and the end of its log, formatted for appending to an error message."""
         state = "alive" if self.alive else f"dead ({self.process.returncode})"
-        return f"; the embedded daemon is {state}; its log ends with:\n{self.log.read_text()[-3000:]}"
+        return f"; the simulator is {state}; its log ends with:\n{self.log.read_text()[-3000:]}"
 
 
 @contextlib.contextmanager
-def embedded(transport: str, directory: Path) -> Iterator[Embedded]:
-    """Run an embedded daemon for the duration of a `with` block, logging to a file in `directory`."""
-    log = directory / "embedded.log"
+def simulator_process(transport: str, directory: Path) -> Iterator[SimulatorProcess]:
+    """Run a simulator for the duration of a `with` block, logging to a file in `directory`."""
+    log = directory / "simulator.log"
     with log.open("w") as errors:
         process = subprocess.Popen(
-            [sys.executable, "-m", "fuzz.embedded", transport],
+            [sys.executable, "-m", "fuzz.simulator", transport],
             cwd=ROOT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -74,7 +74,7 @@ def embedded(transport: str, directory: Path) -> Iterator[Embedded]:
             text=True,
         )
     try:
-        yield Embedded(process, log)
+        yield SimulatorProcess(process, log)
     finally:
         process.kill()
         process.communicate()
