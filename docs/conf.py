@@ -59,7 +59,6 @@ myst_enable_extensions = ["colon_fence", "deflist", "attrs_block"]
 myst_heading_anchors = 4
 
 napoleon_numpy_docstring = False
-napoleon_use_ivar = True
 
 autodoc_member_order = "bysource"
 autodoc_typehints = "signature"
@@ -86,9 +85,6 @@ def _to_restructured_text(
     _app: Any, _what: str, _name: str, _obj: object, _options: object, lines: list[str]
 ) -> None:
     """A docstring's fences become code blocks, and single backticks that hold no name become literals."""
-    if lines and lines[0].startswith("Alias for field number "):
-        # The default docstring of a named tuple's field.
-        lines.clear()
     text = re.sub(
         r"^```(\w*)[^\n]*\n(.*?)^```$",
         lambda found: (
@@ -111,6 +107,15 @@ def _without_private_signature(
     return None
 
 
+def _skip_tuple_field(
+    _app: Any, _what: str, _name: str, obj: object, _skip: bool, _options: object
+) -> bool | None:
+    """Skip the generated docstring of a named tuple's field. The class's docstring describes the field."""
+    if str(obj.__doc__).startswith("Alias for field number "):
+        return True
+    return None
+
+
 def _to_role(found: re.Match[str]) -> str:
     code = found[0] if re.fullmatch(r"[A-Za-z_][\w.]*", found[1]) else f"``{found[1]}``"
     return code + (r"\ " if found[2] else "")
@@ -121,6 +126,7 @@ def setup(app: Any) -> dict[str, bool]:
     app.connect("builder-inited", lambda _app: write_command_pages(for_man=FOR_MAN))
     app.connect("autodoc-process-docstring", _to_restructured_text)
     app.connect("autodoc-process-signature", _without_private_signature)
+    app.connect("autodoc-skip-member", _skip_tuple_field)
     if not FOR_MAN:
         app.connect("doctree-resolved", link_code)
     return {"parallel_read_safe": True, "parallel_write_safe": True}

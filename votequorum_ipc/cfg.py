@@ -93,7 +93,7 @@ class Cfg(Handle[ShutdownNotification]):
         probe: DaemonProbe,
         shutdown_callback: Callable[[ShutdownNotification], object] | None,
     ) -> None:
-        """Use `initialize` instead of calling this directly."""
+        """For internal use; call `initialize` instead."""
         super().__init__(connection, EVENT_DECODERS, {ShutdownNotification: shutdown_callback}, _HINTS)
         self._probe = probe
 

@@ -105,7 +105,7 @@ class Cmap(Handle[KeyChange]):
         notify: Callable[[KeyChange], object] | None,
         map: MapName = "cmap",
     ) -> None:
-        """Use `initialize` instead of calling this directly."""
+        """For internal use; call `initialize` instead."""
         decoders = _STATS_EVENT_DECODERS if map == "stats" else EVENT_DECODERS
         super().__init__(connection, decoders, {KeyChange: notify}, _HINTS)
         self._map = map

@@ -118,7 +118,7 @@ class Cpg(Handle[CpgEvent]):
     def __init__(
         self, connection: Connection, callbacks: dict[type, Callable[[Any], Any] | None], flags: int
     ) -> None:
-        """Use `initialize` instead of calling this directly."""
+        """For internal use; call `initialize` instead."""
         events: dict[int, Callable[[bytes], CpgEvent | None]] = {
             **event_decoder(wire.DELIVER_CALLBACK, self._deliver),
             **event_decoder(wire.PARTIAL_DELIVER_CALLBACK, self._add_fragment),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import importlib
+import inspect
 import re
 from pathlib import Path
 from typing import Any
@@ -92,6 +93,17 @@ def test_documented_python_names_exist() -> None:
 def test_constant_names_match_c(prefix: str, flags: type[enum.Enum]) -> None:
     listed = {cell: text.split(",")[0] for cell, text in ROWS if cell.startswith(f"`{prefix}")}
     assert listed == {f"`{prefix}{name}`": f"`{flags.__name__}.{name}`" for name in flags.__members__}
+
+
+def test_help_describes_every_field() -> None:
+    """`help()` shows a class's docstring, but not the strings that follow its fields."""
+    exported = [getattr(votequorum_ipc, name) for name in votequorum_ipc.__all__]
+    values = [cls for cls in exported if hasattr(cls, "__match_args__")]
+    assert votequorum_ipc.NodeInfo in values
+    assert votequorum_ipc.QuorumView in values
+    for cls in values:
+        described = re.findall(r"^    (\w+): ", inspect.getdoc(cls), re.MULTILINE)
+        assert described == list(cls.__match_args__), cls
 
 
 def test_error_table_matches_classes() -> None:

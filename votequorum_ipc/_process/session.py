@@ -21,13 +21,16 @@ GRACE: Final = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The result of one run of a command."""
+    """The result of one run of a command.
+
+    Attributes:
+        succeeded: Whether the command exited with status 0 before its timeout.
+        detail: A human-readable description, such as "exit status 1".
+    """
 
     command: str
     succeeded: bool
-    """Whether the command exited with status 0 before its timeout."""
     detail: str
-    """A human-readable description, such as "exit status 1"."""
 
 
 class SessionCommand:

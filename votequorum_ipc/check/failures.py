@@ -36,20 +36,23 @@ MAX_ORDERED_FAILURES: Final = 3
 
 @dataclass(frozen=True)
 class Failure:
-    """A set of simultaneous failures and its outcome."""
+    """A set of simultaneous failures and its outcome.
+
+    Attributes:
+        nodeids: The nodes that fail.
+        device: Whether the quorum device fails.
+        cut_off: True if the nodes are isolated from the network, False if they crash.
+        goes_on: The nodes that stay quorate.
+        alike: The number of equivalent node sets, including this one.
+        story: The steps that lead from a healthy cluster to this outcome.
+    """
 
     nodeids: tuple[int, ...]
-    """The nodes that fail."""
     device: bool
-    """Whether the quorum device fails."""
     cut_off: bool
-    """True if the nodes are isolated from the network, False if they crash."""
     goes_on: tuple[int, ...]
-    """The nodes that stay quorate."""
     alike: int
-    """The number of equivalent node sets, including this one."""
     story: Story
-    """The steps that lead from a healthy cluster to this outcome."""
 
     @property
     def is_fatal(self) -> bool:

@@ -37,16 +37,18 @@ class Side:
     """A group of nodes that can reach each other, such as one side of a network split.
 
     All fields are tuples of node ids.
+
+    Attributes:
+        members: The nodes in the partition.
+        quorate: The members that are quorate.
+        waiting_for_all: The members that are blocked by wait_for_all.
+        voted_for: The members that have the quorum device's vote.
     """
 
     members: tuple[int, ...]
-    """The nodes in the partition."""
     quorate: tuple[int, ...]
-    """The members that are quorate."""
     waiting_for_all: tuple[int, ...] = ()
-    """The members that are blocked by wait_for_all."""
     voted_for: tuple[int, ...] = ()
-    """The members that have the quorum device's vote."""
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)

@@ -15,20 +15,23 @@ from .states import State
 
 @dataclass(frozen=True)
 class Situation:
-    """A state of the cluster, as passed to a `Property`."""
+    """A state of the cluster, as passed to a `Property`.
+
+    Attributes:
+        config: The configuration that is being checked.
+        rules: The rules that votequorum derives from the configuration.
+        partitions: How the running nodes are divided into partitions.
+        down: The nodes that are down, excluding any that were passed to `check` as `absent`.
+        timers_run: Whether a last_man_standing timer is running on any node.
+        device_works: False while the quorum device is down.
+    """
 
     config: ClusterConfig
-    """The configuration that is being checked."""
     rules: Rules
-    """The rules that votequorum derives from the configuration."""
     partitions: tuple[Side, ...]
-    """How the running nodes are divided into partitions."""
     down: tuple[int, ...]
-    """The nodes that are down, excluding any that were passed to `check` as `absent`."""
     timers_run: bool
-    """Whether a last_man_standing timer is running on any node."""
     device_works: bool
-    """False while the quorum device is down."""
 
     @classmethod
     def of(cls, whole: HealthyCluster, state: State) -> Situation:
@@ -63,20 +66,22 @@ class Property:
                     return f"node {partition.members[0]} is quorate on its own"
 
         check(config, properties=[Property("lonely", "a node is quorate on its own", lonely)])
+
+    Attributes:
+        name: A short name that identifies the property in reports.
+        meaning: A one-line definition.
+        look: Called for each state. Returns a description if the state has the property, and None otherwise.
+        look_at_change: Like `look`, but called for each transition with the states before and after it.
+        is_bad: False for an informational property, which does not affect the exit code.
+        concerns: Ignored. This field is kept for backward compatibility.
     """
 
     name: str
-    """A short name that identifies the property in reports."""
     meaning: str
-    """A one-line definition."""
     look: Callable[[Situation], str | None]
-    """Called for each state. Returns a description if the state has the property, and None otherwise."""
     look_at_change: Callable[[Situation, Situation], str | None] | None = None
-    """Like `look`, but called for each transition with the states before and after it."""
     is_bad: bool = True
-    """False for an informational property, which does not affect the exit code."""
     concerns: Callable[[Situation, Side], bool] | None = None
-    """Ignored. This field is kept for backward compatibility."""
 
 
 def _find_split_brain(situation: Situation) -> str | None:

@@ -67,28 +67,31 @@ class Remedy:
 
 @dataclass(frozen=True)
 class Verdict:
-    """The result for one property."""
+    """The result for one property.
+
+    Attributes:
+        name: The name of the property.
+        meaning: A one-line definition of the property.
+        outcome: Whether a state with the property is reachable.
+        text: A human-readable explanation of the outcome.
+        is_bad: True if the property describes a problem, False if it is informational.
+        stories: The scenarios that demonstrate the outcome, or an empty tuple if none were found. There is
+            normally just one counterexample. The "memory" verdict has two scenarios, which show the same
+            failures leading to different results.
+        not_looked_at: The cases that the search did not cover. Empty if the outcome is `HAPPENS` or
+            `CANNOT_HAPPEN`.
+        remedies: Configuration changes that have been shown to prevent the problem. `check` itself leaves
+            this empty.
+    """
 
     name: str
-    """The name of the property."""
     meaning: str
-    """A one-line definition of the property."""
     outcome: Reachability
-    """Whether a state with the property is reachable."""
     text: str
-    """A human-readable explanation of the outcome."""
     is_bad: bool
-    """True if the property describes a problem, False if it is informational."""
     stories: tuple[Story, ...] = ()
-    """The scenarios that demonstrate the outcome, or an empty tuple if none were found.
-
-    There is normally just one counterexample. The "memory" verdict has two scenarios, which show the same
-    failures leading to different results.
-    """
     not_looked_at: tuple[str, ...] = ()
-    """The cases that the search did not cover. Empty if the outcome is `HAPPENS` or `CANNOT_HAPPEN`."""
     remedies: tuple[Remedy, ...] = ()
-    """Configuration changes that have been shown to prevent the problem. `check` itself leaves this empty."""
 
     @property
     def answer(self) -> str:
@@ -136,30 +139,30 @@ def describe_stop(stopped: Stopped) -> str:
 
 @dataclass(frozen=True)
 class Effort:
-    """Statistics about the search."""
+    """Statistics about the search.
+
+    Attributes:
+        states: The number of distinct states found.
+        changes: The number of state transitions examined.
+        seconds: The duration of the search.
+        stopped: Why the search stopped.
+        faults: The largest N such that the search covered every scenario with up to N faults. This is None if
+            the search ran to completion, or if it didn't even cover all single-fault scenarios.
+        reach: The kinds of network change that the search covered.
+        windows_in_order: Whether the search tracked the order in which the nodes' last_man_standing windows
+            expire. For larger clusters, the search saves time by assuming that all windows expire at the same
+            moment.
+        symmetry: Whether states were merged by symmetry reduction.
+    """
 
     states: int
-    """The number of distinct states found."""
     changes: int
-    """The number of state transitions examined."""
     seconds: float
-    """The duration of the search."""
     stopped: Stopped
-    """Why the search stopped."""
     faults: int | None
-    """The largest N such that the search covered every scenario with up to N faults.
-
-    This is None if the search ran to completion, or if it didn't even cover all single-fault scenarios.
-    """
     reach: Reach
-    """The kinds of network change that the search covered."""
     windows_in_order: bool
-    """Whether the search tracked the order in which the nodes' last_man_standing windows expire.
-
-    For larger clusters, the search saves time by assuming that all windows expire at the same moment.
-    """
     symmetry: bool
-    """Whether states were merged by symmetry reduction."""
 
     def __str__(self) -> str:
         if not self.states:
@@ -176,30 +179,33 @@ class Effort:
 
 @dataclass(frozen=True)
 class Report:
-    """The result of `check`."""
+    """The result of `check`.
+
+    Attributes:
+        config: The configuration that was checked.
+        rules: The rules that votequorum derives from the configuration.
+        device: The assumed behavior of the quorum device, or None if there is no device.
+        in_words: A human-readable sentence for each effective rule.
+        ignored: The settings that votequorum disables or ignores, with the reasons.
+        failures: What happens when up to two nodes fail at the same time, or when one node is isolated.
+        fatal_sets: The minimal sets of failures that cause the whole cluster to lose quorum.
+        cold_start: The minimal sets of nodes that can become quorate after a power outage.
+        verdicts: The result for each property.
+        effort: Statistics about the search.
+        bounded: Whether the caller limited the number of faults.
+    """
 
     config: ClusterConfig
-    """The configuration that was checked."""
     rules: Rules
-    """The rules that votequorum derives from the configuration."""
     device: DeviceKind | None
-    """The assumed behavior of the quorum device, or None if there is no device."""
     in_words: tuple[str, ...]
-    """A human-readable sentence for each effective rule."""
     ignored: tuple[str, ...]
-    """The settings that votequorum disables or ignores, with the reasons."""
     failures: tuple[Failure, ...]
-    """What happens when up to two nodes fail at the same time, or when one node is isolated."""
     fatal_sets: tuple[Failure, ...]
-    """The minimal sets of failures that cause the whole cluster to lose quorum."""
     cold_start: tuple[tuple[int, ...], ...]
-    """The minimal sets of nodes that can become quorate after a power outage."""
     verdicts: tuple[Verdict, ...]
-    """The result for each property."""
     effort: Effort
-    """Statistics about the search."""
     bounded: bool = False
-    """Whether the caller limited the number of faults."""
 
     @property
     def summary(self) -> str:

@@ -35,14 +35,17 @@ _MAX_REPLAY_ATTEMPTS: Final = 1000
 
 @dataclass(frozen=True)
 class StoryStep:
-    """One step of a scenario: an event and the state of the cluster after it."""
+    """One step of a scenario: an event and the state of the cluster after it.
+
+    Attributes:
+        event: The event, or None for the initial state.
+        sides: How the running nodes are divided into partitions.
+        down: The nodes that are not running.
+    """
 
     event: Event | None
-    """The event, or None for the initial state."""
     sides: tuple[Side, ...]
-    """How the running nodes are divided into partitions."""
     down: tuple[int, ...]
-    """The nodes that are not running."""
 
     @classmethod
     def of(cls, event: Event | None, sides: Iterable[Side], config: ClusterConfig) -> StoryStep:

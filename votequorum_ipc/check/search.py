@@ -61,30 +61,36 @@ class Stopped(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Limits for a search. None means unlimited."""
+    """Limits for a search. None means unlimited.
+
+    Attributes:
+        faults: The maximum number of faults in a scenario.
+        states: The maximum number of states.
+        seconds: The maximum wall-clock time.
+    """
 
     faults: int | None = None
-    """The maximum number of faults in a scenario."""
     states: int | None = None
-    """The maximum number of states."""
     seconds: float | None = None
-    """The maximum wall-clock time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """A progress report from a running search."""
+    """A progress report from a running search.
+
+    Attributes:
+        states: The number of states found so far.
+        waiting: The number of states that have not been expanded yet.
+        depth: The number of events that led to the current state.
+        seconds: The time since the search started.
+        found: A (property name, description) pair for each finding so far.
+    """
 
     states: int
-    """The number of states found so far."""
     waiting: int
-    """The number of states that have not been expanded yet."""
     depth: int
-    """The number of events that led to the current state."""
     seconds: float
-    """The time since the search started."""
     found: tuple[tuple[str, str], ...] = ()
-    """A (property name, description) pair for each finding so far."""
 
 
 @dataclass(slots=True, eq=False)

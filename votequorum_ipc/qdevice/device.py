@@ -32,23 +32,28 @@ class View:
     """The current membership and vote counts, as seen by this node. A vote callback receives one of these.
 
     After a membership change, corosync keeps counting the device's previous vote until the device polls.
+
+    Attributes:
+        ring_id: The id of the current membership.
+        members: The node ids in this partition.
+        node_id: The id of the local node.
+        quorate: Whether this partition has quorum, as corosync last reported.
+        expected_votes: This node's expected votes.
+        total_votes: The total votes in this partition. Includes the device's votes if it is voting.
+        deadline: The deadline for casting the vote, on the event loop's clock. Use it with `trio.move_on_at`
+            or `asyncio.timeout_at`.
+        vote_life: How long corosync may keep counting the device's vote after the condition that your
+            callback checks stops being true, in seconds. See `Timeouts.vote_life` for caveats.
     """
 
     ring_id: RingId
     members: tuple[int, ...]
-    """The node ids in this partition."""
     node_id: int
-    """The id of the local node."""
     quorate: bool
     expected_votes: int
     total_votes: int
-    """The total votes in this partition. Includes the device's votes if it is voting."""
     deadline: float
-    """The deadline for casting the vote, on the event loop's clock. Use it with `trio.move_on_at` or
-    `asyncio.timeout_at`."""
     vote_life: float = Timeouts().vote_life
-    """How long corosync may keep counting the device's vote after the condition that your callback checks
-    stops being true, in seconds. See `Timeouts.vote_life` for caveats."""
 
     @property
     def time_left(self) -> float:

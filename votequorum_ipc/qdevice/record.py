@@ -42,18 +42,21 @@ _FLOCK: Final = struct.Struct("@hhqqi")
 
 @dataclass(frozen=True, slots=True)
 class Ballot:
-    """The result of one round of voting."""
+    """The result of one round of voting.
+
+    Attributes:
+        vote: The vote that was cast, or None if the device did not poll.
+        reason: A human-readable explanation.
+        ring_id: The ring that the vote applies to, or None if corosync was unreachable.
+        time: The time of the ballot, in seconds since the epoch.
+        pid: The id of the process that runs the device.
+    """
 
     vote: bool | None
-    """The vote that was cast, or None if the device did not poll."""
     reason: str
-    """A human-readable explanation."""
     ring_id: RingId | None = None
-    """The ring that the vote applies to, or None if corosync was unreachable."""
     time: float = field(default_factory=time.time)
-    """The time of the ballot, in seconds since the epoch."""
     pid: int = field(default_factory=os.getpid)
-    """The id of the process that runs the device."""
 
     @property
     def effect(self) -> str:

@@ -27,12 +27,16 @@ MAX_VOTE_AGE: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """corosync's timeouts for a quorum device, in seconds. The defaults come from votequorum.h."""
+    """corosync's timeouts for a quorum device, in seconds. The defaults come from votequorum.h.
+
+    Attributes:
+        timeout: The maximum time between two polls (quorum.device.timeout).
+        sync_timeout: How long corosync waits for a poll after a membership change
+            (quorum.device.sync_timeout).
+    """
 
     timeout: float = 10.0
-    """The maximum time between two polls (quorum.device.timeout)."""
     sync_timeout: float = 30.0
-    """How long corosync waits for a poll after a membership change (quorum.device.sync_timeout)."""
 
     @property
     def vote_life(self) -> float:

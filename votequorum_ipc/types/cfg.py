@@ -19,34 +19,50 @@ class ShutdownFlags(enum.IntEnum):
 
 
 class LinkStatus(NamedTuple):
-    """The local node's view of one link to a node (`struct corosync_knet_link_status_v1`)."""
+    """The local node's view of one link to a node (`struct corosync_knet_link_status_v1`).
+
+    Attributes:
+        enabled: Whether the link is configured.
+        connected: Whether the link can carry traffic.
+        dynconnected: Whether the link was activated by a peer with a dynamic address.
+        mtu: The path MTU that knet has discovered, in bytes, or 0 if it is unknown.
+        src_ipaddr: The local address.
+        dst_ipaddr: The remote address.
+    """
 
     enabled: bool
-    """Whether the link is configured."""
     connected: bool
-    """Whether the link can carry traffic."""
     dynconnected: bool
-    """Whether the link was activated by a peer with a dynamic address."""
     mtu: int
-    """The path MTU that knet has discovered, in bytes, or 0 if it is unknown."""
     src_ipaddr: str
     dst_ipaddr: str
 
 
 class NodeStatus(NamedTuple):
-    """The status of a node, as seen by the local node (`struct corosync_cfg_node_status_v1`)."""
+    """The status of a node, as seen by the local node (`struct corosync_cfg_node_status_v1`).
+
+    Attributes:
+        version: The version of the C structure.
+        nodeid: The node's id.
+        reachable: Whether at least one link to the node is connected.
+        remote: knet's `remote` flag for the node.
+        external: knet's `external` flag for the node.
+        onwire_min: The lowest version of knet's wire protocol that is supported.
+        onwire_max: The highest version that is supported.
+        onwire_ver: The version in use.
+        link_status: Eight entries, indexed by link number. `enabled` is false for links that are not
+            configured.
+    """
 
     version: int
     nodeid: int
     reachable: bool
-    """Whether at least one link to the node is connected."""
     remote: bool
     external: bool
     onwire_min: int
     onwire_max: int
     onwire_ver: int
     link_status: tuple[LinkStatus, ...]
-    """Eight entries, indexed by link number. `enabled` is false for links that are not configured."""
 
     @property
     def node_id(self) -> int:
@@ -55,23 +71,27 @@ class NodeStatus(NamedTuple):
 
 
 class RingStatus(NamedTuple):
-    """A human-readable description of a local link (`corosync_cfg_ring_status_get`)."""
+    """A human-readable description of a local link (`corosync_cfg_ring_status_get`).
+
+    Attributes:
+        interface_name: The link number and address, such as "0 192.0.2.1".
+        status: With knet, one status character per node. Otherwise "OK".
+    """
 
     interface_name: str
-    """The link number and address, such as "0 192.0.2.1"."""
     status: str
-    """With knet, one status character per node. Otherwise "OK"."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShutdownNotification:
-    """A client has requested a shutdown of this node (cfg event 10). Reply with `Cfg.replyto_shutdown`."""
+    """A client has requested a shutdown of this node (cfg event 10). Reply with `Cfg.replyto_shutdown`.
+
+    Attributes:
+        flags: The `ShutdownFlags` value that the client passed when it requested the shutdown.
+        timed_out: True if the shutdown was aborted because a client did not reply in time. In that case, you
+            don't need to reply to this notification. corosync only reports the timeout to clients that have
+            requested a shutdown themselves.
+    """
 
     flags: int
-    """The `ShutdownFlags` value that the client passed when it requested the shutdown."""
     timed_out: bool
-    """True if the shutdown was aborted because a client did not reply in time.
-
-    In that case, you don't need to reply to this notification. corosync only reports the timeout to clients
-    that have requested a shutdown themselves.
-    """

@@ -27,7 +27,12 @@ class CpgReason(enum.IntEnum):
 
 
 class CpgAddress(NamedTuple):
-    """A process in a group (`struct cpg_address` without the `reason` field)."""
+    """A process in a group (`struct cpg_address` without the `reason` field).
+
+    Attributes:
+        nodeid: The id of the process's node.
+        pid: The pid that the process joined with.
+    """
 
     nodeid: int
     pid: int
@@ -40,7 +45,13 @@ class CpgAddress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class CpgMessage:
-    """A message to the group. All members receive messages in the same order (`cpg_deliver_fn_t`)."""
+    """A message to the group. All members receive messages in the same order (`cpg_deliver_fn_t`).
+
+    Attributes:
+        group: The group's name.
+        sender: The process that sent the message.
+        message: The payload.
+    """
 
     group: str
     sender: CpgAddress
@@ -49,22 +60,32 @@ class CpgMessage:
 
 @dataclass(frozen=True, slots=True)
 class CpgConfchg:
-    """Members joined or left the group (`cpg_confchg_fn_t`)."""
+    """Members joined or left the group (`cpg_confchg_fn_t`).
+
+    Attributes:
+        group: The group's name.
+        members: The members after the change, sorted by node id and pid.
+        joined: The processes that joined, each with the reason.
+        left: The processes that left, each with the reason.
+    """
 
     group: str
     members: tuple[CpgAddress, ...]
-    """The members after the change, sorted by node id and pid."""
     joined: Mapping[CpgAddress, CpgReason]
     left: Mapping[CpgAddress, CpgReason]
 
 
 @dataclass(frozen=True, slots=True)
 class CpgTotemConfchg:
-    """The cluster's membership changed (`cpg_totem_confchg_fn_t`)."""
+    """The cluster's membership changed (`cpg_totem_confchg_fn_t`).
+
+    Attributes:
+        ring_id: The id of the new membership.
+        members: The node ids in this partition.
+    """
 
     ring_id: RingId
     members: tuple[int, ...]
-    """The node ids in this partition."""
 
 
 CpgEvent = CpgMessage | CpgConfchg | CpgTotemConfchg

@@ -11,8 +11,11 @@ from .nodes import Node, RingId
 class QuorumNotification:
     """Quorum was gained or lost, or a membership change completed (votequorum event 3).
 
-    `context` is the value passed to `trackstart`. `nodes` gives the state of every node that has ever been a
-    member. It also includes the local quorum device, if one is registered.
+    Attributes:
+        context: The value that was passed to `trackstart`.
+        quorate: Whether this partition has quorum.
+        nodes: The state of every node that has ever been a member, and of the local quorum device if one is
+            registered.
     """
 
     context: int
@@ -24,7 +27,10 @@ class QuorumNotification:
 class NodelistNotification:
     """A new membership has formed, and the cluster is still synchronizing (votequorum event 5).
 
-    From now on, `qdevice_poll` accepts only this `ring_id`.
+    Attributes:
+        context: The value that was passed to `trackstart`.
+        ring_id: The id of the new membership. From now on, `qdevice_poll` accepts only this id.
+        members: The ids of the nodes in this partition.
     """
 
     context: int
@@ -34,7 +40,12 @@ class NodelistNotification:
 
 @dataclass(frozen=True, slots=True)
 class ExpectedVotesNotification:
-    """The expected votes changed (votequorum event 4)."""
+    """The expected votes changed (votequorum event 4).
+
+    Attributes:
+        context: The value that was passed to `trackstart`.
+        expected_votes: The new value.
+    """
 
     context: int
     expected_votes: int
@@ -42,7 +53,13 @@ class ExpectedVotesNotification:
 
 @dataclass(frozen=True, slots=True)
 class QdeviceExtraInfoNotification:
-    """A node's quorum device changed its extra info (votequorum event 7, added after corosync 3.1.10)."""
+    """A node's quorum device changed its extra info (votequorum event 7, added after corosync 3.1.10).
+
+    Attributes:
+        context: The value that was passed to `trackstart`.
+        nodeid: The id of the device's node.
+        extra_info: The new extra info.
+    """
 
     context: int
     nodeid: int
@@ -56,7 +73,13 @@ class QdeviceExtraInfoNotification:
 
 @dataclass(frozen=True, slots=True)
 class QuorumV0Notification:
-    """The quorum state or the membership changed (quorum event 3, model 0)."""
+    """The quorum state or the membership changed (quorum event 3, model 0).
+
+    Attributes:
+        quorate: Whether this partition has quorum.
+        ring_seq: The `seq` of the current ring id.
+        members: The ids of the nodes in this partition.
+    """
 
     quorate: bool
     ring_seq: int
@@ -65,7 +88,13 @@ class QuorumV0Notification:
 
 @dataclass(frozen=True, slots=True)
 class QuorumV1Notification:
-    """The quorum state or the membership changed (quorum event 6, model 1)."""
+    """The quorum state or the membership changed (quorum event 6, model 1).
+
+    Attributes:
+        ring_id: The id of the current membership.
+        quorate: Whether this partition has quorum.
+        members: The ids of the nodes in this partition.
+    """
 
     ring_id: RingId
     quorate: bool
@@ -77,6 +106,12 @@ class QuorumNodelistNotification:
     """A new membership, with the nodes that joined and left (quorum event 7, model 1).
 
     `joined` and `left` are empty in the initial event that `trackstart` sends.
+
+    Attributes:
+        ring_id: The id of the new membership.
+        members: The ids of the nodes in this partition.
+        joined: The ids of the nodes that joined.
+        left: The ids of the nodes that left.
     """
 
     ring_id: RingId

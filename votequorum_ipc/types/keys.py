@@ -51,22 +51,31 @@ ALL_TRACK_TYPES: Final = TrackType.DELETE | TrackType.MODIFY | TrackType.ADD | T
 class KeyChange:
     """A key was added, modified or deleted.
 
-    `old` is None if the key had no value before, and `new` is None if it has none now. In the
-    statistics map, `old` is also None for a modified key, because corosync doesn't report the previous value.
+    Attributes:
+        track: The number that `track_add` returned.
+        key: The key's name.
+        change: Whether the key was added, modified or deleted.
+        old: The previous value, or None if there was none. In the statistics map, this is also None for a
+            modified key, because corosync doesn't report the previous value.
+        new: The current value, or None if there is none.
+        type: The type of `new`, or of `old` if the key was deleted.
     """
 
     track: int
-    """The number that `track_add` returned."""
     key: str
     change: TrackType
     old: Value | None
     new: Value | None
     type: ValueType | None = field(default=None, compare=False)
-    """The type of `new`, or of `old` if the key was deleted."""
 
 
 class TypedValue(NamedTuple):
-    """A key's value and its type."""
+    """A key's value and its type.
+
+    Attributes:
+        type: The type that cmap stores the value as.
+        value: The value, as an int, float, str or bytes.
+    """
 
     type: ValueType
     value: Value

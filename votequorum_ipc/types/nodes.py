@@ -10,8 +10,11 @@ from .enumerations import InfoFlags, NodeState
 class RingId(NamedTuple):
     """Identifies one membership of the cluster.
 
-    `nodeid` (a uint32) is the ring's representative, and `seq` (a uint64) increases with each membership.
-    `str()` formats both in hexadecimal, as corosync does: "1.a4".
+    `str()` formats both fields in hexadecimal, as corosync does: "1.a4".
+
+    Attributes:
+        nodeid: The id of the ring's representative (a uint32).
+        seq: A number that increases with each membership (a uint64).
     """
 
     nodeid: int
@@ -27,7 +30,12 @@ class RingId(NamedTuple):
 
 
 class Node(NamedTuple):
-    """A node in a `QuorumNotification`. Node id 0 is the quorum device."""
+    """A node in a `QuorumNotification`.
+
+    Attributes:
+        nodeid: The node's id, or 0 for the quorum device.
+        state: Whether the node is a member, is leaving or is dead.
+    """
 
     nodeid: int
     state: NodeState
@@ -55,7 +63,21 @@ QDEVICE_EXTRA_INFO_MAXSIZE = 4096
 
 
 class NodeInfo(NamedTuple):
-    """Information about a node and the cluster, from `Votequorum.getinfo` (`struct votequorum_info`)."""
+    """Information about a node and the cluster, from `Votequorum.getinfo` (`struct votequorum_info`).
+
+    Attributes:
+        node_id: The id of the queried node.
+        node_state: Whether that node is a member, is leaving or is dead.
+        node_votes: That node's votes.
+        node_expected_votes: That node's expected votes.
+        highest_expected: The highest expected votes of any member.
+        total_votes: The votes of all members, plus the quorum device's votes if it votes on the queried node.
+        quorum: The number of votes needed for quorum. corosync reports it modulo 256.
+        flags: Whether the partition is quorate, the quorum options in effect, and the state of the queried
+            node's quorum device.
+        qdevice_votes: The votes that the quorum device can cast, whether or not it is registered.
+        qdevice_name: The quorum device's name; empty if no device has been registered.
+    """
 
     node_id: int
     node_state: NodeState

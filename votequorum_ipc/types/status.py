@@ -53,39 +53,51 @@ def parse_tie_breaker(enabled: bool, node: str | None) -> TieBreaker | tuple[int
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member of this node's partition."""
+    """A member of this node's partition.
+
+    Attributes:
+        node_id: The node's id.
+        name: The name in the node list; empty if there is none.
+        local: Whether this is the node that was queried.
+        info: The node's `getinfo` result, or None if votequorum isn't in use or doesn't know the node.
+        address: The member's first address, as written in the node list; empty if there is none.
+    """
 
     node_id: int
     name: str
-    """The name in the node list; empty if there is none."""
     local: bool
-    """Whether this is the node that was queried."""
     info: NodeInfo | None
-    """The node's `getinfo` result, or None if votequorum isn't in use or doesn't know the node."""
     address: str = ""
-    """The member's first address, as written in the node list; empty if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Device:
-    """A quorum device that at least one member has registered."""
+    """A quorum device that at least one member has registered.
+
+    Attributes:
+        name: The name that the device registered with.
+        votes: The number of votes that the device can cast.
+        casts_vote: Whether the device's votes currently count on this node.
+    """
 
     name: str
     votes: int
-    """The number of votes that the device can cast."""
     casts_vote: bool
-    """Whether the device's votes currently count on this node."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredNode:
-    """A node in cmap's node list, whether or not it is a member."""
+    """A node in cmap's node list, whether or not it is a member.
+
+    Attributes:
+        node_id: The node's id.
+        name: The node's name; empty if the node list doesn't give one.
+        address: The node's first address; empty if the node list doesn't give one.
+    """
 
     node_id: int
     name: str
-    """The node's name; empty if the node list doesn't give one."""
     address: str
-    """The node's first address; empty if the node list doesn't give one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,25 +106,26 @@ class Margin:
 
     `str()` gives a summary such as "survives the loss of any one node, but not two". For a partition
     without quorum, `quorate` is False and the other fields have their default values.
+
+    Attributes:
+        quorate: Whether the partition has quorum now.
+        nodes: The number of node failures that the partition survives, regardless of which nodes fail.
+        fatal: A smallest possible set of nodes whose failure would make the partition lose quorum.
+        alone: The nodes that are single points of failure.
+        device: Whether quorum survives the loss of the quorum device; None if no device is voting.
+        strict: Whether quorum is always lost if more than `nodes` nodes fail, regardless of which nodes they
+            are.
+        standby: Whether the quorum device votes for only some of the members. If those members fail, the
+            device might switch its vote to the others, but the margin doesn't assume that it will.
     """
 
     quorate: bool
     nodes: int = 0
-    """The number of node failures that the partition survives, regardless of which nodes fail."""
     fatal: tuple[int, ...] = ()
-    """A smallest possible set of nodes whose failure would make the partition lose quorum."""
     alone: tuple[int, ...] = ()
-    """The nodes that are single points of failure."""
     device: bool | None = None
-    """Whether quorum survives the loss of the quorum device; None if no device is voting."""
     strict: bool = False
-    """Whether quorum is always lost if more than `nodes` nodes fail, regardless of which nodes they are."""
     standby: bool = False
-    """Whether the quorum device votes for only some of the members.
-
-    If those members fail, the device might switch its vote to the others, but the margin doesn't assume that
-    it will.
-    """
 
     def __str__(self) -> str:
         return self.text({})
@@ -153,52 +166,52 @@ def _join_names(node_ids: tuple[int, ...], names: Mapping[int, str], conjunction
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """A consistent snapshot of the cluster, as seen from one node."""
+    """A consistent snapshot of the cluster, as seen from one node.
+
+    Attributes:
+        quorum_type: Whether a quorum provider is configured. Without one, the daemon always reports that it
+            is quorate.
+        provider: The quorum provider, such as "corosync_votequorum"; None if there is none or cmap is
+            unavailable.
+        node_id: The id of the node that was queried, or 0 if neither votequorum nor cmap reports it.
+        ring_id: The id of the current membership.
+        quorate: Whether the partition has quorum. This is False while a quorum decision is pending. We
+            cross-check three sources: the state that the quorum service reports, votequorum's notifications,
+            and the QUORATE flag. If they disagree, we query the daemon again.
+        members: The members, in the order that corosync reports them.
+        info: This node's vote counts and flags, or None if votequorum isn't in use.
+        configured: The node list, sorted by node id. This is empty if cmap is unavailable. If a reload of
+            corosync.conf has changed this node's id, the node is still listed under the id that it's running
+            with. The new id is in `next_node_id`.
+        margin: How many more failures this partition can tolerate; None if unknown.
+        being_decided: Whether a quorum decision is pending, because nodes have left or joined since the
+            previous decision.
+        rings_since: The number of memberships formed since the last quorum decision. A value greater than 1
+            means that the nodes cannot agree on a membership.
+        undecided_for: A lower bound on how long the quorum decision has been pending, in seconds. We may have
+            connected after the wait began, so the duration that we measured can be too short. We therefore
+            also use `rings_since` to estimate the duration, and report whichever is longer. The estimate
+            assumes that each failed attempt to form a membership took one consensus timeout.
+        next_node_id: The id that this node will have after corosync restarts. This is 0 unless a reload of
+            corosync.conf has changed the node's id.
+        quorate_before: The result of the last quorum decision. Differs from `quorate` only while a decision
+            is pending.
+    """
 
     quorum_type: QuorumType
-    """Whether a quorum provider is configured. Without one, the daemon always reports that it is quorate."""
     provider: str | None
-    """The quorum provider, such as "corosync_votequorum"; None if there is none or cmap is unavailable."""
     node_id: int
-    """The id of the node that was queried, or 0 if neither votequorum nor cmap reports it."""
     ring_id: RingId
     quorate: bool
-    """Whether the partition has quorum. This is False while a quorum decision is pending.
-
-    We cross-check three sources: the state that the quorum service reports, votequorum's notifications, and
-    the QUORATE flag. If they disagree, we query the daemon again.
-    """
     members: tuple[Member, ...]
-    """The members, in the order that corosync reports them."""
     info: NodeInfo | None
-    """This node's vote counts and flags, or None if votequorum isn't in use."""
     configured: tuple[ConfiguredNode, ...] = ()
-    """The node list, sorted by node id. This is empty if cmap is unavailable.
-
-    If a reload of corosync.conf has changed this node's id, the node is still listed under the id that it's
-    running with. The new id is in `next_node_id`.
-    """
     margin: Margin | None = None
-    """How many more failures this partition can tolerate; None if unknown."""
     being_decided: bool = False
-    """Whether a quorum decision is pending, because nodes have left or joined since the previous decision."""
     rings_since: int = 0
-    """The number of memberships formed since the last quorum decision. A value greater than 1 means that
-    the nodes cannot agree on a membership."""
     undecided_for: float = 0.0
-    """A lower bound on how long the quorum decision has been pending, in seconds.
-
-    We may have connected after the wait began, so the duration that we measured can be too short. We
-    therefore also use `rings_since` to estimate the duration, and report whichever is longer. The estimate
-    assumes that each failed attempt to form a membership took one consensus timeout.
-    """
     next_node_id: int = 0
-    """The id that this node will have after corosync restarts.
-
-    This is 0 unless a reload of corosync.conf has changed the node's id.
-    """
     quorate_before: bool = False
-    """The result of the last quorum decision. Differs from `quorate` only while a decision is pending."""
 
     @property
     def waits_for_device(self) -> bool:

@@ -23,19 +23,25 @@ class Lost:
     """The connection to the daemon was lost, or could not be established.
 
     The watcher reports `Lost` again if the reason changes while it is still disconnected.
+
+    Attributes:
+        error: Why the watcher is disconnected. For example, this is a `Library` error if the daemon isn't
+            running, or an `Access` error if we don't have permission to connect.
     """
 
     error: CsError
-    """Why the watcher is disconnected.
-
-    For example, this is a `Library` error if the daemon isn't running, or an `Access` error if we don't have
-    permission to connect.
-    """
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipChanged:
-    """A new ring formed. A node that restarted or was briefly unreachable is in both `left` and `joined`."""
+    """A new ring formed. A node that restarted or was briefly unreachable is in both `left` and `joined`.
+
+    Attributes:
+        ring_id: The id of the new membership.
+        members: The ids of the nodes in this partition.
+        joined: The ids of the nodes that joined.
+        left: The ids of the nodes that left.
+    """
 
     ring_id: RingId
     members: tuple[int, ...]
@@ -45,29 +51,45 @@ class MembershipChanged:
 
 @dataclass(frozen=True, slots=True)
 class QuorumChanged:
-    """This node's partition gained or lost quorum."""
+    """This node's partition gained or lost quorum.
+
+    Attributes:
+        quorate: Whether the partition has quorum now.
+    """
 
     quorate: bool
 
 
 @dataclass(frozen=True, slots=True)
 class ExpectedVotesChanged:
-    """This node's expected votes changed."""
+    """This node's expected votes changed.
+
+    Attributes:
+        expected_votes: The new value.
+    """
 
     expected_votes: int
 
 
 @dataclass(frozen=True, slots=True)
 class VotesChanged:
-    """The total votes, the quorum threshold or the cluster's flags changed."""
+    """The total votes, the quorum threshold or the cluster's flags changed.
+
+    Attributes:
+        info: This node's vote counts and flags after the change.
+    """
 
     info: NodeInfo
-    """This node's vote counts and flags after the change."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeVotesChanged:
-    """A node's votes changed, or a node was seen for the first time."""
+    """A node's votes changed, or a node was seen for the first time.
+
+    Attributes:
+        node_id: The node's id.
+        votes: The node's votes after the change.
+    """
 
     node_id: int
     votes: int
@@ -75,17 +97,27 @@ class NodeVotesChanged:
 
 @dataclass(frozen=True, slots=True)
 class DeviceChanged:
-    """The state of a node's quorum device changed."""
+    """The state of a node's quorum device changed.
+
+    Attributes:
+        node_id: The node's id.
+        name: The device's name.
+        flags: The node's flags, masked with `DEVICE_FLAGS`.
+    """
 
     node_id: int
     name: str
     flags: InfoFlags
-    """The node's flags, masked with `DEVICE_FLAGS`."""
 
 
 @dataclass(frozen=True, slots=True)
 class NameChanged:
-    """A node's name in the node list changed, typically because corosync.conf was reloaded."""
+    """A node's name in the node list changed, typically because corosync.conf was reloaded.
+
+    Attributes:
+        node_id: The node's id.
+        name: The new name.
+    """
 
     node_id: int
     name: str
@@ -130,38 +162,35 @@ class QuorumView:
 
     Check `view.quorate` or `view.state`, not the view itself. Every view is truthy, even without quorum, so
     using a view as a bool emits a `RuntimeWarning`.
+
+    Attributes:
+        state: Whether this node's partition has quorum.
+        since: When the current state began, in seconds on the event loop's clock. The blocking watcher uses
+            `time.monotonic`. Any change of state resets this time, even a change that was too brief to show
+            up in a view.
+        status: The complete status; None if the state is UNKNOWN.
+        changes: The changes since the previous view, in the order in which votequorum reported them. Name
+            changes come last, because cmap's notifications are not ordered relative to votequorum's.
+        dropped: How many older changes were dropped from `changes` because too many had accumulated.
+        error: Why the state is UNKNOWN, or None in any other state. Expect to see a `BeingDecided` error here
+            for a few seconds during every failover.
+        reported: The status as corosync reported it, or None if corosync did not respond. Unlike `status`,
+            this is set even when a quorum decision is pending or corosync has no quorum provider.
+        asked_at: When the query started, in seconds according to CLOCK_BOOTTIME. That clock keeps running
+            while the machine is suspended. Anything that happened after the query started may be missing from
+            the view.
+        reason: Why this node is not quorate, or why the state is unknown. None if the state is QUORATE.
     """
 
     state: QuorumState
     since: float
-    """When the current state began, in seconds on the event loop's clock.
-
-    The blocking watcher uses `time.monotonic`. Any change of state resets this time, even a change that was
-    too brief to show up in a view.
-    """
     status: ClusterStatus | None
-    """The complete status; None if the state is UNKNOWN."""
     changes: tuple[Change, ...]
-    """The changes since the previous view, in the order in which votequorum reported them. Name changes come
-    last, because cmap's notifications are not ordered relative to votequorum's."""
     dropped: int
-    """How many older changes were dropped from `changes` because too many had accumulated."""
     error: CsError | None
-    """Why the state is UNKNOWN, or None in any other state. Expect to see a `BeingDecided` error here for a
-    few seconds during every failover."""
     reported: ClusterStatus | None = None
-    """The status as corosync reported it, or None if corosync did not respond.
-
-    Unlike `status`, this is set even when a quorum decision is pending or corosync has no quorum provider.
-    """
     asked_at: float = field(default=0.0, compare=False)
-    """When the query started, in seconds according to CLOCK_BOOTTIME.
-
-    That clock keeps running while the machine is suspended. Anything that happened after the query started
-    may be missing from the view.
-    """
     reason: str | None = field(default=None, compare=False, repr=False)
-    """Why this node is not quorate, or why the state is unknown. None if the state is QUORATE."""
 
     def __bool__(self) -> bool:
         # Views have to be truthy, because existing programs write `if view and not view.state`.
