@@ -49,6 +49,12 @@ def test_device_example_votes(start_daemon) -> None:
             process.kill()
 
 
+def test_device_example_without_corosync(host: Host) -> None:
+    result = run_python(host, DEVICE)
+    assert result.returncode == 1
+    assert result.stderr.startswith("the device cannot vote: corosync is not running here")
+
+
 def test_missing_corosync_error_has_hint(host: Host) -> None:
     program = "from votequorum_ipc.blocking import Votequorum; Votequorum.initialize()"
     assert re.search("systemctl start corosync|votequorum-ipc serve", run_python(host, program).stderr)
