@@ -140,15 +140,15 @@ async def test_call_to_frozen_daemon_times_out(start_daemon: StartDaemon, transp
             assert (await handle.getinfo()).node_id == 1
 
 
-# --- the embedded daemon ---
+# --- the simulator ---
 
 
-async def end_embedded(cluster: SimulatedCluster, end: str) -> None:
+async def end_simulated(cluster: SimulatedCluster, end: str) -> None:
     {"killed": cluster.kill, "stopped": cluster.leave}[end](1)
 
 
 @pytest.mark.parametrize("end", ["killed", "stopped"])
-async def test_embedded_daemon_exit_raises_library(transport: Transport, end: str) -> None:
+async def test_simulator_exit_raises_library(transport: Transport, end: str) -> None:
     with assert_no_leaks():
         async with simulated_cluster(1, transport=transport) as cluster:
             handles = [await cluster.connect(1) for _ in range(3)]
@@ -157,7 +157,7 @@ async def test_embedded_daemon_exit_raises_library(transport: Transport, end: st
             await wait_for_queued_events(clients.tracking, 2)
             async with trio.open_nursery() as nursery:
                 await clients.wait(nursery)
-                await end_embedded(cluster, end)
+                await end_simulated(cluster, end)
                 await eventually_async(clients.told)
             assert clients.waits == [LIBRARY] * 3
             await clients.tracking.next_event()

@@ -133,7 +133,7 @@ async def test_fileno_without_fds_keeps_handle_usable(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
-async def test_embedded_daemon_survives_fd_exhaustion(transport: str) -> None:
+async def test_simulator_survives_fd_exhaustion(transport: str) -> None:
     async with simulated_cluster(1, transport=transport) as cluster:  # type: ignore[arg-type]
         served = await cluster.connect(1)
         for descriptors in range(1, 8):

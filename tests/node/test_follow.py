@@ -256,7 +256,7 @@ async def test_quorum_service_disconnect_raises(shm_daemon: Daemon, monkeypatch:
         await cluster_status()
 
 
-# --- inconsistent responses, with the embedded daemon ---
+# --- inconsistent responses, with the simulator ---
 
 
 def falsify(monkeypatch: pytest.MonkeyPatch, change: Callable[[NodeInfo, int], NodeInfo]) -> None:

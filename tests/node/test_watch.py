@@ -480,7 +480,7 @@ async def test_connection_and_request_counts(shm_daemon: Daemon, monkeypatch: py
         assert requests == 1 + 6
 
 
-# --- with the embedded daemon ---
+# --- with the simulator ---
 
 
 async def test_request_count_for_new_membership(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""Tests when a watcher queries, retries and times out. Uses the embedded daemon and a mock clock."""
+"""Tests when a watcher queries, retries and times out. Uses the simulator and a mock clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run every case against the embedded daemon. Exit with status 1 if there are any violations."""
+"""Run every case against the simulator. Exit with status 1 if there are any violations."""
 
 from __future__ import annotations
 
