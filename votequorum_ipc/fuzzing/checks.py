@@ -43,17 +43,18 @@ class ProgramFailed(AssertionError):
 
 @dataclass(frozen=True)
 class ClientRun:
-    """The result of `check_client`."""
+    """The result of `check_client`.
+
+    Attributes:
+        returncode: The client's exit status.
+        sent: The responses and events that the server sent, in order. The client may not have read all the
+            events. If a message was malformed, `fields` has the values before the mutation, or only `error`.
+    """
 
     returncode: int
-    """The client's exit status."""
     stdout: str
     stderr: str
     sent: tuple[Frame, ...] = field(repr=False)
-    """The responses and events that the server sent, in order. The client may not have read all the events.
-
-    If a message was malformed, `fields` has the values before the mutation, or only `error`.
-    """
 
 
 def check_server(

@@ -101,22 +101,25 @@ class Emit(Printed):
 
 @dataclass(frozen=True)
 class Fault(Printed):
-    """Deviate from normal behavior when the server is about to send a particular message."""
+    """Deviate from normal behavior when the server is about to send a particular message.
+
+    Attributes:
+        message: A response or event, such as "getinfo response", or "connection response" for the handshake.
+        effect: One of:
+
+            - A dictionary of new values for some of the message's fields. A new `type` and `value` for cmap's
+              "get response" are stored under the requested key, so that later calls agree.
+            - An `Emit`, which follows the message's other events.
+            - For a response, a `Happening` in the simulated cluster, an `Act`, or a delay in seconds.
+
+            The handshake only supports `Emit`, `Act.ANSWER_LAST`, and a negative errno as in
+            `{"error": -13}`.
+        skip: How many of these messages to send normally first, counted over all connections.
+        times: How many consecutive messages of this type are affected, or None for all of them.
+    """
 
     service: str
     message: str
-    """A response or event, such as "getinfo response", or "connection response" for the handshake."""
     effect: Changes | Emit | Happening | Act | float
-    """One of:
-
-    - A dictionary of new values for some of the message's fields. A new `type` and `value` for cmap's
-      "get response" are stored under the requested key, so that later calls agree.
-    - An `Emit`, which follows the message's other events.
-    - For a response, a `Happening` in the simulated cluster, an `Act`, or a delay in seconds.
-
-    The handshake only supports `Emit`, `Act.ANSWER_LAST`, and a negative errno as in `{"error": -13}`.
-    """
     skip: int = 0
-    """How many of these messages to send normally first, counted over all connections."""
     times: int | None = 1
-    """How many consecutive messages of this type are affected, or None for all of them."""

@@ -55,11 +55,14 @@ class FrameBurst:
 
 @dataclass(frozen=True)
 class RingBurst:
-    """A ring that holds a few messages, and a seed for generating corrupted variants of that ring."""
+    """A ring that holds a few messages, and a seed for generating corrupted variants of that ring.
+
+    Attributes:
+        sizes: The sizes in bytes of the messages in the ring.
+    """
 
     max_msg_size: int
     sizes: tuple[int, ...]
-    """The sizes in bytes of the messages in the ring."""
     seed: int
     count: int = STATES
 

@@ -40,12 +40,15 @@ _FAVORED_VALUES: Final[dict[str, st.SearchStrategy[Any]]] = {
 
 @dataclass(frozen=True)
 class Call:
-    """A method call on a `Votequorum` or `Quorum` handle."""
+    """A method call on a `Votequorum` or `Quorum` handle.
+
+    Attributes:
+        connection: The index of the connection to use. Connections are numbered separately for each service.
+        service: Either "votequorum" or "quorum".
+    """
 
     connection: int
-    """The index of the connection to use. Connections are numbered separately for each service."""
     service: str
-    """Either "votequorum" or "quorum"."""
     method: str
     arguments: dict[str, Any] = field(default_factory=dict)
 

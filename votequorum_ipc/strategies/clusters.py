@@ -34,13 +34,14 @@ Some of these durations are shorter than corosync's default timeouts, and some a
 
 @dataclass(frozen=True)
 class Happening:
-    """One event in a fault schedule, represented as a method call on the cluster."""
+    """One event in a fault schedule, represented as a method call on the cluster.
+
+    Attributes:
+        name: The name of the method: "up", "kill", "leave", "reform", "partition", "heal" or "advance". With
+            `daemon_faults`, it can also be "pause", "resume", "set_busy" or "deny_access".
+    """
 
     name: str
-    """The name of the method: "up", "kill", "leave", "reform", "partition", "heal" or "advance".
-
-    With `daemon_faults`, it can also be "pause", "resume", "set_busy" or "deny_access".
-    """
     arguments: tuple[Any, ...] = ()
 
     def happen(self, cluster: Any) -> Any:

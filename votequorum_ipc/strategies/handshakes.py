@@ -70,30 +70,32 @@ class Path(enum.Enum):
 
 @dataclass(frozen=True)
 class ServerScript(Printed):
-    """Describes how a hostile server deviates from the protocol."""
+    """Describes how a hostile server deviates from the protocol.
+
+    Attributes:
+        response: The response to the connection request, or None to send a valid response.
+        paths: What the paths in the connection response point to, for the request, response and event
+            channels.
+        cut: Disconnect after sending this many bytes of the connection response. None sends all of it.
+        actions: One action for each request, in order.
+        services: The services to provide. An empty tuple means all of corosync's services.
+        healthy: Whether normal responses are those of a healthy server, instead of success with all fields
+            zero. corosync's services respond as node 1 of a simulated cluster. A declared service responds
+            with small numbers, short names and short lists, and repeats the fields of the client's requests
+            that have the same name.
+        nodes: The size of the simulated cluster.
+        faults: Deviations that are triggered by particular messages.
+    """
 
     transport: TransportName = "shm"
     response: Frame | AlmostValid | bytes | None = None
-    """The response to the connection request, or None to send a valid response."""
     paths: tuple[Path, Path, Path] = (Path.GOOD, Path.GOOD, Path.GOOD)
-    """What the paths in the connection response point to, for the request, response and event channels."""
     cut: int | None = None
-    """Disconnect after sending this many bytes of the connection response. None sends all of it."""
     actions: tuple[Action, ...] = ()
-    """One action for each request, in order."""
     services: tuple[ServiceMessages, ...] = ()
-    """The services to provide. An empty tuple means all of corosync's services."""
     healthy: bool = False
-    """Whether normal responses are those of a healthy server, instead of success with all fields zero.
-
-    corosync's services respond as node 1 of a simulated cluster. A declared service responds with small
-    numbers, short names and short lists, and repeats the fields of the client's requests that have the same
-    name.
-    """
     nodes: int = 3
-    """The size of the simulated cluster."""
     faults: tuple[Fault, ...] = ()
-    """Deviations that are triggered by particular messages."""
 
 
 def server_scripts(

@@ -45,16 +45,20 @@ We mutate counts, terminators and lengths more often, because C programs often f
 
 @dataclass(frozen=True)
 class Frame(Printed):
-    """A valid message. `bytes(frame)` encodes it."""
+    """A valid message. `bytes(frame)` encodes it.
+
+    Attributes:
+        service: The name of the service. The constructor also accepts a `wire.ServiceMessages`.
+        message: The message's name and kind, such as "getinfo request".
+        fields: The arguments for the layout's `encode`.
+        declaration: The message definitions of a custom service. This is None for corosync's built-in
+            services.
+    """
 
     service: str
-    """The name of the service. The constructor also accepts a `wire.ServiceMessages`."""
     message: str
-    """The message's name and kind, such as "getinfo request"."""
     fields: dict[str, Any]
-    """The arguments for the layout's `encode`."""
     declaration: ServiceMessages | None = None
-    """The message definitions of a custom service. This is None for corosync's built-in services."""
 
     def __post_init__(self) -> None:
         service: Service = self.service
@@ -89,18 +93,19 @@ class Frame(Printed):
 
 @dataclass(frozen=True)
 class AlmostValid(Printed):
-    """A valid message with one mutation. `bytes(message)` encodes it."""
+    """A valid message with one mutation. `bytes(message)` encodes it.
+
+    Attributes:
+        lie: The kind of mutation.
+        field: The name of the mutated field, such as "ring_id.seq". If padding was mutated, this is the name
+            of the field that precedes the padding.
+        value: The new value. For `Lie.LENGTH`, the new length of the message.
+    """
 
     frame: Frame
     lie: Lie
-    """The kind of mutation."""
     field: str
-    """The name of the mutated field, such as "ring_id.seq".
-
-    If padding was mutated, this is the name of the field that precedes the padding.
-    """
     value: int | bytes
-    """The new value. For `Lie.LENGTH`, the new length of the message."""
 
     @property
     def layout(self) -> Layout:

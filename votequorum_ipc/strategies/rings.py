@@ -73,26 +73,31 @@ class RingLie:
 
     If `part` is "header", `where` is the name of a header field. If `part` is "data", `where` is the index of
     a word. If `part` is "length", `where` selects the "header" or "data" file, and `value` is its new size.
+
+    Attributes:
+        part: What to corrupt: "header", "data" or "length".
     """
 
     part: str
-    """What to corrupt: "header", "data" or "length"."""
     where: str | int
     value: int
 
 
 @dataclass(frozen=True)
 class RingScript:
-    """A sequence of operations on a ring, optionally followed by corruption and more operations."""
+    """A sequence of operations on a ring, optionally followed by corruption and more operations.
+
+    Attributes:
+        start: The initial value of the read and write pointers, modulo the ring's length.
+        lies: The corruptions to apply after `steps`.
+        after: The operations to perform on the corrupted ring.
+    """
 
     max_msg_size: int
     start: int
-    """The initial value of the read and write pointers, modulo the ring's length."""
     steps: tuple[RingStep, ...]
     lies: tuple[RingLie, ...] = ()
-    """The corruptions to apply after `steps`."""
     after: tuple[RingStep, ...] = ()
-    """The operations to perform on the corrupted ring."""
 
 
 @dataclass(frozen=True)

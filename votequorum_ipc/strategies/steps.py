@@ -31,14 +31,16 @@ class Connect(Printed):
 
     Later steps refer to this connection by the number in `connection`. If that number is already in use, the
     old connection is closed first.
+
+    Attributes:
+        service: The name of the service. The constructor also accepts a `wire.ServiceMessages`.
+        declaration: The definition of a custom service. This is None for corosync's built-in services.
     """
 
     connection: int
     service: str
-    """The name of the service. The constructor also accepts a `wire.ServiceMessages`."""
     max_msg_size: int = HONEST_SIZE
     declaration: ServiceMessages | None = field(default=None, compare=False, repr=False)
-    """The definition of a custom service. This is None for corosync's built-in services."""
 
     def __post_init__(self) -> None:
         service: Service = self.service
@@ -72,6 +74,11 @@ class Send(Printed):
     client uses 1 for both.
 
     With the socket transport, this step adds `posts` to the message count and sends one datagram.
+
+    Attributes:
+        about: A human-readable description of `data`.
+        reuse: Integer fields of the request to overwrite, such as a handle that the server has issued. Each
+            gets the value of the field with the same name in the latest successful response that has one.
     """
 
     connection: int
@@ -80,12 +87,7 @@ class Send(Printed):
     bells: int = 1
     chunk_size: int | None = None
     about: str = "a request"
-    """A human-readable description of `data`."""
     reuse: tuple[str, ...] = ()
-    """Integer fields of the request to overwrite, such as a handle that the server has issued.
-
-    Each gets the value of the field with the same name in the latest successful response that has one.
-    """
 
 
 @dataclass(frozen=True)

@@ -70,44 +70,43 @@ class Layout:
 
     Like a class, such a layout is pickled by name, and its deep copy is the layout itself. A copy of a parsed
     message therefore has the same `_layout`.
+
+    Attributes:
+        name: The name of the call or event, such as "getinfo".
+        kind: Whether the message is a request, a response or an event.
+        id: The `id` in the header, or None if the service doesn't use it as the message's type. If this is
+            None, any id is valid. `id` is then the first of `fields`, and defaults to 0.
+        c_name: The name of the C struct, such as "res_lib_votequorum_getinfo".
+        construct: A `construct.Struct` for the whole message, including the header. Its `build` method fills
+            in `id`, `size`, `error` and any count fields, unless you pass values for them. Its `parse` method
+            validates `id` and `size`, checks that no list exceeds its maximum length, and stops at the end of
+            the message.
+        since: The first corosync release that supports this message, or "" if all releases support it.
+        is_answered: Whether the service responds to this request.
+        is_failure: True if this response is only used to report errors. The body of such a response is
+            uninitialized.
+        title: The name and the kind, such as "getinfo response".
+        fields: The names of the values that `encode` takes and `decode` returns.
+        defaults: Default values for `encode`.
+        least_size: The minimum size of the message in bytes, not counting variable-length fields.
+        fixed_size: The size of the message in bytes, or None if the size depends on the data.
     """
 
     name: str
-    """The name of the call or event, such as "getinfo"."""
     kind: Kind
-    """Whether the message is a request, a response or an event."""
     # With `int | None`, type checkers would reject existing programs. typeshed uses `| Any` in such cases.
     id: int | Any
-    """The `id` in the header, or None if the service doesn't use it as the message's type.
-
-    If this is None, any id is valid. `id` is then the first of `fields`, and defaults to 0.
-    """
     c_name: str
-    """The name of the C struct, such as "res_lib_votequorum_getinfo"."""
     construct: c.Struct
-    """A `construct.Struct` for the whole message, including the header.
-
-    Its `build` method fills in `id`, `size`, `error` and any count fields, unless you pass values for them.
-    Its `parse` method validates `id` and `size`, checks that no list exceeds its maximum length, and stops at
-    the end of the message.
-    """
     since: str = ""
-    """The first corosync release that supports this message, or "" if all releases support it."""
     is_answered: bool = True
-    """Whether the service responds to this request."""
     is_failure: bool = False
-    """True if this response is only used to report errors. The body of such a response is uninitialized."""
 
     title: str = dataclasses.field(init=False)
-    """The name and the kind, such as "getinfo response"."""
     fields: list[str] = dataclasses.field(init=False)
-    """The names of the values that `encode` takes and `decode` returns."""
     defaults: dict[str, int] = dataclasses.field(init=False)
-    """Default values for `encode`."""
     least_size: int = dataclasses.field(init=False)
-    """The minimum size of the message in bytes, not counting variable-length fields."""
     fixed_size: int | None = dataclasses.field(init=False)
-    """The size of the message in bytes, or None if the size depends on the data."""
 
     def __post_init__(self) -> None:
         subcons = self.construct.subcons
@@ -351,29 +350,26 @@ class FuzzHints:
 
     Assign the hints to `ServiceMessages.fuzz_hints` before you create any strategies for the service.
     `strategies.attacks` raises `ValueError` if they name a request or field that the service doesn't have.
+
+    Attributes:
+        probe: An encoded request that has no side effects and always succeeds. After an attack,
+            `fuzzing.attack` sends this request to check that the server still works.
+        success_code: The `error` value in a successful response to `probe`. Use 0 if the service reports
+            errno values.
+        exclude: Requests that `strategies.attacks` must never send, such as a request to shut down.
+        known_values: Values that the server recognizes, by field name, such as the names of existing keys.
+            Random values rarely get past a lookup, so `strategies.attacks` also uses these values in
+            requests. Each value must be valid in every request that has the field.
+        default_errors: The error codes that `fuzzing.hostile_server` uses for particular responses. By
+            default, the server reports success, with zeros or arbitrary values in the other fields. List any
+            response for which that would be invalid.
     """
 
     probe: bytes | None = None
-    """An encoded request that has no side effects and always succeeds.
-
-    After an attack, `fuzzing.attack` sends this request to check that the server still works.
-    """
     success_code: int = CS_OK
-    """The `error` value in a successful response to `probe`. Use 0 if the service reports errno values."""
     exclude: Collection[Layout] = ()
-    """Requests that `strategies.attacks` must never send, such as a request to shut down."""
     known_values: Mapping[str, Sequence[Any]] = dataclasses.field(default_factory=dict)
-    """Values that the server recognizes, by field name, such as the names of existing keys.
-
-    Random values rarely get past a lookup, so `strategies.attacks` also uses these values in requests. Each
-    value must be valid in every request that has the field.
-    """
     default_errors: Mapping[Layout, int] = dataclasses.field(default_factory=dict)
-    """The error codes that `fuzzing.hostile_server` uses for particular responses.
-
-    The server's default response reports success and has zeros in all other fields. List any response
-    for which that would be invalid.
-    """
 
 
 class ServiceMessages:
