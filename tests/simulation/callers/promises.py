@@ -196,6 +196,8 @@ def _wrong_beliefs(
         for expected in expectations(plan, bounds):
             # The bound starts over when a program returns from an idle period.
             due = max(expected.since, active_from) + expected.within + lag + SLACK
+            if expected.quorate:
+                due += lag  # Connecting to a slow daemon takes several calls, with growing allowances.
             for (held_from, belief), (held_until, _) in spans:
                 last = min(held_until, active_until, expected.until)
                 if belief != expected.quorate and max(held_from, due) < last:
