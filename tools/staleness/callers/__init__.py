@@ -6,6 +6,9 @@ All callers run concurrently on one node of a three-node cluster with corosync's
 fault, the tool prints how long each caller went on reporting quorum. It exits with status 1 if a caller
 exceeded its bound, or reported anything but quorum while the cluster was healthy.
 
+On a busy machine, the frozen watcher can be stopped between getting a view and printing it. It then reports
+that view once when it resumes, which no library can prevent.
+
 programs  the callers
 trials    the faults, the bounds and the measurement
 """
