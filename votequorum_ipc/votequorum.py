@@ -171,24 +171,17 @@ class Votequorum(Handle[VotequorumEvent]):
         Returns:
             For each node, its `NodeInfo` or the error that `getinfo` would have raised.
         """
-        calls: list[Call[Any]] = []
-        for nodeid in nodeids:
-            calls.append(Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=nodeid))
-        if context is not None:
+        calls: list[Call[Any]] = [Call(wire.GETINFO, wire.GETINFO_RESPONSE, nodeid=each) for each in nodeids]
+        if context is None:
+            responses = await self._call_all(calls)
+        else:
             track = Call(
                 wire.TRACKSTART, wire.STATUS_RESPONSE, context=context, track_flags=TrackFlags.CURRENT
             )
             calls.insert(1, track)
-        responses = await self._call_all(calls)
-        results: list[NodeInfo | CsError] = []
-        for call, response in zip(calls, responses, strict=True):
-            if call.request is not wire.GETINFO:
-                continue
-            if isinstance(response, CsError):
-                results.append(response)
-            else:
-                results.append(_node_info(response))
-        return results
+            responses = await self._call_all(calls)
+            del responses[calls.index(track)]
+        return [each if isinstance(each, CsError) else _node_info(each) for each in responses]
 
     async def setexpected(self, expected_votes: int) -> None:
         """Set the cluster's expected votes (votequorum_setexpected(3)).
@@ -393,9 +386,11 @@ def _device_name(name: str) -> str:
 
 
 def _quorum_notification(event: wire.QuorumNotification) -> QuorumNotification:
-    entries = ((nodeid, _STATES.get(state) or NodeState(state)) for nodeid, state in event.node_list)
-    nodes = tuple(map(Node._make, entries))
-    return QuorumNotification(event.context, bool(event.quorate), nodes)
+    nodes = []
+    for nodeid, state in event.node_list:
+        fields = (nodeid, _STATES.get(state) or NodeState(state))
+        nodes.append(tuple.__new__(Node, fields))
+    return QuorumNotification(event.context, bool(event.quorate), tuple(nodes))
 
 
 EVENT_DECODERS: Final[dict[int, Callable[[bytes], VotequorumEvent]]] = {

@@ -24,6 +24,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import copy
+import itertools
 import time
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -336,15 +337,15 @@ class Exchange:
         batch = self._next_batch()
         if not batch:
             return
-        for _ in range(self._transport.send(batch)):
-            # Leave the call in `_unsent` until the end, so that fail() can find it if we're interrupted.
-            call = next(iter(self._unsent))
+        sent = self._transport.send([call.message for call in batch])
+        for call in batch[:sent]:
             if call.cost:
                 self._unanswered.append(call)
                 self._capacity -= call.cost
             else:
                 self._transport.expect_no_answer()
                 self._finish(call)
+            # This comes last, so that fail() can find the call if we're interrupted.
             del self._unsent[call]
 
     def _send_immediately(self, call: PendingCall) -> None:
@@ -368,22 +369,20 @@ class Exchange:
             self._finish(call)
             del self._unsent[call]
 
-    def _next_batch(self) -> list[bytes]:
-        """Return the queued requests that we can send now without overflowing the response buffer."""
-        batch: list[bytes] = []
+    def _next_batch(self) -> list[PendingCall]:
+        """Return the queued calls that we can send now without overflowing the response buffer."""
+        batch: list[PendingCall] = []
         if self._unanswered and (self._pending_undos or self._unanswered[-1].deferred):
             return batch
         capacity = self._capacity
         max_count = self._transport.max_unanswered - len(self._unanswered)
-        is_only_call = not self._unanswered
-        for call in self._unsent:
-            if len(batch) == max_count or (call.cost > capacity and not is_only_call):
+        for call in itertools.islice(self._unsent, max_count):
+            capacity -= call.cost
+            if capacity < 0 and (batch or self._unanswered):
                 break
-            batch.append(call.message)
+            batch.append(call)
             if call.deferred:
                 break
-            capacity -= call.cost
-            is_only_call = False
         return batch
 
     def _receive(self) -> None:

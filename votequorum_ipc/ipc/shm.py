@@ -114,9 +114,12 @@ class ShmTransport(Transport):
         if self._bytes_to_send:
             self._notify_server()
         if self._bytes_to_receive:
-            # Disconnects are detected through epoll.
-            with contextlib.suppress(BlockingIOError, ConnectionError):
+            try:
                 self._bytes_to_receive -= len(self.setup_socket.recv(self._bytes_to_receive))
+            except BlockingIOError:
+                pass
+            except ConnectionError:
+                pass  # epoll reports the disconnect
 
     def _notify_server(self) -> None:
         try:

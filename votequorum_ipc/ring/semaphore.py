@@ -39,8 +39,6 @@ equals 0."""
 # We use PyDLL so that we keep the GIL. Releasing it would take longer than the calls themselves.
 _libc = ctypes.PyDLL(None)
 _libc.sem_init.argtypes = [ctypes.c_void_p, ctypes.c_int, ctypes.c_uint]
-_libc.sem_post.argtypes = [ctypes.c_void_p]
-_libc.sem_trywait.argtypes = [ctypes.c_void_p]
 _libc.syscall.restype = ctypes.c_long
 
 _VALUE_PATTERN: Final = 0x01020304
@@ -72,10 +70,11 @@ class Semaphore(NamedTuple):
 
 def trusted_semaphore(memory: Memory, word: int) -> Semaphore:
     """Return the C library's semaphore operations. They are only safe with a trusted peer."""
-    address = memory.address(word)
+    # With `argtypes`, ctypes would convert the address again for every call.
+    pointer = ctypes.byref(ctypes.c_char.from_address(memory.address(word)))
     return Semaphore(
-        functools.partial(_libc.sem_post, address),
-        functools.partial(_libc.sem_trywait, address),
+        functools.partial(_libc.sem_post, pointer),
+        functools.partial(_libc.sem_trywait, pointer),
         functools.partial(memory.words.__getitem__, word + value_offset() // WORD),
     )
 
