@@ -22,11 +22,11 @@
 #
 # make lowest        a subset of the tests, with the lowest versions that pyproject.toml allows
 # make model-check   the tests marked `thorough`, and 2,000 scenarios of the quorum model against corosync
-# make soak          HISTORIES=10000 simulated histories (40 minutes), then MINUTES=60 of faults on real nodes
+# make soak          HISTORIES=10000 simulated histories (50 minutes), then MINUTES=60 of faults on real nodes
 # make system-calls  inject an error into each system call of the client; about ten minutes
-# make staleness     measure how long a partitioned node still reports quorum; about 40 minutes
+# make staleness     measure how long a failed or partitioned node still reports quorum; about an hour
 # make campaigns     check that fuzzing rediscovers the known findings in corosync; about ten minutes
-# make planted-bugs  check that the manual's fuzz tests find the bugs planted in two C programs; about an hour
+# make planted-bugs  check that the manual's fuzz tests find the bugs planted in C programs; about half an hour
 # make mutants       mutation testing; MODULES=... SAMPLE=25 SEED=0
 # make compat        the tests on other releases, Pythons and architectures; CELLS="debian-13 ..."
 #
@@ -93,6 +93,7 @@ demo: $(VENV)/.installed-cli
 
 soak: $(VENV)/.installed deps
 	$(BIN)/python -m tests.simulation --histories $(HISTORIES) --workers $$(nproc)
+	$(BIN)/python -m tests.simulation --callers --histories $$(($(HISTORIES) / 5)) --workers $$(nproc)
 	$(BIN)/python -m tests.running --histories $(HISTORIES)
 	$(BIN)/python -m pytest --quiet tools/soak
 	$(BIN)/python -m tools.soak --minutes $(MINUTES) $(SOAK_ARGS)
@@ -102,6 +103,7 @@ system-calls: $(VENV)/.installed deps
 
 staleness: $(VENV)/.installed-bench deps
 	$(BIN)/python -m tools.staleness --out build/staleness $(STALENESS_ARGS)
+	$(BIN)/python -m tools.staleness.callers $(CALLERS_ARGS)
 
 campaigns: $(VENV)/.installed deps
 	$(BIN)/python -m fuzz.campaigns

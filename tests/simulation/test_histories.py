@@ -15,36 +15,37 @@ from .schedule import CAN_SEED_SCHEDULER
 
 pytestmark = pytest.mark.skipif(not CAN_SEED_SCHEDULER, reason="this trio has no hooks to seed its scheduler")
 
-FIRST = 7_000_000
+FIRST_SEED = 7_000_000
 """The start of a long range of seeds whose histories satisfy all claims."""
 
 
 @pytest.mark.parametrize(
     "number", [*range(1, 7), *(pytest.param(each, marks=pytest.mark.thorough) for each in range(7, 12))]
 )
-def test_a_history_holds_every_claim(number: int) -> None:
+def test_history_satisfies_invariants(number: int) -> None:
     """`make soak` runs 10,000 others."""
-    outcome = run(FIRST + number)
+    outcome = run(FIRST_SEED + number)
     assert outcome.violation is None, summary(outcome)
 
 
-FOUND_HERE = {
+REGRESSION_SEEDS = {
     7_000_280: "a reload excluded a device that was about to register again, and its name stayed registered",
     30_000_074: "two other nodes changed between their answers, and a view had one before and one after",
 }
 """Seeds that have found a bug in the past."""
 
 
-@pytest.mark.parametrize("seed", FOUND_HERE)
-def test_a_mistake_found_once_does_not_come_back(seed: int) -> None:
-    assert run(seed).violation is None, FOUND_HERE[seed]
+@pytest.mark.parametrize("seed", REGRESSION_SEEDS)
+def test_regression_seeds(seed: int) -> None:
+    assert run(seed).violation is None, REGRESSION_SEEDS[seed]
 
 
 TRACE = "import sys; from tests.simulation.history import run; print(*run(int(sys.argv[1])).trace, sep='\\n')"
 
 
-def test_a_seed_replays_its_history_byte_for_byte_even_in_another_process() -> None:
-    seed = FIRST + 4
+def test_replay_is_deterministic() -> None:
+    """The trace must be identical in another process, with another hash seed."""
+    seed = FIRST_SEED + 4
     here = run(seed).trace
     assert here == run(seed).trace
     elsewhere = subprocess.run(
@@ -56,8 +57,8 @@ def test_a_seed_replays_its_history_byte_for_byte_even_in_another_process() -> N
     assert elsewhere.stdout == ("\n".join(here) + "\n").encode()
 
 
-def test_seeds_differ_in_what_happens() -> None:
-    assert run(FIRST + 1).trace != run(FIRST + 2).trace
+def test_seeds_give_different_traces() -> None:
+    assert run(FIRST_SEED + 1).trace != run(FIRST_SEED + 2).trace
 
 
 FOUND_AT = {
@@ -84,8 +85,8 @@ If that history stops finding the defect, the test tries the following ones. To 
 
 
 @pytest.mark.parametrize("name", DEFECTS)
-def test_a_defect_is_found(name: str) -> None:
-    first = FIRST + FOUND_AT[name]
+def test_injected_defect_is_detected(name: str) -> None:
+    first = FIRST_SEED + FOUND_AT[name]
     for seed in range(first, first + 200):
         with DEFECTS[name]():
             outcome = run(seed)
