@@ -117,6 +117,7 @@ class Cell:
 
 
 CELLS = (
+    Cell("debian-12", "Debian 12", Mode.CLONE, EVERYTHING),
     Cell("user", "Debian 12", Mode.CLONE, EVERYTHING, user=User.ORDINARY),
     Cell("confined", "Debian 12", Mode.CLONE, EVERYTHING, user=User.CONFINED_ROOT),
     Cell("conda-3.12", "Debian 12, conda-forge Python", Mode.CLONE, EVERYTHING, conda_python="3.12"),
@@ -136,7 +137,6 @@ CELLS = (
         "bullseye",
         note="Debian 11 ships Python 3.9, which is too old, so we test its corosync with a newer Python.",
     ),
-    Cell("debian-12", "Debian 12", Mode.INSIDE, EVERYTHING, "bookworm"),
     Cell("debian-13", "Debian 13", Mode.INSIDE, EVERYTHING, "trixie"),
     Cell(
         "debian-sid",

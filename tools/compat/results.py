@@ -109,17 +109,16 @@ def stored(directory: Path) -> list[Outcome]:
 
 _HEAD = """# Compatibility
 
-This page shows which platforms have been tested, and the last commit that was tested on each. The library
-requires 64-bit Linux and Python 3.11 or newer. To test one platform and update this page, run
-`make compat CELLS=NAME` as root on Debian 12.
+The library requires 64-bit Linux and Python 3.11 or newer, and supports corosync 3.1.2 and newer. This
+table lists the supported platforms, and the commit that was tested on each.
 
-| name | platform | user | Python | corosync, libqb | tests | passed | on retry | skipped | failed | commit |
-|---|---|---|---|---|---|--:|--:|--:|--:|---|
+| platform | user | Python | corosync, libqb | result | commit | name |
+|---|---|---|---|---|---|---|
 """
 
-_LEGEND = """Failed tests are retried one at a time. The "on retry" column is the number of tests that
-passed the second time. The test subsets are listed in `tools/compat/cells.py`. Platforms that are
-not in the table, including other kernels and musl, are untested.
+_LEGEND = """To test a platform and update this page, run `make compat CELLS=NAME` as root on Debian 12.
+Failed tests are retried one at a time. `tools/compat/cells.py` lists the tests of each subset. Platforms
+that are not in the table, including other kernels and musl, are untested.
 """
 
 
@@ -135,16 +134,25 @@ def table(outcomes: Iterable[Outcome]) -> str:
 def _row(outcome: Outcome) -> str:
     cell = outcome.cell
     versions = outcome.versions
-    columns = [f"`{cell.name}`", cell.title + (", emulated" if cell.emulator else ""), cell.user.value]
+    columns = [cell.title + (", emulated" if cell.emulator else ""), cell.user.value]
     if outcome.problem:
-        columns += ["", "", "untested", "", "", "", "", ""]
+        columns += ["", "", "untested", ""]
     else:
         columns.append(versions.python)
         columns.append(", ".join(filter(None, [versions.corosync, versions.libqb])))
-        columns.append("all" if cell.paths == EVERYTHING else "subset")
-        columns += map(str, [outcome.passed, len(outcome.alone), outcome.skipped, len(outcome.failures)])
+        columns.append(_result(outcome))
         columns.append(outcome.commit)
+    columns.append(f"`{cell.name}`")
     return f"| {' | '.join(columns)} |"
+
+
+def _result(outcome: Outcome) -> str:
+    subject = "the test suite" if outcome.cell.paths == EVERYTHING else "a subset"
+    if outcome.failures:
+        return f"{subject} has failures; see below"
+    if outcome.alone:
+        return f"{subject} passes ({len(outcome.alone)} on retry)"
+    return f"{subject} passes"
 
 
 def _notes(outcome: Outcome) -> list[str]:

@@ -97,10 +97,11 @@ def test_table_lists_failed_and_untested() -> None:
         Outcome(CELL, problem="mmdebstrap is not installed", commit="0123abcd"),
     ]
     text = table(outcomes)
-    assert "| `a-cell` | A cell | root | 3.11.2 | 3.1.7, 2.0.6 | all | 5 | 0 | 1 | 0 | 0123abcd |" in text
+    assert "| A cell | root | 3.11.2 | 3.1.7, 2.0.6 | the test suite passes | 0123abcd | `a-cell` |" in text
     assert "`tests/test_it.py::test_fails` failed. The cause is unknown." in text
     assert "`tests/test_it.py::test_old[shm]` failed. This corosync version lacks the call." in text
-    assert "| 2 | 1 | 0 | 0 |" in text
+    assert "| the test suite passes (1 on retry) |" in text
+    assert text.count("| the test suite has failures; see below |") == 2
     assert "| Debian 11 | root |  |  | untested |" in text
     assert "mmdebstrap is not installed" in text
     assert [outcome.good for outcome in outcomes] == [True, False, True, True, False]
