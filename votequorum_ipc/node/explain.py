@@ -95,7 +95,7 @@ def why_undecided(status: ClusterStatus) -> str:
         )
     if status.waits_for_device:
         return f"{summary}. The quorum device has not voted yet"
-    return f"{summary}. Nodes are joining or leaving, or have failed"
+    return f"{summary}. Nodes are joining or leaving, or have failed, or corosync was just paused"
 
 
 def why(view: QuorumView) -> str:

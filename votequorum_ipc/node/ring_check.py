@@ -65,19 +65,27 @@ class RingCheck:
             token_count = await self._read_counter(_TOKEN_COUNT_KEY)
             self.pauses.on_ring(ring_id, token_count, current_time())
             is_suspect = self.pauses.is_suspect(current_time())
-        self.has_lost_token = not await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
-        return not (is_suspect or self.has_lost_token)
+        has_token = await self._has_token(values.get(_TOKEN_AGE_KEY), failover)
+        self.has_lost_token = has_token is False
+        return has_token is True and not is_suspect
 
-    async def _has_token(self, age: Value | None, failover: FailoverTimes) -> bool:
-        """Return True, unless the token age shows that the token has been lost."""
+    async def _has_token(self, age: Value | None, failover: FailoverTimes) -> bool | None:
+        """Return True, unless the token age shows that the token is lost (False) or may be lost (None)."""
         if not isinstance(age, int) or age % _TOKEN_AGE_MODULUS <= failover.token * 1000:
             self._ring_count = None
             return True
+        ring_count = await self._read_counter(_RING_COUNT_KEY)
+        if ring_count == 0 and age / 1000 > time.monotonic() - 2 * _TOKEN_AGE_LAG:
+            # Someone has cleared the statistics, and corosync has computed the age before the next token
+            # arrived. The result is the machine's uptime. Any token that it has counted since is recent.
+            self._ring_count = None
+            if await self._read_counter(_TOKEN_COUNT_KEY):
+                return True
+            return None
         # corosync may not have updated the token age yet. If a new ring has formed since our last poll, we
         # know that the token is circulating again.
-        ring_count = await self._read_counter(_RING_COUNT_KEY)
         now = current_time()
-        if self._ring_count is not None and self._ring_count != ring_count:
+        if self._ring_count is not None and ring_count is not None and ring_count > self._ring_count:
             self._token_seen_after = self._ring_count_polled_at
         self._ring_count = ring_count
         self._ring_count_polled_at = now
