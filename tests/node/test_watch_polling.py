@@ -185,6 +185,23 @@ async def test_hang_found_by_another_task(autojump_clock, cluster, watcher, time
     assert trio.current_time() - started_at <= 2
 
 
+@pytest.mark.parametrize("idle", [1.45, 60])
+async def test_cancelled_handshake_is_no_hang(autojump_clock, cluster, monkeypatch, idle):
+    """corosync can't respond to a handshake that we have closed, so the next one gets the whole timeout."""
+    initialize = Follower._initialize_quorum
+
+    async def slow_initialize(*args):
+        await trio.sleep(0.3)
+        return await initialize(*args)
+
+    monkeypatch.setattr(Follower, "_initialize_quorum", slow_initialize)
+    async with watch_quorum(cluster.address(1)) as watcher:
+        with trio.move_on_after(0.01):
+            await watcher.current()
+        await trio.sleep(idle)
+        assert (await watcher.current()).quorate
+
+
 async def test_cancel_keeps_open_connections(autojump_clock, cluster, monkeypatch):
     initialize_quorum = mock.create_autospec(Follower._initialize_quorum)
     initialize_quorum.side_effect = Follower._initialize_quorum

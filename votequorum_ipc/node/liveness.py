@@ -70,6 +70,8 @@ class Liveness:
         """When the first of a series of rejected or inconsistent queries began."""
         self._grace_period = GRACE_PERIOD
         self._grace_until = -math.inf
+        self._cancelled_at = -math.inf
+        """The time of the last `on_cancel`."""
         self._timed_out = False
         """Whether a query has timed out since the last response."""
         self._responded_at = math.inf
@@ -124,6 +126,15 @@ class Liveness:
                 self._queried_at = first_try  # Retries share one timeout.
         return self._queried_at + self.timeout
 
+    def on_connect(self, now: float) -> float:
+        """Like `on_query`, for a query that has to connect first. Return how long it may take.
+
+        A cancelled handshake is closed, so corosync can't respond to it. The new one therefore gets back the
+        time that has passed since the cancellation.
+        """
+        remaining = max(self.on_query(now) - now, GRACE_PERIOD)
+        return min(remaining + now - self._cancelled_at, self.timeout)
+
     def on_progress(self, now: float) -> None:
         """Record that corosync has responded to everything that a cancelled query had sent.
 
@@ -141,6 +152,7 @@ class Liveness:
             now: The current time.
             is_silent: Whether corosync has yet to respond to a request of a cancelled query.
         """
+        self._cancelled_at = now
         if not is_silent:
             self.on_progress(now)
         deadline = self.on_query(now)

@@ -17,7 +17,7 @@ from ..errors import BadHandle, CsError, Timeout, TryAgain
 from ..types import Change, ClusterStatus, Connected, Lost, RingId
 from .failover import FailoverTimes
 from .follow import Follower
-from .liveness import GRACE_PERIOD, Liveness
+from .liveness import Liveness
 from .services import Reconnecting, Services
 
 # The delays between checks for the response to a cancelled request, in seconds. Nothing signals its arrival.
@@ -130,9 +130,7 @@ class Poller:
         if self._follower.current is None:
             if not self._is_silent():
                 self._liveness.on_progress(current_time())
-            # A cancelled handshake can't tell us whether corosync responded, so we have to try again.
-            timeout = self._liveness.on_query(current_time()) - current_time()
-            timeout = max(timeout, min(GRACE_PERIOD, self._liveness.timeout))
+            timeout = self._liveness.on_connect(current_time())
         elif await self._wait_for_late_responses():
             self._liveness.on_progress(current_time())
             timeout = self._liveness.on_query(current_time()) - current_time()
