@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import threading
+from types import SimpleNamespace
 
 import pytest
 
 from harness.backends import all_backends
-from harness.config import Config
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.server_thread import DEFERRED, IMMEDIATE, request, threaded_server
 from tests.support import assert_no_leaks
@@ -132,27 +130,17 @@ async def test_unread_datagram_keeps_its_socket(socket_daemon):
     eventually(is_released)
 
 
-REGISTERS_AND_EXITS = """
-from votequorum_ipc import Timeout
-from votequorum_ipc.blocking import Votequorum
-from votequorum_ipc.ipc import lingering
+async def test_exit_waits_for_unread_datagram(socket_daemon, monkeypatch):
+    """A stalled daemon would execute the request later, and send the response to another client."""
 
-lingering.MAX_LINGER = float("inf")
-with Votequorum.initialize() as vq:
-    print(flush=True)
-    input()
-    try:
-        vq.qdevice_register("unread", timeout=0.05)
-    except Timeout:
-        pass
-"""
+    def sleep(_):
+        clock.now += 1
 
-
-def test_hung_daemon_does_not_delay_exit(start_daemon):
-    daemon = start_daemon(Config(transport="socket"))
-    command = daemon.host.command([sys.executable, "-c", REGISTERS_AND_EXITS])
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
-        program.stdout.readline()
-        with daemon.frozen():
-            program.communicate(b"\n", timeout=DEADLINE)
-    assert program.returncode == 0
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now, sleep=sleep)
+    monkeypatch.setattr(lingering, "time", clock)
+    lingering.release_finished()
+    vq = await Votequorum.initialize()
+    with socket_daemon.frozen():
+        await close_with_unread_registration(vq)
+        lingering.finish_at_exit()
+    assert clock.now == lingering.MAX_LINGER

@@ -6,6 +6,8 @@ has freed the connection in the meantime, and another client may then receive th
 So if a connection is closed while such a request is pending, its resources move here. The caller doesn't
 wait. We check for the response whenever the process opens or closes a connection, and release the resources
 once it has arrived. Only the exit of the process has to wait, because the kernel would close the sockets.
+It waits even if the daemon is stalled and hasn't read the request: a datagram can't be withdrawn, and the
+daemon executes it before it notices the disconnect.
 """
 
 from __future__ import annotations
@@ -23,9 +25,8 @@ MAX_LINGER: Final = 60.0
 """How long an exiting process waits for a response, in seconds. This is long enough for a membership change,
 even if a quorum device delays it by the default `sync_timeout` of 30 seconds."""
 
-_MAX_LINGER_UNREAD: Final = 0.2
-"""How long an exiting process waits for the daemon to read the request, in seconds. A daemon that takes
-longer is hung, and must not keep the program from exiting."""
+_WARNING_DELAY: Final = 0.2
+"""How long an exiting process waits before it logs the reason, in seconds."""
 
 _POLL_INTERVAL: Final = 0.01
 
@@ -78,9 +79,9 @@ def _wait_and_roll_back(resources: Resources, exchange: Exchange, start: float) 
             exchange.schedule_rollback()
         was_read = was_read or resources.transport.server_has_read_requests()
         waited = time.monotonic() - start
-        if waited >= (MAX_LINGER if was_read else _MAX_LINGER_UNREAD):
+        if waited >= MAX_LINGER:
             return
-        if waited >= _MAX_LINGER_UNREAD and not has_warned:
+        if waited >= _WARNING_DELAY and not has_warned:
             has_warned = True
             _log.warning("waiting up to %g s for corosync to finish a pending registration", MAX_LINGER)
         time.sleep(_POLL_INTERVAL)
