@@ -1,5 +1,6 @@
 """Tests for `Votequorum`, against corosync and against the simulator."""
 
+import asyncio
 import contextlib
 import inspect
 import select
@@ -67,6 +68,15 @@ async def test_concurrent_closes(any_daemon, name):
                 group.start(handle.aclose)
             await handle.__aexit__(None, None, None)
     assert "closed" in repr(handle)
+
+
+@pytest.mark.parametrize("method", ["finalize", "close"])
+def test_close_with_zero_timeout(any_shm_daemon, method):
+    """Closing waits for nothing, so it doesn't time out."""
+    vq = blocking.Votequorum.initialize()
+    getattr(vq, method)(timeout=0)
+    assert "closed" in repr(vq)
+    vq.close(timeout=0)
 
 
 def test_finalize_ignores_registration(any_daemon):
@@ -144,6 +154,32 @@ def test_callback_raises_stop_iteration(any_shm_daemon):
             vq.dispatch(DispatchFlags.ALL)
 
 
+def test_blocking_callback_returns_task(any_shm_daemon):
+    """A program that dispatches from its event loop may hand each event to a task."""
+
+    async def main():
+        events = asyncio.Queue()
+        with blocking.Votequorum.initialize(
+            quorum_notify=lambda event: asyncio.create_task(events.put(event))
+        ) as vq:
+            track(vq)
+            vq.dispatch(DispatchFlags.ALL)
+        return await events.get()
+
+    assert isinstance(asyncio.run(main()), QuorumNotification)
+
+
+def test_blocking_callback_is_async(any_shm_daemon):
+    async def callback(event):
+        events.append(event)
+
+    events = []
+    with blocking.Votequorum.initialize(quorum_notify=callback) as vq:
+        track(vq)
+        vq.dispatch(DispatchFlags.ALL)
+    assert len(events) == 1
+
+
 # --- messages and conventions ---
 
 
@@ -193,6 +229,7 @@ def test_blocking_retry(any_shm_daemon):
         with pytest.raises(TryAgain, match="busy"):
             blocking.retry(getinfo, 1, timeout=0)
         assert blocking.retry(getinfo, 1).node_id == 1
+        assert blocking.retry(getinfo, 1, timeout=None).node_id == 1
 
 
 def test_values_offer_node_id():

@@ -130,13 +130,18 @@ class Handle(Generic[EventT]):
             BadHandle: The handle has already been finalized; the C libraries report the same error. It is
                 safe to call `finalize` inside an `async with` block, though.
         """
+        await self._finalize()
+        await self._connection._backend.checkpoint()
+
+    async def _finalize(self) -> None:
+        """Like `finalize`, but not a checkpoint, so a blocking call can't time out once it is done."""
         if self._finalized:
             raise BadHandle("this handle has already been finalized")
         self._connection.check_thread()
         try:
             self._finalized_by = threading.get_ident()
             await self._flush()
-            await self._connection.aclose()
+            await self._connection._lifetime.aclose()
         except BaseException:
             await self._connection._lifetime.aclose()
             raise
@@ -277,10 +282,13 @@ class Handle(Generic[EventT]):
         """
         self._connection._lifetime.check_open()
         await checkpoint()
-        await self._dispatch(flags)
+        await self._dispatch(flags, inspect.isawaitable)
 
-    async def _dispatch(self, flags: DispatchFlags) -> None:
-        """Implement `dispatch` for both the async and the blocking clients."""
+    async def _dispatch(self, flags: DispatchFlags, is_awaited: Callable[[Any], bool]) -> None:
+        """Implement `dispatch` for both the async and the blocking clients.
+
+        `is_awaited` decides whether to await the result of a callback.
+        """
         wait, only_one = _dispatch_mode(flags)
         while (event := await self._event_to_dispatch(wait)) is not None:
             is_delivered = False
@@ -288,8 +296,10 @@ class Handle(Generic[EventT]):
                 callback = self._callbacks.get(type(event))
                 with self._connection._backend.unlocked():
                     is_delivered = True
-                    result = _run_callback(callback, event)
-                    if result is not None and inspect.isawaitable(result):
+                    if self._finalized_by is not None:
+                        return  # by a signal handler or another thread, since we took the event
+                    result: Any = _run_callback(callback, event)
+                    if result is not None and is_awaited(result):
                         await result
             finally:
                 if not is_delivered:

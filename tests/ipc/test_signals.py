@@ -194,6 +194,34 @@ def test_finalize_in_handler_at_any_point(daemon, client, call):
     assert place > 30
 
 
+def test_no_callback_after_finalize(shm_daemon):
+    """If a handler finalizes the handle while `dispatch` is taking an event, `dispatch` just returns."""
+
+    def handler():
+        vq.finalize()
+        was_postponed.append("closed" not in repr(vq))
+
+    def callback(_):
+        # The handler of an interrupted call finishes the job as soon as that call releases the lock.
+        assert was_postponed != [True]
+
+    postponed_count = 0
+    for place in itertools.count(1, 3):
+        was_postponed = []
+        with Votequorum.initialize(nodelist_notify=callback) as vq:
+            vq.trackstart()
+            eventually(lambda: vq._handle.connection.queued_events() == 2)
+            try:
+                with signal_at(place, handler):
+                    vq.dispatch(DispatchFlags.ONE)
+            except BadHandle:
+                assert was_postponed == [False]
+        if not was_postponed:
+            break
+        postponed_count += was_postponed[0]
+    assert postponed_count > 5
+
+
 @pytest.mark.parametrize("client", [Votequorum, Cpg])
 def test_finalize_in_real_handler_ends_dispatch(daemon, client):
     states = []

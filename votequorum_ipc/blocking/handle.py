@@ -60,11 +60,15 @@ class Handle(Generic[EventT]):
             BadHandle: The handle has already been finalized; the C libraries report the same error. It is
                 safe to call `finalize` inside a `with` block, though.
         """
-        close_blocking(self._handle.finalize, timeout, self._lock)
+        close_blocking(self._handle._finalize, timeout, self._lock)
 
     def close(self, *, timeout: float | None = None) -> None:
         """Like `finalize`, but do nothing if the handle has already been finalized."""
-        close_blocking(self._handle.aclose, timeout, self._lock)
+        close_blocking(self._close, timeout, self._lock)
+
+    async def _close(self) -> None:
+        if not self._handle._finalized:
+            await self._handle._finalize()
 
     def __enter__(self) -> Self:
         return self
@@ -173,7 +177,8 @@ class Handle(Generic[EventT]):
         """
         self._handle.connection._lifetime.check_open()
         try:
-            run_blocking(self._handle._dispatch(flags), timeout, self._lock, self._dispatch_timeout)
+            coroutine = self._handle._dispatch(flags, _is_coroutine)
+            run_blocking(coroutine, timeout, self._lock, self._dispatch_timeout)
         except RuntimeError as error:
             if isinstance(error.__cause__, StopIteration):
                 raise error.__cause__ from None  # a callback raised it, and a coroutine can't pass it on
@@ -194,6 +199,11 @@ class Handle(Generic[EventT]):
             return self._handle.fileno()
 
         return self._run(get_fileno(), None)
+
+
+def _is_coroutine(result: object) -> bool:
+    """Other awaitables, such as a task that a callback has started, belong to the program's event loop."""
+    return isinstance(result, Coroutine)
 
 
 class _EventIterator(Iterator[EventT]):

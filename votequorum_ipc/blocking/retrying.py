@@ -14,7 +14,7 @@ Args = TypeVarTuple("Args")
 
 
 def retry(
-    call: Callable[[*Args], T], *args: *Args, timeout: float = math.inf, deadline: float = math.inf
+    call: Callable[[*Args], T], *args: *Args, timeout: float | None = None, deadline: float = math.inf
 ) -> T:
     """Call a function, and retry with exponential backoff for as long as it raises `TryAgain`.
 
@@ -25,7 +25,7 @@ def retry(
     Args:
         call: The function to call.
         *args: Its positional arguments.
-        timeout: How long to keep retrying, in seconds.
+        timeout: How long to keep retrying, in seconds, or None for no limit.
         deadline: When to stop retrying, as a value of `time.monotonic`.
 
     Raises:
@@ -36,4 +36,6 @@ def retry(
     async def attempt() -> T:
         return call(*args)
 
+    if timeout is None:
+        timeout = math.inf
     return run_blocking(async_retry(attempt, timeout=timeout, deadline=deadline))
