@@ -26,18 +26,25 @@ RESULTS: Final = Path(__file__).parent / "results" / "latest.json"
 @click.option("--quick", is_flag=True, help="Run one short round and write nothing.")
 @click.option("--baseline", metavar="COMMIT", help="Also measure the library as it was at this commit.")
 @click.option("--dry-run", is_flag=True, help="Print the table without writing it.")
-def main(quick: bool, baseline: str | None, dry_run: bool) -> None:
+@click.option(
+    "--only",
+    multiple=True,
+    type=click.Choice(sorted({row.command for row in ROWS})),
+    help="Measure only the rows of this operation, and write nothing. Can be repeated.",
+)
+def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]) -> None:
     """Measure what docs/performance.md shows, on a real corosync, and write its table."""
     if missing := requirements.missing():
         raise click.ClickException(missing)
     leftovers.reap()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise every run would compile the package.
     rounds, calls = (1, 64) if quick else (20, 960)
+    rows = [row for row in ROWS if not only or row.command in only]
     with clients_of_a_daemon(baseline) as clients:
-        measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in ROWS]
+        measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in rows]
     text = table(measured, machine.sentence(), baseline)
     click.echo(text)
-    if not quick and not dry_run:
+    if not (quick or dry_run or only):
         results = [row._asdict() | {"rounds": rounds} for row, rounds in measured]
         RESULTS.write_text(json.dumps(results, indent=1) + "\n")
         write_into_page(text)

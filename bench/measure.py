@@ -37,6 +37,13 @@ def cpu_time(pid: int) -> int:
     return sum(int(task.read_text().split()[0]) for task in tasks)
 
 
+def program_cpu_time(argv: list[str]) -> float:
+    """Run a program, and return the CPU time that it used, in microseconds."""
+    before = _children_cpu_time()
+    subprocess.run(argv, stdout=subprocess.DEVNULL, check=True)
+    return _children_cpu_time() - before
+
+
 class Clients:
     """The running clients of one daemon, by name."""
 
@@ -86,10 +93,9 @@ class Clients:
 
     def start(self, argv: list[str], count: int) -> float:
         """Return the CPU time of one run of a program, in microseconds."""
-        before = cpu_time(self._daemon.pid) / 1e3 + _children_cpu_time()
-        for _ in range(count):
-            subprocess.run(argv, stdout=subprocess.DEVNULL, check=True)
-        return (cpu_time(self._daemon.pid) / 1e3 + _children_cpu_time() - before) / count
+        before = cpu_time(self._daemon.pid)
+        programs = sum(program_cpu_time(argv) for _ in range(count))
+        return (programs + (cpu_time(self._daemon.pid) - before) / 1e3) / count
 
     def sides(self, row: Row, calls: int) -> dict[str, Callable[[], float]]:
         """Return, for each column of a row, the function that measures one round."""
@@ -111,7 +117,7 @@ def _python_client(source: Path, backend: str) -> list[str]:
     return ["env", f"PYTHONPATH={source}", sys.executable, "-P", str(program), backend]
 
 
-def _export(commit: str, directory: Path) -> Path:
+def export(commit: str, directory: Path) -> Path:
     """Extract the package as it was at a commit, and return the directory to import it from."""
     command = ["git", "archive", commit, "votequorum_ipc"]
     archive = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
@@ -146,7 +152,7 @@ def clients_of_a_daemon(baseline: str | None = None) -> Iterator[Clients]:
         config = Config(nodes=(Node(1, votes=2),), device=Device(votes=1))
         daemon = stack.enter_context(one_node(config, directory))
         stack.enter_context(daemon.host.namespace())
-        clients = Clients(daemon, c_client, _export(baseline, directory) if baseline else None, stack)
+        clients = Clients(daemon, c_client, export(baseline, directory) if baseline else None, stack)
         cpu = {max(os.sched_getaffinity(0))}
         for pid in (daemon.pid, *clients.pids()):
             for task in Path(f"/proc/{pid}/task").iterdir():

@@ -83,8 +83,13 @@ def _cell(rounds: Rounds, name: str, unit: str) -> str:
     text = f"{_short(value)} {unit}"
     if name == "ours":
         return text
-    ratio = statistics.median(a / b for a, b in zip(rounds[name], rounds["ours"], strict=True))
+    ratio = median_ratio(rounds[name], rounds["ours"])
     return f"{text} ({_ratio(ratio)}x)"
+
+
+def median_ratio(dividends: Sequence[float], divisors: Sequence[float]) -> float:
+    """Return the median of the per-round ratios."""
+    return statistics.median(a / b for a, b in zip(dividends, divisors, strict=True))
 
 
 def _ratio(value: float) -> str:

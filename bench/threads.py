@@ -6,9 +6,9 @@ It compares the blocking client with the same coroutines run without the handle'
 from __future__ import annotations
 
 import functools
-import statistics
 
 from .measure import alternate, clients_of_a_daemon
+from .table import median_ratio
 
 ROUNDS = 40
 CALLS = 960
@@ -21,8 +21,7 @@ def main() -> None:
             name: functools.partial(clients.run, name, "getinfo", CALLS) for name in ("blocking", "unlocked")
         }
         results = alternate(ROUNDS, sides)
-    pairs = zip(results["blocking"], results["unlocked"], strict=True)
-    ratio = statistics.median(locked / unlocked for locked, unlocked in pairs)
+    ratio = median_ratio(results["blocking"], results["unlocked"])
     print(f"getinfo with the handle's lock takes {ratio:.2f} times as long as without")
 
 
