@@ -67,3 +67,15 @@ def test_mypy_rejects_misspelled_import(tmp_path):
     assert len(errors) == 2
     assert 'no attribute "Votequorm"' in errors[0]
     assert 'no attribute "RingID"' in errors[1]
+
+
+def test_import_avoids_costly_modules():
+    """The clients don't need these modules, and every script would pay for them."""
+    program = (
+        "import sys, construct\n"
+        "before = set(sys.modules)\n"
+        "import votequorum_ipc\n"
+        "print(*sys.modules.keys() - before)\n"
+    )
+    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"asyncio", "pathlib", "votequorum_ipc.node.overview"}.intersection(imported)

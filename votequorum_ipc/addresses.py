@@ -9,12 +9,13 @@ filesystem sockets instead. The socket directory is chosen when libqb is built: 
 on Debian 12. See libqb's lib/ipc_setup.c and lib/ipc_socket.c.
 """
 
+# ruff: noqa: PTH116 - importing pathlib would slow down the start of every client
+
 from __future__ import annotations
 
 import os
 import socket
 import stat
-from pathlib import Path
 from typing import Final
 
 from .errors import InvalidParam
@@ -113,6 +114,6 @@ def _default_address(service: str) -> str:
 def _mode(path: str) -> int:
     """Return the `st_mode` of a path, or 0 if it does not exist or is inaccessible."""
     try:
-        return Path(path).stat().st_mode
+        return os.stat(path).st_mode
     except OSError:
         return 0

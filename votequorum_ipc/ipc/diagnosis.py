@@ -11,6 +11,8 @@ The messages only state facts that we were able to check, and only mention coros
 corosync's. None of these checks run unless connecting fails.
 """
 
+# ruff: noqa: PTH110, PTH115, PTH121 - importing pathlib would slow down the start of every client
+
 from __future__ import annotations
 
 import contextlib
@@ -19,7 +21,6 @@ import errno
 import os
 import socket
 from collections.abc import Container
-from pathlib import Path
 from typing import Final
 
 from ..addresses import FORCE_FILESYSTEM_SOCKETS, KNOWN_SERVICES, SOCKET_DIRECTORIES, Address, locate, sibling
@@ -32,7 +33,7 @@ _LISTENING_FLAGS: Final = "00010000"
 _INITIAL_PID_NAMESPACE: Final = "pid:[4026531836]"
 """PROC_PID_INIT_INO in linux/proc_ns.h. A process in any other pid namespace is in some kind of container."""
 
-_COROSYNC_CONF: Final = Path("/etc/corosync/corosync.conf")
+_COROSYNC_CONF: Final = "/etc/corosync/corosync.conf"
 
 _NETWORK_NAMESPACE_HINT: Final = (
     "Abstract sockets do not cross network namespaces, so this program and corosync must be in the same "
@@ -111,7 +112,7 @@ def _not_running_hint() -> str:
         return (
             f"This process is in a container. {_NETWORK_NAMESPACE_HINT} Also check that corosync is running"
         )
-    if os.path.exists(_COROSYNC_CONF):  # noqa: PTH110 - Path.exists() can raise PermissionError
+    if os.path.exists(_COROSYNC_CONF):
         return "Start corosync with 'systemctl start corosync'"
     return "Start corosync, or run 'votequorum-ipc serve' to try a simulated cluster"
 
@@ -155,14 +156,14 @@ def listening_sockets() -> set[str]:
 def _shares_network_with_init() -> bool | None:
     """Return whether this thread is in the network namespace of pid 1, or None if that is unknown."""
     try:
-        return Path("/proc/1/ns/net").samefile("/proc/thread-self/ns/net")
+        return os.path.samefile("/proc/1/ns/net", "/proc/thread-self/ns/net")
     except OSError:
         return None
 
 
 def _is_in_a_container() -> bool:
     try:
-        return str(Path("/proc/self/ns/pid").readlink()) != _INITIAL_PID_NAMESPACE
+        return os.readlink("/proc/self/ns/pid") != _INITIAL_PID_NAMESPACE
     except OSError:
         return False
 

@@ -17,12 +17,13 @@ uid could be running as root on the host, or as any other user. The kernel repor
 that has no credentials. So we only trust a server with that uid if `server_uids` contains 65534.
 """
 
+# ruff: noqa: PTH123 - importing pathlib would slow down the start of every client
+
 from __future__ import annotations
 
 import os
 import pwd
 from collections.abc import Collection
-from pathlib import Path
 from typing import Final
 
 from ..errors import Security
@@ -141,4 +142,5 @@ def _maps_all_users() -> bool:
 
 def proc_text(path: str) -> str:
     """Return the contents of a file in /proc, or raise `OSError` if the file can't be read."""
-    return Path(path).read_text(errors="replace")
+    with open(path, errors="replace") as file:
+        return file.read()

@@ -4,11 +4,12 @@ The daemon normally removes a connection's files. If the daemon has died, the cl
 client does.
 """
 
+# ruff: noqa: PTH123 - importing pathlib would slow down the start of every client
+
 from __future__ import annotations
 
 import os
 import select
-from pathlib import Path
 
 from ..ring.sockets import HANG_UP
 from .handshake import Setup
@@ -65,7 +66,8 @@ def _has_exited(pid: int) -> bool:
     except OSError:
         pass  # the process belongs to another user
     try:
-        stat = Path(f"/proc/{pid}/stat").read_bytes()
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            stat = file.read()
     except OSError:
         return False
     # The state follows the command name, which is in parentheses and may contain anything.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ..errors import CsError
 from ..types import (
@@ -24,7 +24,9 @@ from ..types import (
     TotemStatistics,
 )
 from .explain import connectivity_remarks, why_not_quorate
-from .overview import Overview
+
+if TYPE_CHECKING:
+    from .overview import Overview
 
 
 def known_quorate(status: ClusterStatus) -> bool | None:

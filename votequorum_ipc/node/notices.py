@@ -13,7 +13,7 @@ import itertools
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from .._util.printing import pluralize, printable, utc_text
 from ..errors import CsError
@@ -39,7 +39,9 @@ from ..types import (
 from .explain import device_state, flag_words, name_of, names_label, why_not_quorate
 from .json_values import error_json, flag_names, known_quorate, ring_json, status_json, votes_json
 from .links import link_changes
-from .overview import Overview
+
+if TYPE_CHECKING:
+    from .overview import Overview
 
 Names = Mapping[int, str]
 

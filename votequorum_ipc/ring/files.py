@@ -6,6 +6,8 @@ location, even if it swaps a directory for a link at just the right moment. We t
 directory may be a link.
 """
 
+# ruff: noqa: PTH106, PTH108 - importing pathlib would slow down the start of every client
+
 from __future__ import annotations
 
 import contextlib
@@ -13,7 +15,6 @@ import errno
 import os
 import stat
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
 
 from ..errors import Library, MessageError, error_from_errno
@@ -122,7 +123,7 @@ def remove_shared(*paths: str) -> None:
         # of file descriptors.
         if f"{directory.rpartition('/')[0]}/" == SHM_DIRECTORY:
             with contextlib.suppress(OSError):
-                Path(directory).rmdir()
+                os.rmdir(directory)
 
 
 def remove_shared_file(path: str) -> None:
@@ -139,6 +140,6 @@ def create_shared_file(path: str, size: int) -> int:
         os.posix_fallocate(fd, 0, size)
     except BaseException:
         os.close(fd)
-        Path(path).unlink()
+        os.unlink(path)
         raise
     return fd

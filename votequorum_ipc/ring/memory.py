@@ -12,6 +12,8 @@ been truncated. So nothing the peer does to the file can kill this process.
 A pread() or pwrite() takes 600 to 800 ns, and an access through a mapping takes 40 ns.
 """
 
+# ruff: noqa: PTH108 - importing pathlib would slow down the start of every client
+
 from __future__ import annotations
 
 import ctypes
@@ -19,7 +21,6 @@ import mmap
 import os
 import struct
 from collections.abc import Callable, Iterable
-from pathlib import Path
 from typing import Any, Final, Protocol
 
 from ..errors import MessageError, error_from_errno
@@ -158,7 +159,7 @@ def create_memory(path: str, size: int) -> Memory:
     try:
         return GuardedMemory(fd, size)
     except BaseException:
-        Path(path).unlink()
+        os.unlink(path)
         raise
     finally:
         os.close(fd)
