@@ -59,6 +59,8 @@ myst_enable_extensions = ["colon_fence", "deflist", "attrs_block"]
 myst_heading_anchors = 4
 
 napoleon_numpy_docstring = False
+# The signature of the class already shows the types of its fields.
+napoleon_attr_annotations = False
 
 autodoc_member_order = "bysource"
 autodoc_typehints = "signature"
@@ -67,6 +69,7 @@ autodoc_default_options = {"exclude-members": "STARTS_EVENTS"}
 python_use_unqualified_type_names = True
 python_maximum_signature_line_length = 80
 add_module_names = False
+toc_object_entries_show_parents = "hide"
 
 html_theme = "furo"
 html_title = f"votequorum_ipc {version}"

@@ -47,6 +47,8 @@ class ClientRun:
 
     Attributes:
         returncode: The client's exit status.
+        stdout: What the client wrote to standard output.
+        stderr: What the client wrote to standard error.
         sent: The responses and events that the server sent, in order. The client may not have read all the
             events. If a message was malformed, `fields` has the values before the mutation, or only `error`.
     """
