@@ -7,7 +7,7 @@
   async def test_something_with_tasks() -> None:
       async with task_group() as group: ...
 
-A fixture that must be entered inside the loop returns a `AsyncFixture`; the test gets what the recipe yields.
+A fixture that must be entered inside the loop returns an `AsyncFixture`; the test gets what that yields.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -148,11 +149,47 @@ def fail_after(seconds: float) -> Iterator[None]:
     assert not scope.cancelled_caught, f"not done within {seconds:g} s"
 
 
+_QUIET_ITERATIONS = 5
+"""Callbacks may pass a wakeup along for a few loop iterations before a task becomes runnable."""
+
+_settling: set[asyncio.Task[Any] | None] = set()
+
+
 async def settled() -> None:
     """Return when every other task is waiting for something outside this process."""
     if backend.current().name == "trio":
         await trio.testing.wait_all_tasks_blocked()
-    else:
-        # Each loop iteration runs the tasks that are ready, and our tasks only wake each other a few times.
-        for _ in range(20):
+        return
+    task = asyncio.current_task()
+    _settling.add(task)
+    try:
+        quiet = 0
+        while quiet < _QUIET_ITERATIONS:
             await asyncio.sleep(0)
+            if all(_is_blocked(other) for other in asyncio.all_tasks() - _settling):
+                quiet += 1
+            else:
+                quiet = 0
+    finally:
+        _settling.remove(task)
+
+
+def _is_blocked(task: asyncio.Task[Any]) -> bool:
+    # asyncio has no public way to tell whether a task is runnable.
+    future = task._fut_waiter  # type: ignore[attr-defined]
+    return future is not None and not future.done()
+
+
+class BlockingClock:
+    """Replaces the blocking backend's `time` module. It runs in real time, but a test can make it jump."""
+
+    sleep = staticmethod(time.sleep)
+
+    def __init__(self) -> None:
+        self.offset = 0.0
+
+    def monotonic(self) -> float:
+        return time.monotonic() + self.offset
+
+    def jump(self, seconds: float) -> None:
+        self.offset += seconds

@@ -43,6 +43,7 @@ import pytest
 from hypothesis import settings
 
 from harness import installation, requirements
+from harness.backends import BlockingClock
 from harness.cluster import Cluster, cluster
 from harness.config import MANY_VOTES, Config
 from harness.daemon import Daemon, one_node
@@ -291,6 +292,17 @@ def start_cluster(real_corosync: None, tmp_path_factory: pytest.TempPathFactory)
             return _unless_unbuildable(lambda: clusters.enter_context(whole))
 
         yield start
+
+
+@pytest.fixture
+def blocking_clock(monkeypatch: pytest.MonkeyPatch) -> BlockingClock:
+    """The clock of blocking calls. A jump expires a timeout at an exact point in the test."""
+    clock = BlockingClock()
+    monkeypatch.setattr("votequorum_ipc._runtime.blocking_backend.time", clock)
+    monkeypatch.setattr(
+        "votequorum_ipc._runtime.blocking_backend.BlockingBackend.current_time", clock.monotonic
+    )
+    return clock
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from harness.backends import all_backends
 from harness.config import Config, Node
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE, eventually_async
-from tests.conftest import StartCluster, StartDaemon
+from tests.conftest import AnyDaemon, StartCluster, StartDaemon
 from votequorum_ipc import (
     Access,
     Busy,
@@ -45,6 +45,14 @@ async def connected(node: Daemon) -> Cfg:
 
 
 # --- links ---
+
+
+@all_backends()
+async def test_local_node_and_address(any_daemon: AnyDaemon) -> None:
+    async with await Cfg.initialize() as cfg:
+        assert await cfg.local_get() == 1
+        assert [str(address) for address in await cfg.get_node_addrs(0)] == ["127.0.0.1"]
+        assert await cfg.get_node_addrs(1) == await cfg.get_node_addrs(0)
 
 
 async def test_link_status_matches_cfgtool(
@@ -82,12 +90,17 @@ async def test_link_status_matches_cfgtool(
 
 
 @all_backends()
-async def test_ring_status_matches_cfgtool(knet_daemon: Daemon) -> None:
+async def test_ring_address_matches_cfgtool(knet_daemon: Daemon) -> None:
     printed = knet_daemon.run(["corosync-cfgtool", "-s"], check=True).stdout
     async with await Cfg.initialize() as cfg:
         [ring] = await cfg.ring_status_get()
         assert ring.interface_name.split()[1] in printed
         assert [str(address) for address in await cfg.get_node_addrs(0)] == ring.interface_name.split()[1:]
+
+
+@all_backends()
+async def test_unsupported_requests_fail(knet_daemon: Daemon) -> None:
+    async with await Cfg.initialize() as cfg:
         with pytest.raises(FailedOperation, match="node 99 is not in"):
             await cfg.node_status_get(99)
         with pytest.raises(NotSupported, match="version 2"):
@@ -193,7 +206,7 @@ async def test_reload_error_before_3_1_0(monkeypatch):
             await cfg.reload_config()
 
 
-# --- ends ---
+# --- shutdown ---
 
 
 async def test_tracking_client_can_veto_shutdown(start_daemon: StartDaemon) -> None:

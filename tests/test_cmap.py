@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from harness.backends import all_backends, fail_after, settled
-from harness.config import Config
+from harness.config import PATIENT_TOTEM, Config
 from harness.cref import CMap
 from harness.daemon import Daemon
 from harness.waiting import DEADLINE
@@ -173,7 +173,7 @@ async def test_stats_match_cmapctl(knet_daemon: Daemon) -> None:
 
 @all_backends()
 async def test_stats_map_restrictions(shm_daemon: Daemon) -> None:
-    """The statistics map is separate from the main map, and can be cleared but not written."""
+    """The statistics map is separate from the main map, and cannot be written."""
     async with await Cmap.initialize(map="stats") as stats:
         with pytest.raises(NotExist):
             await stats.get("quorum.provider")
@@ -181,10 +181,6 @@ async def test_stats_map_restrictions(shm_daemon: Daemon) -> None:
             await stats.set("stats.srp.mcast_tx", 0, ValueType.UINT64)
         with pytest.raises(NotSupported, match="ADD and DELETE"):
             await stats.track_add("stats.", TrackType.MODIFY | TrackType.PREFIX)
-        with fail_after(DEADLINE):
-            while not await stats.get("stats.srp.orf_token_rx"):
-                await sleep(0.01)  # an earlier test has cleared it
-        await stats.set("stats.clear.totem", 1, ValueType.UINT32)
         await stats.track_add("stats.ipcs.", TrackType.ADD | TrackType.DELETE | TrackType.PREFIX)
         async with await Cmap.initialize():
             change = await stats.next_event()
@@ -192,6 +188,15 @@ async def test_stats_map_restrictions(shm_daemon: Daemon) -> None:
             assert change.key.startswith("stats.ipcs.service0.")
     with pytest.raises(InvalidParam, match="'cmap' or 'stats'"):
         await Cmap.initialize(map="other")  # type: ignore[arg-type]
+
+
+async def test_stats_can_be_cleared(start_daemon):
+    """The daemon has formed one membership, and has no reason to form another."""
+    with start_daemon(Config(totem=PATIENT_TOTEM)).namespace():
+        async with Cmap.initialize(map="stats") as stats:
+            assert await stats.get("stats.srp.operational_entered") > 0
+            await stats.set("stats.clear.totem", 1, ValueType.UINT32)
+            assert await stats.get("stats.srp.operational_entered") == 0
 
 
 @pytest.mark.parametrize("changes", [TrackType.MODIFY, TrackType.DELETE, ALL | TrackType.PREFIX])

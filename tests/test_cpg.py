@@ -234,13 +234,14 @@ async def test_fragmented_mcast_restarts_on_confchg(any_daemon: AnyDaemon) -> No
 
 @all_backends()
 async def test_mcast_waits_for_frozen_daemon(daemon: Daemon) -> None:
-    sent = 0
+    sent = 1
     async with member() as cpg:
-        with daemon.frozen(), move_on_after(0.2):
-            while True:
-                await cpg.mcast(sent.to_bytes(4) * 8192)
-                sent += 1
-        assert sent
+        with daemon.frozen():
+            await cpg.mcast(bytes(4) * 8192)
+            with move_on_after(0.2):
+                while True:
+                    await cpg.mcast(sent.to_bytes(4) * 8192)
+                    sent += 1
         for number in range(sent):
             event = await cpg.next_event()
             assert isinstance(event, CpgMessage)

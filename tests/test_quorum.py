@@ -10,6 +10,7 @@ from harness.backends import all_backends
 from harness.waiting import eventually_async
 from votequorum_ipc import (
     DispatchFlags,
+    InvalidParam,
     Quorum,
     QuorumNodelistNotification,
     QuorumV0Notification,
@@ -42,6 +43,12 @@ async def test_callbacks_of_each_model(any_daemon, model, expected):
 async def test_version_check_disconnects(any_daemon):
     async with Quorum.initialize():
         await eventually_async(lambda: len(any_daemon.connections()) == 1)
+
+
+@all_backends()
+async def test_unknown_quorum_model_is_rejected() -> None:
+    with pytest.raises(InvalidParam, match="model must be 0 or 1"):
+        await Quorum.initialize(model=2)  # type: ignore[arg-type]
 
 
 TYPED_PROGRAM = """\

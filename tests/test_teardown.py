@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 import sys
 import warnings
 from pathlib import Path
@@ -79,11 +80,13 @@ async def test_queued_events_survive_daemon_kill(killable_daemon: Daemon) -> Non
 
 @all_backends()
 async def test_clean_daemon_stop_leaves_no_files(killable_daemon: Daemon) -> None:
+    """Either side may have removed the files."""
     with killable_daemon.namespace():
         handle = await Votequorum.initialize()
     async with handle:
         pid = killable_daemon.pid
-        killable_daemon.stop()
+        killable_daemon.signal(signal.SIGTERM)  # `stop` would remove the files itself.
+        await eventually_async(lambda: not killable_daemon.alive)
         with pytest.raises(Library):
             await handle.getinfo()
     await eventually_async(lambda: list(Path("/dev/shm").glob(f"qb-{pid}-{os.getpid()}-*")) == [])

@@ -16,6 +16,8 @@ import pytest
 import votequorum_ipc
 from harness.waiting import DEADLINE
 from tests.running.support import shorten_timeouts
+from votequorum_ipc import CpgMessage
+from votequorum_ipc.blocking import Cpg
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
 WATCHER = """
@@ -120,13 +122,21 @@ def test_exporter_reconnects_after_upgrade(tmp_path: Path) -> None:
                 cluster.up(1)
 
 
-def test_supervisor_cleanup_after_upgrade(tmp_path: Path) -> None:
+def test_supervisor_notifies_after_upgrade(tmp_path: Path) -> None:
+    """If `run` is killed, its supervisor notifies the other nodes that the command has stopped."""
     run = ["-m", "votequorum_ipc", "run", "--lock", "web", "--stop-within", "1"]
     with simulated_cluster_in_thread(nodes=3) as cluster:
         shorten_timeouts(cluster)
-        with upgraded(tmp_path, *run, "--address", cluster.address(1), "sleep", "1000") as program:
+        with (
+            upgraded(tmp_path, *run, "--address", cluster.address(1), "sleep", "1000") as program,
+            Cpg.initialize(address=cluster.address(2)) as observer,
+        ):
             program.says("starts: ")
+            observer.join("votequorum-ipc:web")
             program.upgrade()
             program.process.kill()
             output, _ = program.process.communicate(timeout=DEADLINE)
             assert "Traceback" not in output
+            observer.local_get()  # The messages so far arrive before this response.
+            events = iter(observer.next_event_nowait, None)
+            assert any(isinstance(event, CpgMessage) and b"stopped" in event.message for event in events)

@@ -4,19 +4,21 @@ import asyncio
 import contextlib
 import inspect
 import select
-import time
 
 import pytest
 
 import votequorum_ipc
 from harness.backends import TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
-from tests.support import assert_no_leaks
+from tests.support import assert_no_leaks, error_code_of
 from votequorum_ipc import (
     BadHandle,
+    CsErrorCode,
     DispatchFlags,
+    InvalidParam,
     NodelistNotification,
     QuorumNotification,
+    RingId,
     Timeout,
     TryAgain,
     Votequorum,
@@ -108,19 +110,80 @@ async def test_close_ends_version_check(any_daemon):
     assert not scope.cancelled_caught
 
 
+@all_backends()
+async def test_finalized_handle_raises_bad_handle(any_daemon) -> None:
+    votequorum = await Votequorum.initialize()
+    await votequorum.finalize()
+    for call in (
+        votequorum.getinfo(),
+        votequorum.setexpected(1),
+        votequorum.trackstart(),
+        votequorum.next_event(),
+        anext(votequorum.events()),
+        votequorum.qdevice_register("device"),
+        votequorum.finalize(),
+    ):
+        assert await error_code_of(call) == CsErrorCode.BAD_HANDLE
+    with pytest.raises(BadHandle):
+        votequorum.fileno()
+
+
+# --- arguments ---
+
+
+@pytest.mark.parametrize("name", ["", "n" * 255, "ä" * 128, "with\0nul"])
+@all_backends()
+async def test_invalid_device_name_is_not_sent(
+    any_shm_daemon, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with Votequorum.initialize() as vq:
+
+        async def send_nothing(*_: object, **__: object) -> bytes:
+            raise AssertionError("a request was sent")
+
+        monkeypatch.setattr(vq.connection, "request", send_nothing)
+        for call in (
+            vq.qdevice_register(name),
+            vq.qdevice_unregister(name),
+            vq.qdevice_update(name, "good"),
+            vq.qdevice_update("good", name),
+            vq.qdevice_poll(name, True, RingId(1, 1)),
+            vq.qdevice_master_wins(name, True),
+        ):
+            with pytest.raises(InvalidParam, match=r"1 to 254 bytes|NUL character"):
+                await call
+
+
+async def test_extra_info_limit_counts_bytes(any_shm_daemon):
+    async with Votequorum.initialize() as vq:
+        with pytest.raises(InvalidParam, match="at most 4096 bytes, got 4100"):
+            await vq.qdevice_set_extra_info(memoryview(bytes(4100)).cast("I"))
+
+
+@pytest.mark.parametrize("number", [-1, 1 << 32])
+@all_backends()
+async def test_out_of_range_argument_is_rejected(any_shm_daemon, number: int) -> None:
+    async with Votequorum.initialize() as vq:
+        with pytest.raises(InvalidParam, match=rf"nodeid.*{number}"):
+            await vq.getinfo(number)
+        with pytest.raises(InvalidParam, match=rf"expected_votes.*{number}"):
+            await vq.setexpected(number)
+        assert (await vq.getinfo()).node_id == 1
+
+
 # --- events ---
 
 
-def test_fileno_after_dispatch_timeout(any_daemon):
+def test_fileno_after_dispatch_timeout(any_daemon, blocking_clock):
     """The event that `dispatch` had no time for keeps the file descriptor readable."""
 
     def outlast_timeout(_):
-        time.sleep(0.002)
+        blocking_clock.jump(2 * DEADLINE)
 
     with blocking.Votequorum.initialize(nodelist_notify=outlast_timeout) as vq:
         track(vq)
         with pytest.raises(Timeout, match="dispatch"):
-            vq.dispatch(DispatchFlags.ALL, timeout=0.001)
+            vq.dispatch(DispatchFlags.ALL, timeout=DEADLINE)
         assert is_readable(vq)
         assert isinstance(vq.next_event_nowait(), QuorumNotification)
 

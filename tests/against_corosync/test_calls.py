@@ -16,7 +16,6 @@ from harness.daemon import Daemon
 from harness.waiting import eventually_async
 from tests.support import as_c, error_code_of, wait_for_queued_events
 from votequorum_ipc import (
-    BadHandle,
     Cmap,
     CsErrorCode,
     InvalidParam,
@@ -33,7 +32,6 @@ from votequorum_ipc import (
     TryAgain,
     Votequorum,
 )
-from votequorum_ipc.cfg import Cfg
 from votequorum_ipc.cmap import TrackType
 from votequorum_ipc.wire import reply_error
 from votequorum_ipc.wire.cmap import GET_RESPONSE
@@ -237,41 +235,6 @@ async def test_quorum_calls_match_libquorum(daemon: Daemon, model: Any) -> None:
             assert (await error_code_of(ours.trackstop()), theirs.trackstop()) == (CS_OK, CS_OK)
 
 
-@all_backends()
-async def test_unknown_quorum_model_is_rejected() -> None:
-    with pytest.raises(InvalidParam, match="model must be 0 or 1"):
-        await Quorum.initialize(model=2)  # type: ignore[arg-type]
-
-
-@pytest.mark.parametrize("name", ["", "n" * 255, "ä" * 128, "with\0nul"])
-@all_backends()
-async def test_invalid_device_name_is_not_sent(
-    both: tuple[Votequorum, CVotequorum], name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    ours, _ = both
-
-    async def send_nothing(*_: object, **__: object) -> bytes:
-        raise AssertionError("a request was sent")
-
-    monkeypatch.setattr(ours.connection, "request", send_nothing)
-    for call in (
-        ours.qdevice_register(name),
-        ours.qdevice_unregister(name),
-        ours.qdevice_update(name, "good"),
-        ours.qdevice_update("good", name),
-        ours.qdevice_poll(name, True, RingId(1, 1)),
-        ours.qdevice_master_wins(name, True),
-    ):
-        with pytest.raises(InvalidParam, match=r"1 to 254 bytes|NUL character"):
-            await call
-
-
-async def test_extra_info_limit_counts_bytes(shm_daemon):
-    async with Votequorum.initialize() as vq:
-        with pytest.raises(InvalidParam, match="at most 4096 bytes, got 4100"):
-            await vq.qdevice_set_extra_info(memoryview(bytes(4100)).cast("I"))
-
-
 @pytest.mark.parametrize("name", ["d", LONGEST, "Gerät"])
 @all_backends()
 async def test_valid_device_name_is_accepted(both: tuple[Votequorum, CVotequorum], name: str) -> None:
@@ -280,35 +243,6 @@ async def test_valid_device_name_is_accepted(both: tuple[Votequorum, CVotequorum
     await ours.qdevice_register(name)
     assert (await ours.getinfo()).qdevice_name == name
     assert theirs.qdevice_unregister(name.encode()) == CS_OK
-
-
-@pytest.mark.parametrize("number", [-1, 1 << 32])
-@all_backends()
-async def test_out_of_range_argument_is_rejected(both: tuple[Votequorum, CVotequorum], number: int) -> None:
-    ours, _ = both
-    with pytest.raises(InvalidParam, match=rf"nodeid.*{number}"):
-        await ours.getinfo(number)
-    with pytest.raises(InvalidParam, match=rf"expected_votes.*{number}"):
-        await ours.setexpected(number)
-    assert (await ours.getinfo()).node_id == 1
-
-
-@all_backends()
-async def test_finalized_handle_raises_bad_handle(daemon: Daemon) -> None:
-    votequorum = await Votequorum.initialize()
-    await votequorum.finalize()
-    for call in (
-        votequorum.getinfo(),
-        votequorum.setexpected(1),
-        votequorum.trackstart(),
-        votequorum.next_event(),
-        anext(votequorum.events()),
-        votequorum.qdevice_register("device"),
-        votequorum.finalize(),
-    ):
-        assert await error_code_of(call) == CsErrorCode.BAD_HANDLE
-    with pytest.raises(BadHandle):
-        votequorum.fileno()
 
 
 @all_backends()
@@ -374,11 +308,3 @@ async def test_cmap_maximum_value_length(daemon: Daemon) -> None:
             await ours.next_event()
             change = await ours.next_event()
             assert (change.track, change.old, change.new) == (track, "a" + longest[1:], "b" + longest[1:])
-
-
-@all_backends()
-async def test_cfg_local_node_and_address(daemon: Daemon) -> None:
-    async with await Cfg.initialize() as cfg:
-        assert await cfg.local_get() == 1
-        assert [str(address) for address in await cfg.get_node_addrs(0)] == ["127.0.0.1"]
-        assert await cfg.get_node_addrs(1) == await cfg.get_node_addrs(0)

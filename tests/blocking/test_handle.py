@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import inspect
 import select
-import signal
 import subprocess
 import sys
-import threading
-import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, get_type_hints
 from unittest import mock
@@ -19,10 +17,10 @@ import pytest
 import trio
 
 import votequorum_ipc
-from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
+from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS, BlockingClock
 from harness.config import MANY_VOTES
 from harness.daemon import Daemon
-from harness.waiting import eventually
+from harness.waiting import DEADLINE, eventually
 from tests.conftest import AnyDaemon
 from tests.ipc.signals import signal_while_waiting
 from tests.support import assert_no_leaks
@@ -51,9 +49,9 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture
 def vq(any_daemon: AnyDaemon) -> Iterator[Votequorum]:
     """A handle on each transport in turn."""
-    with assert_no_leaks(), Votequorum.initialize(timeout=30) as handle:
+    with assert_no_leaks(), Votequorum.initialize(timeout=DEADLINE) as handle:
         yield handle
-        assert handle.getinfo(1, timeout=30).node_id == 1
+        assert handle.getinfo(1, timeout=DEADLINE).node_id == 1
 
 
 def output_of(program: str, daemon: Daemon) -> str:
@@ -67,7 +65,7 @@ def test_script_imports_no_event_loop(daemon: Daemon) -> None:
 from votequorum_ipc.blocking import Cfg, Cmap, Quorum, Votequorum
 
 with Votequorum.initialize() as vq, Quorum.initialize() as quorum, Cmap.initialize() as cmap:
-    print(vq.getinfo(timeout=1.0).node_id, quorum.getquorate(), cmap.get("quorum.provider"))
+    print(vq.getinfo(timeout={DEADLINE}).node_id, quorum.getquorate(), cmap.get("quorum.provider"))
 with Cfg.initialize() as cfg:
     print(cfg.local_get())
 print({LOOPS_IMPORTED})
@@ -77,7 +75,7 @@ print({LOOPS_IMPORTED})
 
 def test_events_iterator(vq: Votequorum) -> None:
     vq.trackstart(7)
-    events = vq.events(timeout=30)
+    events = vq.events(timeout=DEADLINE)
     assert [type(next(events)) for _ in range(2)] == [NodelistNotification, QuorumNotification]
     vq.setvotes(1, MANY_VOTES)
     vq.setexpected(MANY_VOTES + 5)
@@ -108,11 +106,11 @@ def test_callback_may_call_handle(any_daemon: AnyDaemon) -> None:
     called: list[Any] = []
 
     def nodelist(event: NodelistNotification) -> None:
-        called.append((event.members, handle.getinfo(timeout=30).node_id))
+        called.append((event.members, handle.getinfo(timeout=DEADLINE).node_id))
 
     with Votequorum.initialize(nodelist_notify=nodelist) as handle:
         handle.trackstart()
-        handle.dispatch(DispatchFlags.ONE, timeout=30)
+        handle.dispatch(DispatchFlags.ONE, timeout=DEADLINE)
         assert called == [((1,), 1)]
         handle.dispatch(DispatchFlags.ALL)
         with pytest.raises(TryAgain):
@@ -137,21 +135,17 @@ def test_connect_timeout_leaks_nothing(any_daemon: AnyDaemon) -> None:
 
 
 def test_one_handle_per_thread(any_daemon: AnyDaemon) -> None:
-    wrong: list[object] = []
+    def read_back(key: str) -> list[object]:
+        with Cmap.initialize() as cmap:
+            cmap.set(key, key)
+            values = [cmap.get(key, timeout=DEADLINE) for _ in range(200)]
+            cmap.delete(key)
+        return values
 
-    def ask() -> None:
-        with Votequorum.initialize() as vq:
-            for _ in range(200):
-                if vq.getinfo(1, timeout=30).node_id != 1:
-                    wrong.append(1)
-
+    keys = [f"example.thread{number}" for number in range(4)]
     # New threads inherit this thread's network namespace, which is the daemon's.
-    threads = [threading.Thread(target=ask) for _ in range(4)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert wrong == []
+    with ThreadPoolExecutor(len(keys)) as pool:
+        assert list(pool.map(read_back, keys)) == [[key] * 200 for key in keys]
 
 
 def test_signal_handler_reentry_raises_busy(vq: Votequorum, any_daemon: AnyDaemon) -> None:
@@ -160,44 +154,35 @@ def test_signal_handler_reentry_raises_busy(vq: Votequorum, any_daemon: AnyDaemo
         signal_while_waiting(vq, vq.getinfo),
         pytest.raises(Busy, match="one call at a time"),
     ):
-        vq.getinfo(timeout=30)
+        vq.getinfo(timeout=DEADLINE)
 
 
-def test_signal_handler_call_has_own_deadline(
-    vq: Votequorum,
-) -> None:
+def test_signal_handler_call_has_own_deadline(vq: Votequorum, blocking_clock: BlockingClock) -> None:
     """The handler uses another handle after the deadline of the interrupted call has passed."""
     answers: list[object] = []
 
-    def call(*_: object) -> None:
-        time.sleep(0.2)  # until the deadline of next_event has passed
-        answers.append(other.getinfo(timeout=30).node_id)
+    def call() -> None:
+        blocking_clock.jump(2 * DEADLINE)
+        answers.append(other.getinfo(timeout=DEADLINE).node_id)
+        vq._lock.wake_all()  # The interrupted poll(2) doesn't know about the jump.
 
-    before = signal.signal(signal.SIGALRM, call)
-    try:
-        with Votequorum.initialize() as other:
-            signal.setitimer(signal.ITIMER_REAL, 0.05)
-            with pytest.raises(Timeout):
-                vq.next_event(timeout=0.1)
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
+    with Votequorum.initialize() as other, signal_while_waiting(vq, call), pytest.raises(Timeout):
+        vq.next_event(timeout=DEADLINE)
     assert answers == [1]
 
 
-def test_callback_call_has_own_timeout(any_daemon: AnyDaemon) -> None:
+def test_callback_call_has_own_timeout(any_daemon: AnyDaemon, blocking_clock: BlockingClock) -> None:
     answers: list[object] = []
 
     def nodelist(_: NodelistNotification) -> None:
-        time.sleep(0.2)  # until the deadline of dispatch has passed
-        answers.append(handle.getinfo(timeout=30).node_id)
+        blocking_clock.jump(2 * DEADLINE)  # past the deadline of dispatch
+        answers.append(handle.getinfo(timeout=DEADLINE).node_id)
         with any_daemon.frozen(), pytest.raises(Timeout, match=r"within 0\.02 s"):
             handle.getinfo(timeout=0.02)
 
     with Votequorum.initialize(nodelist_notify=nodelist) as handle:
         handle.trackstart()
-        # The event arrives before the response to trackstart, so dispatch does not wait.
-        handle.dispatch(DispatchFlags.ONE, timeout=0.1)
+        handle.dispatch(DispatchFlags.ONE, timeout=DEADLINE)
     assert answers == [1]
 
 
@@ -221,10 +206,10 @@ def test_callback_may_start_event_loop(any_daemon: AnyDaemon, run: Callable[...,
 def test_fileno_works_with_select(vq: Votequorum) -> None:
     assert select.select([vq], [], [], 0) == ([], [], [])
     vq.trackstart()
-    readable, _, _ = select.select([vq], [], [], 30)
+    readable, _, _ = select.select([vq], [], [], DEADLINE)
     assert readable == [vq]
     for _ in range(2):
-        vq.next_event(timeout=30)
+        vq.next_event(timeout=DEADLINE)
     eventually(lambda: select.select([vq], [], [], 0) == ([], [], []))
 
 
@@ -250,7 +235,7 @@ def test_cmap_tracking(any_daemon: AnyDaemon) -> None:
         track = cmap.track_add("runtime.votequorum.ev_barrier", TrackType.MODIFY)
         vq.setvotes(1, MANY_VOTES)
         vq.setexpected(MANY_VOTES)
-        change = cmap.next_event(timeout=30)
+        change = cmap.next_event(timeout=DEADLINE)
         assert (change.track, change.key) == (track, "runtime.votequorum.ev_barrier")
         cmap.track_delete(track)
 
@@ -340,6 +325,9 @@ def test_zero_timeout_returns_queued_event(vq: Votequorum) -> None:
 
 def test_clients_subclass_handle() -> None:
     assert all(issubclass(ours, Handle) for _, ours in CLASSES)
+
+
+def test_package_attributes() -> None:
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         package.Nothing  # noqa: B018
     assert {"Cfg", "Cmap", "Quorum", "Votequorum"} <= {*dir(package)}

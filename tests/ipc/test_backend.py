@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -14,10 +13,9 @@ import trio
 from harness.backends import RUNNERS, TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
 from tests.ipc.server_thread import IMMEDIATE, ServerThread, number_in, request, threaded_server
-from votequorum_ipc import BadHandle, CsError, Library, Votequorum
+from votequorum_ipc import BadHandle, Library, Votequorum
 from votequorum_ipc._runtime import backend, blocking_backend
 from votequorum_ipc._runtime.backend import current_time, move_on_after, shielded, sleep
-from votequorum_ipc._runtime.backend_protocol import INFINITY
 from votequorum_ipc._runtime.tasks import run_with_background_task
 from votequorum_ipc.daemon.server import TRANSPORTS
 from votequorum_ipc.ipc import Connection, connect, wait_for_any
@@ -127,8 +125,8 @@ def test_external_cancel_is_not_swallowed(backend_name: str) -> None:
     passed = []
     was_cancelled = asyncio.Event()
 
-    async def wait(shield: bool, seconds: float) -> None:
-        with move_on_after(seconds):
+    async def wait(shield: bool) -> None:
+        with move_on_after(FOREVER):
             with move_on_after(FOREVER):
                 await (shielded(FOREVER, last_steps) if shield else sleep(FOREVER))
             passed.append("after")
@@ -145,7 +143,7 @@ def test_external_cancel_is_not_swallowed(backend_name: str) -> None:
     async def main() -> None:
         for shield in (False, True):
             was_cancelled.clear()
-            task = asyncio.create_task(wait(shield, FOREVER))
+            task = asyncio.create_task(wait(shield))
             await settled()
             task.cancel()
             was_cancelled.set()
@@ -153,18 +151,25 @@ def test_external_cancel_is_not_swallowed(backend_name: str) -> None:
                 await task
             assert task.cancelled()
         assert passed == ["inside"]
-        # The cancellation and the timeout must happen in the same loop iteration. On a busy machine, the
-        # timeout may have expired earlier.
-        while task.done():
-            task = asyncio.create_task(wait(False, 0.1))
-            await settled()
-        time.sleep(0.12)  # noqa: ASYNC251 - the loop must find both
-        task.cancel()
-        with pytest.raises(asyncio.CancelledError):
-            await task
         with pytest.raises(TimeoutError):
             await shielded_too_long()
         await asyncio.sleep(0)
+
+    RUNNERS[backend_name](main)
+
+
+@pytest.mark.parametrize("backend_name", ["asyncio", "uvloop"])
+def test_external_cancel_with_timeout(backend_name: str) -> None:
+    """A cancellation is not swallowed by a timeout that expires in the same loop iteration."""
+
+    async def wait() -> None:
+        asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+        with move_on_after(0):
+            await sleep(FOREVER)
+
+    async def main() -> None:
+        with pytest.raises(asyncio.CancelledError):
+            await asyncio.create_task(wait())
 
     RUNNERS[backend_name](main)
 
@@ -327,7 +332,7 @@ def test_wrong_backend_raises_bad_handle(server_thread: ServerThread, made: str,
     RUNNERS[made](make)
     by_hand_or = RUNNERS.get(used)
     if by_hand_or is None:
-        with pytest.raises((BadHandle, StopIteration)):
+        with pytest.raises(StopIteration):  # `use` has returned
             run_without_loop(use())
     else:
         by_hand_or(use)
@@ -418,6 +423,4 @@ def test_blocking_deadline_between_requests(server_thread: ServerThread) -> None
             assert (await connection.request(request(IMMEDIATE, 5)))[-8:-4] == b"\5\0\0\0"
 
     blocking_backend.run_blocking(main())
-    assert INFINITY > FOREVER
     eventually(lambda: server_thread.do(lambda: server_thread.service.clients) == [])
-    assert issubclass(Library, CsError)

@@ -92,7 +92,11 @@ async def cancelled_at(pause: int, call: Call, *, woken: bool) -> bool:
                 await asyncio.sleep(0)
 
     task = asyncio.create_task(main())
-    await asyncio.wait([task])
+    try:
+        await asyncio.wait([task])
+    finally:
+        task.cancel()  # `asyncio.wait` doesn't pass a cancellation on.
+        await asyncio.wait([task])
     if not task.cancelled():
         task.result()
     return task.cancelled()
@@ -143,6 +147,8 @@ async def test_cancel_call_to_frozen_daemon(handle: Votequorum, any_daemon: AnyD
         with any_daemon.frozen():
             task = asyncio.create_task(cancelled_at(pause, lambda: CALLS[name](handle), woken=False))
             await settled()
+            if pause <= 1:  # The call may block before it reaches a later checkpoint.
+                assert task.result()
             task.cancel()
             await asyncio.wait([task])
         assert (await handle.getinfo(1)).node_id == 1

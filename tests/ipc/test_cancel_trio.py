@@ -105,16 +105,19 @@ async def test_cancelled_call_keeps_connection_usable(handle: Votequorum, name: 
 
 @pytest.mark.parametrize("name", CALLS)
 async def test_cancel_call_to_frozen_daemon(handle: Votequorum, any_daemon: AnyDaemon, name: str) -> None:
+    """The nursery cancels a call that blocks before it reaches the checkpoint."""
+    effective = []
+
+    async def call(pause: int) -> None:
+        assert await cancelled_at(pause, lambda: CALLS[name](handle))
+        effective.append(pause)
+
     for pause in range(5):
         with any_daemon.frozen():
             async with trio.open_nursery() as nursery:
-
-                async def call(pause: int = pause) -> None:
-                    if not await cancelled_at(pause, lambda: CALLS[name](handle)):
-                        pytest.fail("it cannot have ended")
-
-                nursery.start_soon(call)
+                nursery.start_soon(call, pause)
                 await trio.testing.wait_all_tasks_blocked()
+                assert pause in effective or pause > 1
                 nursery.cancel_scope.cancel()
         assert (await handle.getinfo(1)).node_id == 1
 
@@ -130,12 +133,12 @@ async def test_cancelled_keys_frees_iterator(
     ):
         prefix = "runtime.votequorum.two"
 
-        async def nothing_left_over() -> None:
+        async def can_list_keys() -> None:
             assert await cmap.keys(prefix) == ["runtime.votequorum.two_node"]
 
         # We can cancel before the iteration starts, and before a read. There may be no other checkpoints,
         # because a fast daemon responds before we have to wait.
-        assert len(await cancel_at_each_checkpoint(lambda: cmap.keys(prefix), nothing_left_over)) >= 2
+        assert len(await cancel_at_each_checkpoint(lambda: cmap.keys(prefix), can_list_keys)) >= 2
 
 
 async def test_cancelled_connect_leaks_nothing(any_daemon: AnyDaemon) -> None:

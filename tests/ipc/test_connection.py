@@ -149,11 +149,13 @@ async def test_deferred_response_is_not_mismatched(
 
 
 @all_backends()
-async def test_request_after_cancelled_deferred_call(connection: Connection) -> None:
+async def test_request_after_cancelled_deferred_call(connection: Connection, every_daemon: AnyDaemon) -> None:
     register = votequorum.QDEVICE_REGISTER.encode(name="device")
-    for _ in range(20):
-        with move_on_after(0.0001):
+    for is_frozen in [True, False] * 10:
+        # A running daemon may or may not respond in time.
+        with every_daemon.frozen() if is_frozen else contextlib.nullcontext(), move_on_after(0.0001) as scope:
             await connection.request(register, deferred=True)
+        assert scope.cancelled_caught or not is_frozen
         assert len(await connection.request(GETINFO)) == GETINFO_SIZE
         await connection.request(votequorum.QDEVICE_UNREGISTER.encode(name="device"))
 

@@ -241,4 +241,3 @@ def test_deferred_call_blocks_calls_not_events(
     CLOCKED_RUNNERS[backend_name](main, monkeypatch, Clock())
     assert sorted(order) == ["call"] * 8 + ["deferred", "event"]
     assert server_thread.service.received == [(DEFERRED, 1), *((IMMEDIATE, number) for number in range(1, 9))]
-    assert [id_ for id_, _ in server_thread.service.received] == [DEFERRED] + [IMMEDIATE] * 8

@@ -12,10 +12,9 @@ import gc
 import itertools
 import select
 import sys
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from types import FrameType, SimpleNamespace
+from types import FrameType
 
 import pytest
 
@@ -36,7 +35,6 @@ from votequorum_ipc import (
     Timeout,
     TrackFlags,
 )
-from votequorum_ipc._runtime import blocking_backend
 from votequorum_ipc._runtime.blocking_backend import run_blocking
 from votequorum_ipc.blocking import Cfg, Cpg, Votequorum, watch_quorum
 from votequorum_ipc.ipc import lifetime, wait_for_any
@@ -356,14 +354,12 @@ def test_fork_at_any_point_of_call(shm_daemon):
 
 
 @pytest.mark.parametrize("method", ["getinfo", "dispatch", "close"])
-def test_timeout_at_any_point(shm_daemon, monkeypatch, method):
+def test_timeout_at_any_point(shm_daemon, blocking_clock, method):
     """The clock jumps past the deadline at each point in turn."""
 
     def jump():
-        clock.offset += 2 * DEADLINE
+        blocking_clock.jump(2 * DEADLINE)
 
-    clock = SimpleNamespace(offset=0, monotonic=lambda: time.monotonic() + clock.offset, sleep=time.sleep)
-    monkeypatch.setattr(blocking_backend, "time", clock)
     arguments = [DispatchFlags.ALL] if method == "dispatch" else []
     with assert_no_leaks():
         for place in itertools.count(1):
@@ -371,7 +367,7 @@ def test_timeout_at_any_point(shm_daemon, monkeypatch, method):
             with Votequorum.initialize(nodelist_notify=events.append, quorum_notify=events.append) as vq:
                 vq.trackstart()
                 eventually(lambda: vq._handle.connection.queued_events() == 2)
-                before = clock.offset
+                before = blocking_clock.offset
                 with contextlib.suppress(Timeout), signal_at(place, jump):
                     getattr(vq, method)(*arguments, timeout=DEADLINE)
                 if method == "close":
@@ -382,6 +378,6 @@ def test_timeout_at_any_point(shm_daemon, monkeypatch, method):
                     assert len(events) == 2 or select.select([vq], [], [], 0)[0]
                     vq.dispatch(DispatchFlags.ALL)
                     assert [type(event) for event in events] == [NodelistNotification, QuorumNotification]
-            if clock.offset == before:
+            if blocking_clock.offset == before:
                 break
     assert place > 30

@@ -61,7 +61,8 @@ async def test_syscall_faults_with_simulator(transport: TransportName) -> None:
 
 async def test_syscall_faults_with_corosync(shm_daemon: Daemon) -> None:
     async with subject(command=shm_daemon.host.command([])) as one:
-        await run_sample(one, ["calls", "status", "watch"], SAMPLE)
+        outcomes = await run_sample(one, ["calls", "status", "watch"], SAMPLE)
+    assert any(outcome.injected for outcome in outcomes)
 
 
 async def test_enobufs_on_notification_fails_call() -> None:

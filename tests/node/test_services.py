@@ -55,9 +55,16 @@ async def test_stalled_calls_retry_on_new_connection(
 async def test_concurrent_calls_share_connection(shm_daemon: Daemon) -> None:
     with assert_no_leaks():
         services = Services(None)
+        handles = []
+
+        async def local_get(cfg: Cfg) -> None:
+            handles.append(cfg)
+            await cfg.local_get()
+
         async with trio.open_nursery() as nursery:
             for _ in range(5):
-                nursery.start_soon(services.cfg.ask, Cfg.local_get)
+                nursery.start_soon(services.cfg.call, local_get)
+        assert handles == [handles[0]] * 5
         await services.aclose()
         with pytest.raises(BadHandle):
             await services.cfg.call(Cfg.local_get)

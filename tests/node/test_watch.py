@@ -462,6 +462,7 @@ async def test_connection_and_request_counts(shm_daemon: Daemon, monkeypatch: py
         held = open_resources().descriptors - before.descriptors - idle
         # Each shared memory connection holds 8 file descriptors, including those of its mappings.
         assert held <= 32
+        await eventually_async(lambda: len(shm_daemon.connections()) == 4 + 1)  # including `other`
         requests = 0
         prepared = Connection._new_call
 

@@ -85,7 +85,7 @@ class Subject:
         file = self._directory / "trace"
         await self._say(scenario)
         pid = int((await self._hear())["pid"])
-        before = _holdings(pid)
+        before = _open_resources(pid)
         # Pids get reused, so a killed daemon may have left files for an earlier process with this pid.
         strangers = _shared(pid)
         async with _traced(pid, file, options):
@@ -96,7 +96,7 @@ class Subject:
                 heard, after = {"outcome": ["hangs"], "text": f"not done within {IN_TIME:g} s"}, before
                 os.kill(pid, signal.SIGKILL)
             else:
-                after = _holdings(pid)
+                after = _open_resources(pid)
                 await self._say("end")
         await self._hear()
         await eventually_async(lambda: _shared(pid) <= strangers, otherwise="shared files removed")
@@ -174,7 +174,7 @@ async def _traced(pid: int, file: Path, options: Sequence[str]) -> AsyncIterator
             await strace.stderr.aclose()
 
 
-def _holdings(pid: int) -> tuple[int, int]:
+def _open_resources(pid: int) -> tuple[int, int]:
     """Return how many file descriptors and shared-memory mappings a process has."""
     maps = Path(f"/proc/{pid}/maps").read_text().splitlines()
     return len(list(Path(f"/proc/{pid}/fd").iterdir())), sum("/dev/shm/qb-" in line for line in maps)
