@@ -15,6 +15,7 @@ from votequorum_ipc.testing import simulated_cluster_in_process
 
 
 @pytest.mark.parametrize("level", [logging.DEBUG, logging.INFO])
+@pytest.mark.slow
 def test_messages_logged_only_at_debug_level(caplog: pytest.LogCaptureFixture, level: int) -> None:
     with (
         simulated_cluster_in_process(nodes=3) as cluster,

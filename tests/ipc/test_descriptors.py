@@ -108,6 +108,7 @@ async def main(address):
 
 
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
+@pytest.mark.slow
 def test_first_calls_without_fds_recover(loop: str) -> None:
     """In a new process, the calls fail with `CsError`, and work once file descriptors are free."""
     with simulated_cluster_in_process(1) as cluster:

@@ -228,6 +228,7 @@ for arguments in ({}, {"server_uids": {65534}}):
 
 
 @pytest.mark.parametrize("caller", [0, NOBODY])
+@pytest.mark.slow
 def test_unmapped_uid_is_untrusted(caller: int) -> None:
     """In such a namespace, 65534 could be the host's root or any other user.
 

@@ -139,6 +139,7 @@ def test_interrupted_wait_consumes_no_event(daemon: Daemon) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.slow
 def test_interrupted_watcher_query_recovers() -> None:
     with (
         simulated_cluster_in_process(nodes=3) as cluster,

@@ -50,6 +50,7 @@ async def run_sample(one: Subject, scenarios: Iterable[str], sample: int) -> lis
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
+@pytest.mark.slow
 async def test_syscall_faults_with_simulator(transport: TransportName) -> None:
     async with (
         simulated_cluster(1, transport=transport, device=DeviceConfig(votes=1)) as cluster,
@@ -65,6 +66,7 @@ async def test_syscall_faults_with_corosync(shm_daemon: Daemon) -> None:
     assert any(outcome.injected for outcome in outcomes)
 
 
+@pytest.mark.slow
 async def test_enobufs_on_notification_fails_call() -> None:
     async with simulated_cluster(1) as cluster, subject(cluster.address(1)) as one:
         for number in range(2, 5):
@@ -91,6 +93,7 @@ async def test_unsupported_ioctl_falls_back_to_polling(
 
 
 @pytest.mark.parametrize("transport", ["shm", "socket"])
+@pytest.mark.slow
 async def test_recv_or_epoll_failure_does_not_hang(transport: TransportName) -> None:
     async with simulated_cluster(1, transport=transport) as cluster, subject(cluster.address(1)) as one:
         every = cases("calls", await one.trace("calls"))

@@ -226,6 +226,7 @@ ring.close()
         ("data", ["read", "write"]),
     ],
 )
+@pytest.mark.slow
 def test_truncation_raises_without_sigbus(stem: str, part: str, steps: list[str]) -> None:
     for step in steps:
         writer = Ring.create(stem, MESSAGE_SIZE)

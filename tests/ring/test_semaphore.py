@@ -62,6 +62,7 @@ print(semaphore.value(), semaphore.try_wait(), semaphore.value())
 
 
 @pytest.mark.parametrize("noise", [0, 1, 3, 4, 0x80, 0x7FFFFFFF, 0xFFFFFFFF])
+@pytest.mark.slow
 def test_counts_despite_corrupt_words(path: str, noise: int) -> None:
     """The peer may write anything to the other words of the semaphore."""
     argv = [sys.executable, "-c", COUNT_AFTER_CORRUPTION, path, str(noise)]

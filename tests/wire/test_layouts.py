@@ -429,6 +429,7 @@ def test_extra_info_offset_and_padding(layout: Layout, start: int, data: bytes, 
 # --- type stubs ---
 
 
+@pytest.mark.slow
 def test_type_stubs_are_up_to_date() -> None:
     pytest.importorskip("ruff")
     check = [sys.executable, "-m", "tools.wire_stubs", "--check"]
