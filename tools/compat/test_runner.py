@@ -51,7 +51,7 @@ def test_cell_test_paths_exist() -> None:
 def test_select_cells_by_name() -> None:
     assert named([]) == list(CELLS)
     assert [cell.name for cell in named(["i386"])] == ["i386"]
-    with pytest.raises(ValueError, match="no such cell: vax; choose from user"):
+    with pytest.raises(ValueError, match="no such cell: vax; choose from debian-12"):
         named(["vax"])
 
 
