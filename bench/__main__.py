@@ -38,7 +38,7 @@ def main(quick: bool, baseline: str | None, dry_run: bool, only: tuple[str, ...]
         raise click.ClickException(missing)
     leftovers.reap()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise every run would compile the package.
-    rounds, calls = (1, 64) if quick else (20, 960)
+    rounds, calls = (1, 96) if quick else (20, 960)
     rows = [row for row in ROWS if not only or row.command in only]
     with clients_of_a_daemon(baseline) as clients:
         measured = [(row, alternate(rounds, clients.sides(row, calls))) for row in rows]
