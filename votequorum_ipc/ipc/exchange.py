@@ -38,9 +38,9 @@ MAX_UNREAD_EVENT_BYTES: Final = 8 << 20
 membership changes in a three-node cluster."""
 
 LENGTH_CHECK_INTERVAL: Final = 200e-6
-"""Seconds between checks for truncated shared files. A check takes 2 to 3 microseconds, which adds about 1%
-overhead on a busy connection. If operations are further apart than this interval, we check before every
-operation."""
+"""Seconds between checks for truncated shared files. A check makes one system call per file, which adds
+about 7% to the cost of back-to-back calls. If operations are further apart than this interval, we check
+before every operation."""
 
 Undo = Callable[[bytes], bytes | None]
 """Given the response to a cancelled request, returns a request that reverts its effect, or None."""
