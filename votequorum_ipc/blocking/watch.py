@@ -59,6 +59,7 @@ class QuorumWatcher(Iterator[QuorumView]):
     """
 
     def __init__(self, watcher: AsyncQuorumWatcher) -> None:
+        """For internal use; call `watch_quorum` instead."""
         self._watcher = watcher
         self._lock = RunLock()
 

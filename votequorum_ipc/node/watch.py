@@ -396,9 +396,9 @@ def watch_quorum(
                 await stop_services()
     ```
 
-    Every view comes from a query that started after you requested the view, and `view.changes` lists
-    everything that happened since the previous view. The watcher doesn't update views in the background, so
-    before acting on an old view, get a new one with `await watcher.current()`.
+    A view comes from a query that started after you requested it, unless your previous calls were cancelled.
+    `view.changes` lists what happened since the previous view. The watcher doesn't update views in the
+    background, so before acting on an old view, get a new one with `await watcher.current()`.
 
     Args:
         address: None for the local corosync, or an address that contains "{service}"; see
