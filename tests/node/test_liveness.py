@@ -55,7 +55,7 @@ def test_idle_time_is_not_hang(liveness):
 
 def test_grace_grows_for_slow_daemon(liveness):
     delays = [liveness.on_cancel(now, is_silent=False) for now in range(10, 80, 10)]
-    assert delays == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.5, 1.5])
+    assert delays == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.55, 1.55])
     liveness.on_result(80)
     assert liveness.on_cancel(81, is_silent=False) == pytest.approx(GRACE_PERIOD)
 

@@ -13,6 +13,7 @@ from harness.waiting import DEADLINE, eventually
 from tests.support import assert_no_leaks
 from votequorum_ipc import (
     BeingDecided,
+    Cmap,
     Connected,
     MembershipChanged,
     QuorumChanged,
@@ -202,6 +203,23 @@ async def test_cancelled_handshake_is_no_hang(autojump_clock, cluster, monkeypat
         assert (await watcher.current()).quorate
 
 
+@pytest.mark.parametrize("patience", [1.5, 30])
+async def test_poller_sees_hang_mid_connect(autojump_clock, cluster, monkeypatch, patience):
+    """The connections that opened before the hang are no sign that corosync still responds."""
+    monkeypatch.setattr(Follower, "_connect_cmap", hang)
+    async with watch_quorum(cluster.address(1), patience=patience) as watcher:
+        poller = Poller(watcher, 0)
+        assert isinstance((await poller.next_view(within=patience + 4 * INTERVAL)).error, Timeout)
+        assert poller.longest_call < 0.25
+
+
+async def test_poller_sees_hang_after_handshake(autojump_clock, cluster, monkeypatch):
+    """Every attempt makes some progress, so the grace period grows until it equals the timeout."""
+    monkeypatch.setattr(Cmap, "track_add", hang)
+    async with watch_quorum(cluster.address(1)) as watcher:
+        assert isinstance((await Poller(watcher, 0).next_view(within=10)).error, Timeout)
+
+
 async def test_cancel_keeps_open_connections(autojump_clock, cluster, monkeypatch):
     initialize_quorum = mock.create_autospec(Follower._initialize_quorum)
     initialize_quorum.side_effect = Follower._initialize_quorum
@@ -213,7 +231,7 @@ async def test_cancel_keeps_open_connections(autojump_clock, cluster, monkeypatc
     assert initialize_quorum.call_count == 1
 
 
-async def hang(_):
+async def hang(*args):
     await trio.sleep(math.inf)
 
 

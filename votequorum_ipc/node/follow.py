@@ -86,6 +86,8 @@ class Follower:
         self.services = services
         self.inconsistent = False
         """Whether the responses to the last query contradicted each other."""
+        self.has_responded = False
+        """Whether the daemon has completed a handshake during the latest `connect` call."""
         self.ring_check = RingCheck(services)
         self._record = record
         self._announced: Announced
@@ -115,12 +117,14 @@ class Follower:
             TryAgain: If the daemon is still starting.
             CsError: If `votequorum_ipc.ipc.connect` fails for any other reason.
         """
+        self.has_responded = False
         for timeout in ATTEMPT_TIMEOUTS:
             with move_on_after(timeout):
                 await self._connect()
                 return
 
     async def _track(self, handle: HandleT) -> HandleT:
+        self.has_responded = True
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_exit(handle)
             await handle.trackstart()
@@ -132,7 +136,7 @@ class Follower:
         try:
             quorum_address = sibling(address, "quorum")
             address = sibling(address, "votequorum")
-            if not self.connection_count:
+            if not self._handles():
                 self._quorum = await self._track(await self._initialize_quorum(quorum_address))
         except InvalidParam:
             pass  # The address is for votequorum only, so we cannot locate the quorum service.
@@ -172,6 +176,7 @@ class Follower:
             cmap = await stack.enter_async_context(
                 Cmap.initialize(address=address, server_uids=self.services.server_uids)
             )
+            self.has_responded = True
             for prefix in (PREFIX, *TIMEOUT_PREFIXES):
                 await cmap.track_add(prefix, ALL_TRACK_TYPES)
             keys = await cmap.items(PREFIX)
@@ -184,11 +189,6 @@ class Follower:
     def failover(self) -> FailoverTimes:
         """corosync's timeouts, as last reported."""
         return FailoverTimes.of(self._announced.keys)
-
-    @property
-    def connection_count(self) -> int:
-        """How many connections are ready."""
-        return len(self._handles())
 
     @property
     def decision_limit(self) -> float:

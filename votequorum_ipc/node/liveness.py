@@ -163,6 +163,8 @@ class Liveness:
             self._grace_until = now + _HANDSHAKE_GRACE_PERIOD
         if self._timed_out and is_silent:
             return 0
+        if self._grace_period >= self.timeout:
+            return deadline - now + GRACE_PERIOD  # Let the query report its timeout.
         return max(self._grace_until - now, 0)
 
     def on_response(self, now: float, suspended: float) -> bool:

@@ -101,7 +101,7 @@ class Poller:
         follower = self._follower.current
         if follower is not None:
             return follower.is_silent()
-        has_responded = self._connecting is not None and self._connecting.connection_count > 0
+        has_responded = self._connecting is not None and self._connecting.has_responded
         return self._liveness.is_querying and not has_responded
 
     async def wait_until_due(self, wakeup: Event | None = None) -> None:
