@@ -20,7 +20,7 @@ _SMALL_INTEGERS: Final = [0] * 8 + [1] * 5 + [2] * 4 + [3] * 2 + list(range(4, 1
 
 
 @functools.cache
-def lengths(limit: int) -> st.SearchStrategy[int]:
+def lengths(limit: int, *, favor_limit: bool = True) -> st.SearchStrategy[int]:
     """Generate lengths from 0 to `limit`."""
     table = [0, 1, 2, 3] * 4 + list(range(41))
     for exponent in range(3, limit.bit_length() + 1):
@@ -28,7 +28,8 @@ def lengths(limit: int) -> st.SearchStrategy[int]:
     for number in _ROUND_NUMBERS:
         table += _neighbors(number)
     table = [length for length in table if length <= limit]
-    table += [max(limit - 1, 0), limit, limit] * (len(table) // 30 + 1)
+    if favor_limit:
+        table += [max(limit - 1, 0), limit, limit] * (len(table) // 30 + 1)
     return st.sampled_from(sorted(table))
 
 

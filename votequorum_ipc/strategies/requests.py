@@ -31,7 +31,7 @@ from .values import (
     fields_with,
     is_registered,
     named_fields,
-    numbered,
+    numbering,
     with_matching_counts,
 )
 
@@ -76,7 +76,7 @@ class Request:
         if _is_name(declared[name]):
             fields[name] = str(number) + fields[name][len(str(number)) :]
         else:
-            fields[name] = numbered(declared[name], fields[name], number)
+            fields[name] = numbering(declared[name])(fields[name], number)
         return self._with_fields(with_matching_counts(self.frame.layout.construct, fields))
 
     def _with_fields(self, fields: dict[str, Any]) -> Request:

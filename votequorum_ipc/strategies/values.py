@@ -139,22 +139,33 @@ def with_matching_counts(struct: c.Struct, values: dict[str, Any]) -> dict[str, 
     return values
 
 
-def numbered(field: c.Construct, value: Any, number: int) -> Any:
-    """Return a variant of `value` that differs for each number, or `value` if the field has no integer."""
+def numbering(field: c.Construct) -> Callable[[Any, int], Any]:
+    """Return a function that takes a value and a number, and returns a different variant for each number.
+
+    If the field has no integer, the function returns the value unchanged.
+    """
     field = unnamed(field)
     if is_registered(field):
-        return value
+        return _unchanged
     if isinstance(field, c.FormatField) and field.fmtstr[-1] in RANGES:
         minimum, maximum = RANGES[field.fmtstr[-1]]
-        return minimum + (value - minimum + number) % (maximum - minimum + 1)
+        return lambda value, number: minimum + (value - minimum + number) % (maximum - minimum + 1)
     if isinstance(field, Tupled):
-        first = next(member for member in field.subcon.subcons if member.name)
-        return field.record(numbered(first, value[0], number), *value[1:])
+        vary = numbering(next(member for member in field.subcon.subcons if member.name))
+        return lambda value, number: field.record(vary(value[0], number), *value[1:])
     if isinstance(field, c.Struct):
         for member in field.subcons:
-            if member.name in value and member.name not in _counted_fields(field):
-                return value | {member.name: numbered(member, value[member.name], number)}
+            if member.name and not is_derived(member) and member.name not in _counted_fields(field):
+                return functools.partial(_numbered_member, member.name, numbering(member))
+    return _unchanged
+
+
+def _unchanged(value: Any, number: int) -> Any:
     return value
+
+
+def _numbered_member(name: str, vary: Callable[[Any, int], Any], value: Any, number: int) -> Any:
+    return value | {name: vary(value[name], number)}
 
 
 def values_of(bare: c.Construct) -> st.SearchStrategy[Any]:
@@ -420,7 +431,9 @@ def _any_length(field: c.Construct, path: str, max_items: int) -> st.SearchStrat
         return byte_strings(max_items)
     item_size = fixed_size(field.subcon) or _MAX_STRING_BYTES
     max_items = min(max_items, max(FEW_ITEMS, _MAX_FIELD_BYTES // item_size))
-    return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), lengths(max_items), list)
+    # The program knows nothing of `MAX_ITEMS`, and lists of that length take the most time to encode.
+    sizes = lengths(max_items, favor_limit=max_items < MAX_ITEMS)
+    return _lists(field.subcon, _values(field.subcon, f"{path}[]", FEW_ITEMS), sizes, list)
 
 
 def lists_of(item: c.Construct, max_items: int, path: str = "") -> st.SearchStrategy[tuple[Any, ...]]:
@@ -442,7 +455,8 @@ def _lists(
     pattern = draw(st.lists(items, min_size=1, max_size=_MAX_PATTERN))
     # A program that merges duplicates only fills its table if the items differ.
     step = draw(st.sampled_from([0, 1, 1]))
-    return container([numbered(item, pattern[index % len(pattern)], index * step) for index in range(size)])
+    vary = numbering(item)
+    return container([vary(pattern[index % len(pattern)], index * step) for index in range(size)])
 
 
 @st.composite
