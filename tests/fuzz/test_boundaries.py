@@ -5,10 +5,11 @@ import struct
 import construct as c
 import pytest
 from hypothesis import Phase, given, seed, settings
+from hypothesis.vendor.pretty import pretty
 
 from votequorum_ipc import wire
 from votequorum_ipc.strategies import attacks, fuzz_settings, server_scripts, values_of
-from votequorum_ipc.strategies.cases import Send
+from votequorum_ipc.strategies.cases import Frame, Send
 from votequorum_ipc.wire.fields import ListOf
 
 
@@ -72,3 +73,10 @@ def test_attacks_support_messages_without_id():
     requests = sent(sample(attacks(services=[serial], damage=False, exclude=[stop]), 10))
     assert any(len(data) == 24 for data in requests)
     assert not any(data[16:] == b"stop" for data in requests)
+
+
+@pytest.mark.parametrize("container", [list, tuple])
+def test_long_list_prints_in_full(container):
+    """A counterexample must be complete, so that it can be pasted into `@example`."""
+    frame = Frame("quorum", "notification event", {"view_list": container(range(1025))})
+    assert eval(pretty(frame)) == frame

@@ -15,6 +15,8 @@ from ..wire import ServiceMessages
 _RUN: Final = re.compile(r"(.{1,4}?)\1{15,}", re.DOTALL)
 """Matches a sequence of up to four characters that occurs at least 16 times in a row."""
 
+_MAX_SHORT_SEQUENCE: Final = 16
+
 
 class Printed:
     """Base class for dataclasses that print as a constructor call, omitting default arguments."""
@@ -67,6 +69,25 @@ class _Source(str):
         printer.text(str(self))
 
 
+@dataclasses.dataclass(frozen=True)
+class _LongSequence:
+    """A list or tuple that prints on one line.
+
+    hypothesis would print a line for each item, and replace the items after the first 1,000 with "...".
+    """
+
+    items: list[Any] | tuple[Any, ...]
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        opening, closing = "[]" if isinstance(self.items, list) else "()"
+        printer.text(opening)
+        for index, item in enumerate(self.items):
+            if index:
+                printer.text(", ")
+            printer.pretty(item)
+        printer.text(closing)
+
+
 def _abbreviate(value: Any) -> Any:
     if isinstance(value, ServiceMessages):
         # Assume that the test stores the `ServiceMessages` object in a variable named after the service.
@@ -76,7 +97,8 @@ def _abbreviate(value: Any) -> Any:
     if type(value) is dict:
         return {key: _abbreviate(item) for key, item in value.items()}
     if type(value) in (tuple, list):
-        return type(value)(_abbreviate(item) for item in value)
+        items = type(value)(_abbreviate(item) for item in value)
+        return items if len(items) <= _MAX_SHORT_SEQUENCE else _LongSequence(items)
     if type(value) is float and not math.isfinite(value):
         return _Source(f"float('{value}')")
     return value
