@@ -3,6 +3,9 @@
 hypothesis runs a test many times while it shrinks a failure, and reports only the final run. A hang or a leak
 costs a whole timeout in every failing run, so the runs in between use a short timeout, and we stop them after
 a while. The final run uses the full timeout again.
+
+hypothesis has no public way to tell which run is the final one, or whether a test's own assertion failed. We
+read both from its build context. If a release of hypothesis lacks them, we treat every run as the final one.
 """
 
 from __future__ import annotations
@@ -59,7 +62,7 @@ class Search:
     def update(self) -> None:
         """Take note of the previous case's outcome. It may have failed in the test's own assertions."""
         attempt = self._latest
-        if attempt is None or attempt.data.interesting_origin is None:
+        if attempt is None or getattr(attempt.data, "interesting_origin", None) is None:
             return
         self._latest = None
         if self.best is None or len(repr(attempt.case)) <= len(repr(self.best)):
@@ -96,7 +99,7 @@ def running(command: object, case: object, timeout: float) -> Iterator[Run]:
     context = current_build_context()
     # Old versions of hypothesis don't tell us the test.
     key = (getattr(context, "wrapped_test", None), repr(command))
-    if not context.is_final:
+    if not getattr(context, "is_final", True):
         with _searches.setdefault(key, Search()).attempt(case, timeout, context.data) as run:
             yield run
         return
