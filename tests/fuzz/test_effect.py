@@ -87,7 +87,7 @@ def test_hostile_server_finds_client_crash(
     deliver = exchange.Exchange._deliver
 
     def careless(self: exchange.Exchange, response: bytes) -> None:
-        if not self.unanswered:
+        if not self._unanswered:
             raise Unexpected
         deliver(self, response)
 
