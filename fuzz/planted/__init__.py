@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from hypothesis import given, is_hypothesis_test, seed
+from hypothesis import strategies as st
+from hypothesis.errors import Flaky
 
 ROLES: Final = ("client", "server")
 NO_BUG: Final = "none"
@@ -84,3 +86,17 @@ def seeded(recipe: dict[str, Any], role: str, number: int) -> Callable[[], None]
 
     recipe["given"] = seeded_given
     return test
+
+
+def passes(recipe: dict[str, Any], role: str, case: object) -> bool:
+    """Return whether the recipe's test passes for a single case."""
+    test = recipe[f"test_{role}"]
+    try:
+        if is_hypothesis_test(test):
+            test.hypothesis.inner_test(case)
+        else:
+            recipe["given"] = lambda _: given(st.just(case))
+            test()
+    except (AssertionError, Flaky):
+        return False
+    return True

@@ -24,7 +24,7 @@ from hypothesis.errors import Flaky
 from votequorum_ipc.fuzzing import runs
 from votequorum_ipc.ring.files import SHM_DIRECTORY
 
-from . import DIRECTORY, NO_BUG, ROLES, Program, seeded
+from . import DIRECTORY, NO_BUG, ROLES, Program, passes, seeded
 
 TRANSPORTS: Final = ("shm", "socket")
 
@@ -50,6 +50,10 @@ class Run:
     total_seconds: float = 0.0
     """The duration including shrinking."""
     report: str = ""
+    first_failure: object = None
+    """The first case that failed."""
+    is_false_alarm: bool = False
+    """Whether the correct program fails that case too."""
 
     def __post_init__(self) -> None:
         self._start = time.monotonic()
@@ -59,7 +63,7 @@ class Run:
 
     @property
     def in_time(self) -> bool:
-        return self.found and not self._is_overdue()
+        return self.found and not self.is_false_alarm and not self._is_overdue()
 
     def _is_overdue(self) -> bool:
         if self.limits_cpu_time:
@@ -71,8 +75,9 @@ class Run:
         # The previous case may have failed in the recipe's own assertions, so we ask hypothesis.
         if self._latest is not None and self._latest.interesting_origin is not None:
             self.found = True
+            self.first_failure = self._latest_case
             if not self.shrink:
-                self.report = f"{self._latest.interesting_origin}\n{self._latest_case!r}"
+                self.report = f"{self._latest.interesting_origin}\n{self.report}\n{self._latest_case!r}"
                 raise _Stop
         if self.found:
             return
@@ -98,6 +103,9 @@ def run_once(program: Program, recipe: dict[str, Any], seed: int, run: Run) -> N
         run.before_case(arguments[-1])
         try:
             return check(*arguments, **options)
+        except AssertionError as error:
+            run.report = _with_notes(error)
+            raise
         finally:
             run.after_case()
 
@@ -108,7 +116,11 @@ def run_once(program: Program, recipe: dict[str, Any], seed: int, run: Run) -> N
         runs.forget()
     except (AssertionError, Flaky) as error:
         run.found = True
-        run.report = "\n".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", [])])
+        run.report = _with_notes(error)
+
+
+def _with_notes(error: Exception) -> str:
+    return "\n".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", [])])
 
 
 def _cpu_seconds() -> float:
@@ -134,6 +146,8 @@ def describe(run: Run) -> str:
     text = f"{outcome} after {run.cases} cases, {run.seconds:.1f} s, {run.cpu_seconds:.1f} s of CPU time"
     if run.found and run.shrink:
         text += f"; reported after {run.total_seconds:.1f} s"
+    if run.is_false_alarm:
+        text += "; the correct program fails this case too"
     return text
 
 
@@ -167,7 +181,8 @@ def main(
     """Run the manual's recipes against the planted bugs, and print a table of the results.
 
     Each of SETS is a directory with client.c, server.c and bugs.toml. By default, all sets in fuzz/planted
-    are used. The figures are medians, up to the first failure.
+    are used. The figures are medians, up to the first failure. A failure only counts if the correct program
+    passes the same case.
 
     The exit status is 1 if less than 80% of a set's runs find their bug within the limit, if a correct
     program fails, or if files are left behind in /dev/shm.
@@ -190,6 +205,9 @@ def main(
                         recipe = program.load_recipe(executable, transport, bug)
                         run = Run(limit, shrink, cpu_time)
                         run_once(program, recipe, seed, run)
+                        if run.first_failure is not None and bug != NO_BUG:
+                            correct = program.load_recipe(executable, transport, NO_BUG)
+                            run.is_false_alarm = not passes(correct, role, run.first_failure)
                         results.append(run)
                         click.echo(f"{' '.join(names)}, seed {seed}: {describe(run)}", err=True)
                         if run.found and (verbose or bug == NO_BUG):
@@ -197,7 +215,7 @@ def main(
                     click.echo(table_row(names, results))
                     if bug != NO_BUG:
                         buggy += results
-                    elif any(run.found for run in results):
+                    if any(run.found if bug == NO_BUG else run.is_false_alarm for run in results):
                         problems.append(f"a correct program failed: {' '.join(names)}")
         found = sum(run.in_time for run in buggy)
         summaries.append(f"{directory.name}: {found} of {len(buggy)} runs found their bug within {limit:g} s")
