@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from hypothesis import given, is_hypothesis_test, seed
+from hypothesis import given, seed
 from hypothesis import strategies as st
 from hypothesis.errors import Flaky
 
@@ -77,7 +77,7 @@ class Program:
 def seeded(recipe: dict[str, Any], role: str, number: int) -> Callable[[], None]:
     """Return the recipe's test, with a fixed seed."""
     test: Callable[[], None] = recipe[f"test_{role}"]
-    if is_hypothesis_test(test):
+    if hasattr(test, "hypothesis"):
         return seed(number)(test)
 
     # The test applies `given` when it runs.
@@ -92,7 +92,7 @@ def passes(recipe: dict[str, Any], role: str, case: object) -> bool:
     """Return whether the recipe's test passes for a single case."""
     test = recipe[f"test_{role}"]
     try:
-        if is_hypothesis_test(test):
+        if hasattr(test, "hypothesis"):
             test.hypothesis.inner_test(case)
         else:
             recipe["given"] = lambda _: given(st.just(case))
