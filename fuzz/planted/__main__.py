@@ -53,7 +53,7 @@ class Run:
     first_failure: object = None
     """The first case that failed."""
     is_false_alarm: bool = False
-    """Whether the correct program fails that case too."""
+    """Whether the correct program fails that case."""
 
     def __post_init__(self) -> None:
         self._start = time.monotonic()
@@ -147,7 +147,7 @@ def describe(run: Run) -> str:
     if run.found and run.shrink:
         text += f"; reported after {run.total_seconds:.1f} s"
     if run.is_false_alarm:
-        text += "; the correct program fails this case too"
+        text += "; the correct program fails this case"
     return text
 
 
@@ -205,17 +205,18 @@ def main(
                         recipe = program.load_recipe(executable, transport, bug)
                         run = Run(limit, shrink, cpu_time)
                         run_once(program, recipe, seed, run)
-                        if run.first_failure is not None and bug != NO_BUG:
-                            correct = program.load_recipe(executable, transport, NO_BUG)
-                            run.is_false_alarm = not passes(correct, role, run.first_failure)
+                        correct = program.load_recipe(executable, transport, NO_BUG)
+                        run.is_false_alarm = run.found and (
+                            bug == NO_BUG or not passes(correct, role, run.first_failure)
+                        )
                         results.append(run)
                         click.echo(f"{' '.join(names)}, seed {seed}: {describe(run)}", err=True)
-                        if run.found and (verbose or bug == NO_BUG):
+                        if run.found and (verbose or run.is_false_alarm):
                             click.echo(run.report, err=True)
                     click.echo(table_row(names, results))
                     if bug != NO_BUG:
                         buggy += results
-                    if any(run.found if bug == NO_BUG else run.is_false_alarm for run in results):
+                    if any(run.is_false_alarm for run in results):
                         problems.append(f"a correct program failed: {' '.join(names)}")
         found = sum(run.in_time for run in buggy)
         summaries.append(f"{directory.name}: {found} of {len(buggy)} runs found their bug within {limit:g} s")
