@@ -300,6 +300,16 @@ async def test_cancelled_track_add_leaks_no_tracker(any_shm_daemon: AnyDaemon) -
         assert cmap.connection.queued_events() == 0
 
 
+async def test_cancelled_track_delete_is_retryable(any_shm_daemon):
+    async with Cmap.initialize() as cmap:
+        track = await cmap.track_add("example.key", ALL)
+        with trio.CancelScope() as scope:
+            scope.cancel()
+            await cmap.track_delete(track)
+        assert scope.cancelled_caught
+        await cmap.track_delete(track)
+
+
 # --- iteration ---
 
 

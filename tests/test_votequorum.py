@@ -10,12 +10,14 @@ import pytest
 import votequorum_ipc
 from harness.backends import TASKS, all_backends, settled, task_group
 from harness.waiting import DEADLINE, eventually
+from tests.ipc.server_thread import response, threaded_server
 from tests.support import assert_no_leaks, error_code_of
 from votequorum_ipc import (
     BadHandle,
     CsErrorCode,
     DispatchFlags,
     InvalidParam,
+    MessageError,
     NodelistNotification,
     QuorumNotification,
     RingId,
@@ -171,7 +173,22 @@ async def test_out_of_range_argument_is_rejected(any_shm_daemon, number: int) ->
         assert (await vq.getinfo()).node_id == 1
 
 
+@pytest.mark.parametrize("vote", [-1, 1 << 32])
+async def test_out_of_range_vote_is_rejected(any_shm_daemon, vote):
+    async with Votequorum.initialize() as vq:
+        with pytest.raises(InvalidParam, match=f"cast_vote must be a uint32, got {vote}"):
+            await vq.qdevice_poll("device", vote, RingId(1, 1))
+
+
 # --- events ---
+
+
+async def test_unknown_event_raises():
+    with threaded_server("shm") as server:
+        async with Votequorum.initialize(address=server.address) as vq:
+            server.do(lambda: server.service.clients[0].notify(response(1000)))
+            with pytest.raises(MessageError, match="1000 is not an event of this service"):
+                await vq.next_event()
 
 
 def test_fileno_after_dispatch_timeout(any_daemon, blocking_clock):

@@ -275,6 +275,21 @@ def test_signatures_match_async_clients(theirs: type, ours: type) -> None:
         assert getattr(ours, name).__doc__
 
 
+@pytest.mark.parametrize(("theirs", "ours"), CLASSES)
+def test_methods_forward_every_argument(theirs: type, ours: type, any_shm_daemon: AnyDaemon) -> None:
+    names = [
+        name for name in public(ours) & {*vars(ours)} if inspect.iscoroutinefunction(vars(theirs).get(name))
+    ]
+    assert names
+    with ours.initialize() as handle:
+        for name in {*names} - {"initialize", "finalize"}:
+            signature = inspect.signature(getattr(handle._handle, name))
+            arguments = {parameter: object() for parameter in signature.parameters}
+            with mock.patch.object(handle._handle, name, mock.AsyncMock()) as method:
+                getattr(handle, name)(**arguments)
+            assert signature.bind(*method.await_args.args, **method.await_args.kwargs).arguments == arguments
+
+
 def test_generated_clients_are_up_to_date() -> None:
     pytest.importorskip("ruff", reason="ruff, which formats the generated modules, is not installed")
     check = [sys.executable, "tools/blocking_source.py", "--check"]

@@ -244,3 +244,14 @@ async def test_cancelled_cfg_connect(any_daemon):
     for pause in range(2 * MAX_CHECKPOINTS):
         with assert_no_leaks():
             await cancelled_at(pause, connect)
+
+
+async def test_cancelled_stats_connect(any_shm_daemon):
+    """`Cmap.initialize` makes two calls to select the statistics map."""
+
+    async def connect():
+        await (await Cmap.initialize(map="stats")).aclose()
+
+    for pause in range(2 * MAX_CHECKPOINTS):
+        with assert_no_leaks():
+            await cancelled_at(pause, connect)

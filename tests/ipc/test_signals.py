@@ -15,6 +15,7 @@ import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
+from unittest import mock
 
 import pytest
 
@@ -35,6 +36,7 @@ from votequorum_ipc import (
     Timeout,
     TrackFlags,
 )
+from votequorum_ipc._runtime import blocking_backend
 from votequorum_ipc._runtime.blocking_backend import run_blocking
 from votequorum_ipc.blocking import Cfg, Cpg, Votequorum, watch_quorum
 from votequorum_ipc.ipc import lifetime, wait_for_any
@@ -123,11 +125,18 @@ def test_interrupt_leaves_no_stale_response(daemon: Daemon, timeout: float | Non
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_interrupted_wait_consumes_no_event(daemon: Daemon) -> None:
+def test_interrupted_wait_consumes_no_event(daemon: Daemon, blocking_clock) -> None:
+    poll_until = blocking_backend._poll_until
+
+    def expire_then_poll(*arguments):
+        blocking_clock.jump(2 * DEADLINE)
+        poll_until(*arguments)
+
     for place in itertools.count(1):
         with Votequorum.initialize() as vq:
             try:
-                was_raised = is_interrupted(lambda: vq.next_event(timeout=0.001), place)
+                with mock.patch.object(blocking_backend, "_poll_until", expire_then_poll):
+                    was_raised = is_interrupted(lambda: vq.next_event(timeout=DEADLINE), place)
             except Timeout:
                 was_raised = False
             with contextlib.suppress(Library):
