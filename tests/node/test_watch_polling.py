@@ -24,6 +24,7 @@ from votequorum_ipc import (
     watch_quorum,
 )
 from votequorum_ipc._runtime import backend
+from votequorum_ipc.daemon.services.quorum import QuorumService
 from votequorum_ipc.node.follow import Follower
 from votequorum_ipc.testing import simulated_cluster, simulated_cluster_in_thread
 
@@ -218,6 +219,13 @@ async def test_poller_sees_hang_after_handshake(autojump_clock, cluster, monkeyp
     monkeypatch.setattr(Cmap, "track_add", hang)
     async with watch_quorum(cluster.address(1)) as watcher:
         assert isinstance((await Poller(watcher, 0).next_view(within=10)).error, Timeout)
+
+
+async def test_unannounced_sync_is_no_hang(autojump_clock, watcher, monkeypatch):
+    """If some nodes can't reach each other, only votequorum responds, and no notification says why."""
+    monkeypatch.setattr(QuorumService, "is_paused_for", lambda self, client: True)
+    for _ in range(3):
+        assert isinstance((await watcher.current()).error, BeingDecided)
 
 
 async def test_cancel_keeps_open_connections(autojump_clock, cluster, monkeypatch):

@@ -97,6 +97,9 @@ class Follower:
         self._quorum: Quorum | None = None
         self._votequorum: Votequorum | None = None
         self._cmap: Cmap | None = None
+        self._is_deferring = False
+        """Whether only votequorum responded to the last `poll`. If some nodes can't reach each other, they
+        keep starting to synchronize, and no notification announces that."""
         self._undecided_since = math.inf
         """The time at which we first noticed the pending quorum decision."""
         self._draining = False
@@ -233,7 +236,7 @@ class Follower:
         if self.has_news():
             return False
         handles = self._handles()
-        if self._votequorum is not None and self._announced.undecided:
+        if self._votequorum is not None and (self._announced.undecided or self._is_deferring):
             handles = [self._votequorum]  # The other services defer their responses.
         return any(handle.connection._exchange.expects_response() for handle in handles)
 
@@ -314,14 +317,16 @@ class Follower:
         self._count_before_read = self._announced.count
         self.inconsistent = False
         await self._catch_up()
-        with move_on_after(deferred_after):
+        with move_on_after(deferred_after) as scope:
             status = await self._attempt()
             if status is not None:
                 return status
         if self.inconsistent or self._votequorum is None:
             raise TryAgain(_INCONSISTENT)
         self._undecided_since = min(self._undecided_since, started_at)
-        return await self._read_undecided()
+        status = await self._read_undecided()
+        self._is_deferring = scope.cancelled_caught
+        return status
 
     async def _read_decided(self) -> ClusterStatus:
         self.inconsistent = False
@@ -344,6 +349,7 @@ class Follower:
         if self._announced.undecided:
             return None
         status = await self._query()
+        self._is_deferring = False
         # The statistics come last, so that they show a pause that has interrupted the query.
         queried_at = current_time()
         if not await self.ring_check.is_intact(self._announced.ring_id, self.failover):
