@@ -313,7 +313,7 @@ async def test_cancelled_track_delete_is_retryable(any_shm_daemon):
 # --- iteration ---
 
 
-async def test_keys_over_limit_raises(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_listing_too_many_keys_raises(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cmap_module, "MAX_LISTED_KEYS", 5)
     async with (
         simulated_cluster(nodes=1) as cluster,

@@ -73,7 +73,7 @@ async def test_zero_margin_is_warning() -> None:
     assert strict.returncode == 2
 
 
-async def test_off_option_excuses_missing_node() -> None:
+async def test_node_marked_off_is_not_missing() -> None:
     async with simulated_cluster(nodes=5) as cluster:
         cluster.kill(4, 5)
         one, both = [

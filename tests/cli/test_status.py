@@ -274,7 +274,7 @@ def test_slow_dns_lookup_keeps_other_names(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("address", ["@{service}", "@votequorum", "@quorum", "@cfg"])
-def test_service_address_finds_all_services(shm_daemon: Daemon, address: str) -> None:
+def test_any_service_address_gives_full_status(shm_daemon: Daemon, address: str) -> None:
     # On a busy machine, the statistics can change between runs, and `status` may not wait long enough for the
     # links.
     moving = {"time": None, "totem": None, "scheduling_misses": None}

@@ -291,7 +291,7 @@ class Echo(Service):
 
 
 @pytest.mark.parametrize("prefix", ["", "mine-"])
-async def test_other_service_recording_as_seed(tmp_path, prefix):
+async def test_other_service_recording_is_readable(tmp_path, prefix):
     """libqb names the rings after the socket, which differs from the service if the address has a prefix."""
     service = f"echo_service-{os.getpid()}"
     address = f"@{prefix}{{service}}"

@@ -119,7 +119,7 @@ def test_register_strategy_for_message():
 
 @few
 @given(attacks(services=[shop], damage=False, exclude=[STOP]))
-def test_attacks_honor_services_and_exclude(steps):
+def test_attacks_skip_excluded_requests(steps):
     assert {step.service for step in steps if isinstance(step, Connect)} == {"shop"}
     assert not any(step.data[:4] == STOP.encode()[:4] for step in steps if isinstance(step, Send))
 

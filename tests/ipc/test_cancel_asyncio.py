@@ -341,7 +341,7 @@ async def test_request_after_failed_task_group(server_thread: ServerThread) -> N
 
 
 @all_backends(without=ASYNCIO_ONLY)
-async def test_cancel_after_response_sends_undo(
+async def test_late_cancel_rolls_back_request(
     server_thread: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another task is waiting for an event and performs the I/O."""

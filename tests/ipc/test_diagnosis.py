@@ -124,7 +124,7 @@ def test_other_network_namespace_is_diagnosed(real_corosync: None) -> None:
         (False, False, "different network namespace"),
     ],
 )
-async def test_unreachable_names_only_known_cause(
+async def test_connect_error_names_one_cause(
     monkeypatch: pytest.MonkeyPatch, shares: bool | None, in_a_container: bool, cause: str
 ) -> None:
     monkeypatch.setattr(diagnosis, "_listens", lambda *_: False)

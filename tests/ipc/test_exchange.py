@@ -336,7 +336,7 @@ def test_undo_precedes_later_calls() -> None:
     assert (calls[2].response, it.error) == (b"3", None)
 
 
-def test_cancel_after_response_sends_undo() -> None:
+def test_late_cancel_rolls_back_request() -> None:
     it = subject()
     call, other = it.call(b"a", undo=undoing), it.call(b"b", undo=undoing)
     it.send()

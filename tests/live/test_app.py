@@ -161,7 +161,7 @@ async def test_unknown_starts_at_last_response(
 
 
 @in_asyncio
-async def test_suspended_time_is_unknown(three_nodes: SimulatedClusterProxy) -> None:
+async def test_timeline_shows_suspend_as_unknown(three_nodes: SimulatedClusterProxy) -> None:
     async with drive_app(three_nodes.address(1), timeout=5) as driver:
         # Skip the redraw, so that the next thing the app sees is a new response.
         driver.clock.advance(3600)

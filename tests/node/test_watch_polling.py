@@ -122,7 +122,7 @@ async def test_poller_connects_after_hang(autojump_clock, cluster, timeout):
 
 
 @pytest.mark.parametrize("interval", [0.3, 5])
-async def test_healthy_poller_sees_nothing(autojump_clock, watcher, interval):
+async def test_healthy_daemon_yields_no_new_view(autojump_clock, watcher, interval):
     assert await Poller(watcher, 0, interval).next_view(within=10) is None
 
 

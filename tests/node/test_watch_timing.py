@@ -225,7 +225,7 @@ async def test_inconsistent_connection_is_replaced(
         assert (view.state, view.changes) == (QuorumState.QUORATE, (Connected(),))
 
 
-async def test_inconsistent_query_retry_limit(
+async def test_inconsistent_responses_raise_try_again(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     times: list[float] = []

@@ -257,7 +257,7 @@ async def test_hung_callback_lets_vote_expire(
     assert await flags(short_timeout_pair) & (REGISTERED | ALIVE | CAST) == REGISTERED
 
 
-async def test_next_view_waits_for_interval(
+async def test_next_view_returns_after_interval(
     autojump_clock: trio.testing.MockClock, pair: SimulatedCluster
 ) -> None:
     async with QuorumDevice("device", address=pair.address(1)) as device:

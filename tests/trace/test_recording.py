@@ -97,7 +97,7 @@ def test_editcap_conversion_keeps_records(tmp_path, file_format):
     assert summary(read(editcap(path, "-F", file_format))) == summary(read(path))
 
 
-def test_packet_selection_does_not_mispair(tmp_path):
+def test_filtered_file_keeps_calls_paired(tmp_path):
     client = Client(TOOL, "votequorum")
     calls = [SeenCall(n, client, b"request %d" % n, b"response %d" % n) for n in (1, 2, 3)]
     # Packet 1 describes the program.
