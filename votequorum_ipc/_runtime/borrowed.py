@@ -7,7 +7,7 @@ from typing import Any
 
 
 class BorrowedModule:
-    """Stands for a module in `sys.modules`. The module must be there by the time an attribute is read."""
+    """A proxy for a module in `sys.modules`, which must have been imported before an attribute is read."""
 
     def __init__(self, name: str) -> None:
         self._name = name

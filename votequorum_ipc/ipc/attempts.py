@@ -1,4 +1,4 @@
-"""Lets an object that is being closed end the connection attempts that other tasks are making for it.
+"""Aborts an object's connection attempts in other tasks when the object is closed.
 
 An attempt may open several connections, deep inside other functions, so we track its sockets with a context
 variable. Shutting a socket down ends its handshake or its pending calls under any backend.

@@ -5,7 +5,7 @@ has freed the connection in the meantime, and another client may then receive th
 
 So if a connection is closed while such a request is pending, its resources move here. The caller doesn't
 wait. We check for the response whenever the process opens or closes a connection, and release the resources
-once it has arrived. Only the exit of the process has to wait, because the kernel would close the sockets.
+once it has arrived. Only an exiting process has to wait, because the kernel would close its sockets.
 It waits even if the daemon is stalled and hasn't read the request: a datagram can't be withdrawn, and the
 daemon executes it before it notices the disconnect.
 """

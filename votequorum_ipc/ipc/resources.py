@@ -17,7 +17,7 @@ from .transport import Transport
 
 
 class Resources:
-    """Everything that the daemon can see of a connection, and the epoll object that watches it."""
+    """A connection's setup socket and transport, and the epoll object that watches them."""
 
     def __init__(self, setup: Setup, transport: Transport, epoll: select.epoll) -> None:
         self.setup = setup
@@ -25,7 +25,7 @@ class Resources:
         self.epoll = epoll
 
     def consume_edges(self) -> bool:
-        """Consume the pending epoll events. Return True if one of them says that the daemon has hung up."""
+        """Consume the pending epoll events. Return True if the daemon has hung up."""
         for fd, events in self.epoll.poll(0):
             if events & HANG_UP and fd == self.setup.socket.fileno():
                 return True

@@ -34,13 +34,13 @@ GRACE_PERIOD: Final = 0.05
 """How long a query may delay the cancellation of its call, in seconds. A query normally takes about 1 ms."""
 
 _HANDSHAKE_GRACE_PERIOD: Final = 0.2
-"""The grace period for a handshake that has failed to complete before. corosync may be slow, not hung."""
+"""The grace period for a handshake after an earlier one didn't finish. corosync may be slow, not hung."""
 
 _PENDING_POLL_INTERVAL: Final = 0.1
 """The polling interval while we wait for a quorum decision. No notification announces the token's return."""
 
 _MAX_AGE_IN_POLLS: Final = 2.5
-"""For how many polling intervals a result is recent. By default, it takes this long to detect a hang."""
+"""The maximum age of a recent result, in polling intervals. By default, detecting a hang takes as long."""
 
 
 class Liveness:
@@ -65,7 +65,7 @@ class Liveness:
         self._queried_at: float | None = None
         """When the unanswered query began, or None if there is none."""
         self._pending_since = math.inf
-        """When the first query began that found the current quorum decision pending."""
+        """The start time of the first query that found the current quorum decision pending."""
         self._busy_since = math.inf
         """When the first of a series of rejected or inconsistent queries began."""
         self._grace_period = GRACE_PERIOD
@@ -129,8 +129,8 @@ class Liveness:
     def on_connect(self, now: float) -> float:
         """Like `on_query`, for a query that has to connect first. Return how long it may take.
 
-        A cancelled handshake is closed, so corosync can't respond to it. The new one therefore gets back the
-        time that has passed since the cancellation.
+        A cancelled handshake is closed, so corosync can't respond to it. The time since the cancellation
+        therefore doesn't count against the timeout.
         """
         remaining = max(self.on_query(now) - now, GRACE_PERIOD)
         return min(remaining + now - self._cancelled_at, self.timeout)
@@ -138,7 +138,7 @@ class Liveness:
     def on_progress(self, now: float) -> None:
         """Record that corosync has responded to everything that a cancelled query had sent.
 
-        corosync is not hung, so the time in which no call was running must not count against it. If it was
+        corosync is not hung, so the time between calls must not count against the timeout. If corosync was
         too slow for the grace period, the next attempt gets a longer one.
         """
         if self._queried_at is not None and now >= self._grace_until:

@@ -25,8 +25,8 @@ from ..types import RingId, SchedulingMiss
 from .failover import FailoverTimes
 
 _SETTLING_TIME: Final = 0.09
-"""How long corosync gets to process the packets that were queued during a pause, and to announce a ring after
-it has received the ring's first token, in seconds. This is just under a watcher's polling interval."""
+"""The time that corosync needs to process the packets queued during a pause, or to announce a ring after its
+first token, in seconds. This is just under a watcher's polling interval while a decision is pending."""
 
 
 class PauseDetector:
@@ -38,12 +38,12 @@ class PauseDetector:
         self.token_seen_after = -math.inf
         """A lower bound on the time when corosync last received the token, if that was after a pause."""
         self._checked_at = -math.inf
-        """When we last knew all scheduling misses."""
+        """When we last read the scheduling misses."""
         self._resumed_at = -math.inf
         self._expires_at = -math.inf
         """When corosync will have noticed a broken ring itself."""
         self._proven_at = math.inf
-        """When we had proof that the ring is intact."""
+        """The time from which the ring counts as intact."""
         self._ring_id: RingId | None = None
         """The first ring that corosync reported after the pause."""
         self._token_count: int | None = None

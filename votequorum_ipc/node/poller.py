@@ -1,7 +1,7 @@
 """Runs a watcher's queries: connects, reconnects, and enforces the deadlines that `liveness` sets.
 
-Everything that a query has achieved is kept here when its call is cancelled: the open connections, and the
-time since which corosync has owed us a response.
+If a call is cancelled, the progress of its query is kept here: the open connections, and the start time of
+the request that is still pending.
 """
 
 from __future__ import annotations
@@ -123,8 +123,8 @@ class Poller:
         """Return the current status, the error if the query failed, or None if it must be retried.
 
         Args:
-            relied_on: The ring that a task assumes to be quorate until it gets another view, if any. If that
-                ring is in doubt, we report this without waiting for the next quorum decision.
+            relied_on: The ring of the iterating task's last view, if that view was QUORATE. If the ring may
+                be broken, we report that without waiting for the next quorum decision.
         """
         self.queried_at = boottime()
         if self._follower.current is None:
@@ -219,7 +219,7 @@ class Poller:
         check = follower.ring_check
         if relied_on is not None and check.pauses.is_suspect(now):
             limit = 0
-        # With another timeout, the program has chosen how much of a failover it wants to ride out.
+        # A program that sets its own timeout has chosen how long to wait for a failover.
         if relied_on == status.ring_id and check.has_lost_token and self._liveness.has_default_timeout:
             limit = 0
         if self._liveness.on_pending(now, limit):

@@ -1,4 +1,4 @@
-"""The former home of the connection limit, kept because the manual once documented this name."""
+"""The former location of the connection limit, kept because the manual once documented this name."""
 
 from .tracer import MAX_CONNECTIONS
 

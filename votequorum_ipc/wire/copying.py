@@ -14,7 +14,7 @@ import construct as c
 
 
 class Copyable:
-    """A mixin for constructs that have such objects as attributes."""
+    """A mixin for constructs whose attributes include `struct.Struct` or `Padding` objects."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         state = {name: _copyable(value) for name, value in vars(self).items()}
