@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from harness.backends import LOOPS_IMPORTED, WATCH_IMPORTS
 from harness.waiting import DEADLINE
 from votequorum_ipc.testing import DeviceConfig, simulated_cluster_in_thread
 
@@ -57,22 +58,31 @@ async def use(api, result_of):
 """
 
 ASYNC_MAIN = """
+from votequorum_ipc.qdevice import run_qdevice
+
+async def vote(view):
+    print("done", flush=True)
+    os._exit(0)
+
+async def run_device():
+    await run_qdevice("d\\xe9vice", vote, address=address)
+
 async def main():
     sys.addaudithook(audit)
     await use(v, finish_async)
-    print("done", flush=True)
-    os._exit(0)
+    await v.run_while_quorate(run_device, address=address)
 """
 
 PROGRAMS = {
     "trio": PRELUDE + ASYNC_MAIN + "import trio; trio.run(main)",
     "asyncio": PRELUDE + ASYNC_MAIN + "import asyncio; asyncio.run(main())",
-    "blocking": PRELUDE
-    + """
+    "blocking": WATCH_IMPORTS
+    + PRELUDE
+    + f"""
 sys.addaudithook(audit)
 for _ in use(v.blocking, finish).__await__():
     pass
-assert not {"trio", "asyncio"} & set(sys.modules)
+assert not ({LOOPS_IMPORTED})
 print("done")
 """,
 }
